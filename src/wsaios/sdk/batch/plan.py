@@ -209,6 +209,8 @@ def prepare(
         raise InvalidInput("--out", f"{request.out} would overwrite the input; name another file")
     handlers = Handlers()
     models = _models(request, folder)
+    if models.config.limits:
+        on_note("the file's [limits] apply only once a scheduler has stored them; for this run use --running or --rate")
     request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
     handler, size, required, accepted = _callee(request, handlers, models, folder)
     prompts = _prompts(request, models, folder, lines)
