@@ -80,6 +80,7 @@ def serve(  # noqa: C901  # one argument for each option
     with reporting_errors():
         from wsaios.cli.workflow.follow import run_loop
         from wsaios.ledger.location import locate
+        from wsaios.sdk.embedded.listed_handlers import add_listed_handlers
         from wsaios.sdk.handler_import import import_function
         from wsaios.server import run
         from wsaios.server.app import Server
@@ -100,6 +101,7 @@ def serve(  # noqa: C901  # one argument for each option
             scheduler = _scheduler(origin, app, ledger, config, standby=standby)
             for name in handler or ():
                 scheduler.add_handler(name, import_function(name, origin))
+            add_listed_handlers(scheduler, origin)
             if rules is not None:
                 await scheduler.watch_rules(origin / rules)
             server = Server(scheduler)

@@ -79,6 +79,7 @@ async def _work(
 ) -> None:
     from wsaios.bootstrap.settings import Settings
     from wsaios.ledger.location import locate
+    from wsaios.sdk.embedded.listed_handlers import add_listed_handlers
     from wsaios.sdk.embedded.scheduler import Scheduler
     from wsaios.sdk.handler_import import import_function
     from wsaios.sdk.working_dir import lanes_from
@@ -87,6 +88,7 @@ async def _work(
     scheduler = Scheduler(ledger, config=config, settings=Settings(lanes_from(origin), who="wsaios work"))
     for name in handlers:
         scheduler.add_handler(name, import_function(name, origin), lane=lane)
+    add_listed_handlers(scheduler, origin)
     if rules is not None:
         await scheduler.watch_rules(origin / rules)
     if (traces := scheduler._traces) is not None:  # noqa: SLF001  # not part of the public API

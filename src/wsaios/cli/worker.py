@@ -124,7 +124,8 @@ def list_workers(ledger: LedgerOption = None, *, as_json: JsonOption = False) ->
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows] if found.items else ["no workers"]
         dropped = {**found.dropped, **{each.id: each.dropped for each in found.items}}
-        print_lines([*lines, *(f"{name}: malformed messages dropped: {n}" for name, n in dropped.items() if n)])
+        lines += [f"{name}: malformed or wrongly signed messages dropped: {n}" for name, n in dropped.items() if n]
+        print_lines(lines)
 
 
 @worker.command()

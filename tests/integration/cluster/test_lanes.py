@@ -90,8 +90,28 @@ async def test_tasks_go_to_workers_with_their_labels_and_gpus(cluster):
         assert {each["pid"] for each in results} == {large.process.pid}
         assert sorted(each["gpus"] for each in results[:2]) == [[0], [1]]
         assert await (await scheduler.submit("in_process", resources={"gpu": 2})).result() == [0, 1]
-        assert any("zone=us" in (each.reason or "") for each in await scheduler.history(nowhere))
+        reasons = [each.reason or "" for each in await scheduler.history(nowhere)]
+        assert any("could not be placed: no worker" in each and "zone=us" in each for each in reasons)
         assert (await nowhere.status()).state not in {"failed", "succeeded"}
+
+
+def test_the_server_loads_the_handlers_of_a_local_lane_as_workers_would(tmp_path):
+    (tmp_path / "own.py").write_text("def size(text):\n    return len(text)\n")
+    (tmp_path / "wsaios.toml").write_text(
+        '[lanes.here]\nslots = 1\nkind = "thread"\nhandlers = ["own:size", "later"]\n'
+    )
+    with Served(tmp_path) as served:
+        posted = served.http.post("/tasks", json={"handler": "own:size", "arguments": {"text": "abc"}})
+        task = served.http.get(f"/tasks/{posted.raise_for_status().json()['id']}?wait=50").json()
+        assert (task["result"], task["lane"]) == (3, "here")
+
+
+async def test_the_log_says_that_tasks_wait_for_a_worker(cluster):
+    cluster.configure('handlers = ["jobs:shout"]\n')
+    with Served(cluster.folder, "--ledger", cluster.ledger) as served:
+        served.http.post("/tasks", json={"handler": "jobs:shout", "arguments": {"text": "a"}}).raise_for_status()
+        await until(lambda: "no worker has this handler" in served.output)
+        assert "tasks wait for a worker" in served.output
 
 
 def test_batch_run_uses_a_handler_or_a_model_that_only_workers_have(cluster):

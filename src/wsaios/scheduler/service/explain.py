@@ -20,6 +20,7 @@ from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 
 SortKey = tuple[int, int]
+NO_WORKER: Final = "no worker has this handler"
 _NAMED: Final = 3
 _QUEUED_STATES: Final = frozenset({"", "fill", "limit", "key"})
 _SCOPES: Final = {
@@ -235,10 +236,10 @@ def _suspected(core: Core, task: Task) -> str:
 def _absent(core: Core, handler: str, lane: str) -> tuple[str, str] | None:
     remote = core.executor.remote
     if lane in remote and handler not in remote[lane]:
-        return "handler", f"no worker has this handler: start one with {handler!r} in lane {lane!r}"
+        return "handler", f"{NO_WORKER} yet: waiting for a worker with {handler!r} to join lane {lane!r}"
     if handler not in core.executor.handlers:
         unsigned = f"; callbacks need a secret: {HOW_TO_SIGN}" if handler == CALLBACK_HANDLER else ""
-        elsewhere = ", and no worker has this handler" if remote and not unsigned else unsigned
+        elsewhere = f", and {NO_WORKER}" if remote and not unsigned else unsigned
         return "handler", f"no handler {handler!r} is registered in the scheduler's process{elsewhere}"
     if lane not in core.executor.lanes:
         return "lane", f"the scheduler has no lane {lane!r}"

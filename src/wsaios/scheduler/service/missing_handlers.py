@@ -5,9 +5,10 @@ from typing import Final
 
 from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.explain import missing_handlers_and_lanes
+from wsaios.scheduler.service.explain import NO_WORKER, missing_handlers_and_lanes
 
 INTERVAL_S: Final = 1.0
+_MISSING: Final = "tasks cannot start; add what is missing to this program, or cancel them"
 
 
 class MissingHandlerLog:
@@ -36,6 +37,6 @@ class MissingHandlerLog:
         missing = set() if core is None else set(missing_handlers_and_lanes(core))
         for reason in sorted(missing & self._seen - self._logged):
             self._logged.add(reason)
-            self._log.warning("tasks cannot start; add what is missing to this program, or cancel them", reason=reason)
+            self._log.warning("tasks wait for a worker" if reason.startswith(NO_WORKER) else _MISSING, reason=reason)
         self._seen = missing
         self._timer = asyncio.get_running_loop().call_later(INTERVAL_S, self._check)

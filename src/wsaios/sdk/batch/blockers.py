@@ -11,6 +11,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import format_rate
 from wsaios.ports.filters import TaskFilter
+from wsaios.scheduler.service.explain import NO_WORKER
 from wsaios.sdk.batch.plan import BatchPlan
 
 _MAX_LISTED: Final = 10
@@ -75,6 +76,8 @@ async def explain_stall(wiring: Wiring, batch: Batch) -> str:
     why = await wiring.service.inspector.why(decode(waiting[0]))
     if why.waits_for in _TRANSIENT:
         return ""
+    if why.detail.startswith(NO_WORKER):
+        return why.detail
     return f"nothing is running: {why.id} is {why.state}: {why.detail}; to change that, stop this run first"
 
 

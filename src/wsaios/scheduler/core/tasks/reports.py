@@ -208,7 +208,8 @@ class Reports:
             self._timed_out(task, options, failure, size)
         elif report.verdict == Verdict.RETRY_AFTER:
             task.body.attempts -= 1
-            self._retry(task, report.retry_after_s, f"the handler asked to be called again: {failure.message}")
+            cause = "it could not be placed" if failure.kind == "NoWorker" else "the handler asked to be called again"
+            self._retry(task, report.retry_after_s, f"{cause}: {failure.message}")
         elif report.verdict == Verdict.REFUSED and not options.at_most_once and not self._refusal_counts(task, report):
             task.body.attempts -= 1
             wait_s = refused_wait_s(report.retry_after_s, task.fence, self._jitter)
