@@ -43,10 +43,15 @@ def files():
 
 
 @pytest.fixture(scope="module")
-def address(tmp_path_factory):
+def client_port():
+    return free_port()
+
+
+@pytest.fixture(scope="module")
+def address(tmp_path_factory, client_port):
     # Ray only counts GPUs, so it can be told of some that do not exist.
     options = ("--num-cpus=1", "--num-gpus=3", '--resources={"licence": 2}')
-    with served_ray(tmp_path_factory.mktemp("ray"), *options) as found:
+    with served_ray(tmp_path_factory.mktemp("ray"), *options, f"--ray-client-server-port={client_port}") as found:
         yield found
 
 
@@ -201,3 +206,14 @@ async def test_a_scheduler_starts_and_says_why_while_its_cluster_is_down(tmp_pat
         assert "no worker" in (await scheduler.why(await lane.hold(scheduler))).detail
     removed = await lane.command("remove")
     assert (removed.returncode, f"cannot connect to {lane.address}" in removed.stderr) == (2, True)
+
+
+@pytest.mark.usefixtures("address")
+def test_a_server_that_uses_ray_client_stops_without_a_traceback(tmp_path, client_port):
+    lane = Lane(tmp_path, f"ray://127.0.0.1:{client_port}")
+    lane.configure('handlers = ["jobs:files"]\n')
+    with Served(tmp_path) as served:
+        posted = served.http.post("/tasks", json={"handler": "jobs:files"}).raise_for_status()
+        while not (task := served.http.get(f"/tasks/{posted.json()['id']}?wait=30").json()).get("result"):
+            assert task["state"] in {"ready", "running"}
+    assert "Traceback" not in served.output

@@ -131,7 +131,7 @@ class ActorPool:
         """Relay an actor's messages until its worker ends, and return the text of its error."""
         while True:
             try:
-                messages, actor.busy, draining, error = await actor.handle.poll.remote(self._id)
+                messages, actor.busy, draining, error = await _result(actor.handle.poll.remote(self._id))
             except ActorUnavailableError:
                 await asyncio.sleep(_RETRY_S)
                 continue
@@ -155,7 +155,7 @@ class ActorPool:
             messages, actor.outgoing = actor.outgoing, []
             # The scheduler repeats what was lost, and `_poll` notices a death.
             with suppress(RayError):
-                await actor.handle.deliver.remote(messages)
+                await _result(actor.handle.deliver.remote(messages))
             if not actor.outgoing:
                 actor.delivered.set()
 
@@ -167,3 +167,10 @@ class ActorPool:
             free = ray.available_resources()
             amounts = (f"{name} {each:g} (free: {free.get(name, 0):g})" for name, each in wanted.items() if each)
             self._tell(Problem("a Ray actor has not started yet", f"{actor.name} asks for {', '.join(amounts)}"))
+
+
+async def _result(call: Any) -> Any:
+    """Wait for an actor's call. Ray Client's receiving thread dies on a cancelled future, so never cancel that."""
+    future = asyncio.wrap_future(call.future())
+    future.add_done_callback(asyncio.Future.exception)
+    return await asyncio.shield(future)
