@@ -52,3 +52,14 @@ spec:
   ingress:
     - from: [{podSelector: {matchExpressions: [{key: app, operator: In, values: [scheduler, worker]}]}}]
       ports: [{port: 6379}]
+---
+# The metrics port asks for no key, so only namespaces with this label may reach it.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: metrics}
+spec:
+  podSelector: {matchExpressions: [{key: app, operator: In, values: [scheduler, worker]}]}
+  policyTypes: [Ingress]
+  ingress:
+    - from: [{namespaceSelector: {matchLabels: {wsaios-monitoring: "true"}}}]
+      ports: [{port: 9420}]

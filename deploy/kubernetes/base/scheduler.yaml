@@ -37,7 +37,7 @@ spec:
       containers:
         - name: scheduler
           image: wsaios:0.1.0
-          command: [wsaios, serve, --host, 0.0.0.0]
+          command: [wsaios, serve, --host, 0.0.0.0, --metrics-host, 0.0.0.0, --metrics-port, "9420"]
           env:
             - name: WSAIOS_LEDGER
               value: postgresql://wsaios@postgres:5432/wsaios
@@ -47,7 +47,7 @@ spec:
               valueFrom: {secretKeyRef: {name: wsaios, key: WSAIOS_API_KEY}}
             - name: WSAIOS_WORKER_SECRET
               valueFrom: {secretKeyRef: {name: wsaios, key: WSAIOS_WORKER_SECRET}}
-          ports: [{name: http, containerPort: 8420}]
+          ports: [{name: http, containerPort: 8420}, {name: metrics, containerPort: 9420}]
           startupProbe: {httpGet: {path: /healthz, port: 8420}, periodSeconds: 2, failureThreshold: 150}
           livenessProbe: {httpGet: {path: /healthz, port: 8420}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /readyz, port: 8420}, timeoutSeconds: 3, periodSeconds: 5}

@@ -1,4 +1,4 @@
-# A worker has no port to probe. The scheduler moves its tasks if its heartbeats stop.
+# A worker has no health endpoint to probe. The scheduler moves its tasks if its heartbeats stop.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: worker}
@@ -20,10 +20,11 @@ spec:
         - name: worker
           image: wsaios:0.1.0
           # The default is a slot for each CPU of the node.
-          command: [wsaios, worker, start, --slots, "4", --grace, "45"]
+          command: [wsaios, worker, start, --slots, "4", --grace, "45", --metrics-host, 0.0.0.0, --metrics-port, "9420"]
           env:
             - name: WSAIOS_WORKER_SECRET
               valueFrom: {secretKeyRef: {name: wsaios, key: WSAIOS_WORKER_SECRET}}
+          ports: [{name: metrics, containerPort: 9420}]
           resources: {requests: {cpu: 500m, memory: 512Mi}, limits: {memory: 2Gi}}
           securityContext:
             allowPrivilegeEscalation: false

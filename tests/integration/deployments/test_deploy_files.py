@@ -94,6 +94,23 @@ def test_the_parser_accepts_every_command(pods, services):
         parse(["wsaios", "worker", "start", "--slot", "4"])
 
 
+@pytest.mark.parametrize("name", ["scheduler", "worker"])
+def test_only_monitoring_namespaces_reach_the_metrics_port(resources, pods, name):
+    container = pods[name]["containers"][0]
+    options = parse(container["command"])
+    assert options["metrics_host"] == "0.0.0.0"  # noqa: S104  # the container's own interfaces
+    assert {"name": "metrics", "containerPort": options["metrics_port"]} in container["ports"]
+    [(selector, sources)] = [
+        (policy["spec"]["podSelector"], rule["from"])
+        for policy in resources
+        if policy["kind"] == "NetworkPolicy"
+        for rule in policy["spec"].get("ingress", ())
+        if {"port": options["metrics_port"]} in rule["ports"]
+    ]
+    assert name in selector["matchExpressions"][0]["values"]
+    assert sources == [{"namespaceSelector": {"matchLabels": {"wsaios-monitoring": "true"}}}]
+
+
 def test_a_worker_has_time_to_drain_before_it_is_killed(pods, services):
     pod, service = pods["worker"], services["worker"]
     assert parse(pod["containers"][0]["command"])["grace"] < pod["terminationGracePeriodSeconds"]
