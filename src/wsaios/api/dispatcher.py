@@ -157,7 +157,7 @@ class Dispatcher:
                 service.records, request.by, request.tenant, request.batch, request.since
             ),
             OverviewOf: lambda request: inspector.overview(
-                _filter("tenant", request.tenant), live_only=request.live_only
+                _filter("tenant", request.tenant), live_only=request.live_only, sized=request.sized
             ),
             ListAlerts: lambda request: list_alerts(service.records, request.limit),
             ListWorkers: lambda _: service.workers.list(),

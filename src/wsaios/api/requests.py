@@ -467,11 +467,15 @@ class GetUsage(Read[list[UsageRow]], frozen=True, tag="usage"):
 
 
 class OverviewOf(Read[Overview], frozen=True, tag="overview"):
-    """Return summary counts for the whole ledger or for one `tenant`; with `live_only`, only of its live tasks."""
+    """Return summary counts for the whole ledger or for one `tenant`; with `live_only`, only of its live tasks.
+
+    Unless `sized`, a tenant's `size_bytes` is 0, which saves a scan of all tasks.
+    """
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
     tenant: str = ""
     live_only: bool = False
+    sized: bool = True
 
 
 class Flush(Request[None], frozen=True, tag="flush"):

@@ -497,8 +497,8 @@ class Reads(Protocol):
     def totals(self) -> Totals:
         """Return counts over the whole ledger. This may be slow on a large one."""
 
-    def tenant_totals(self, tenant: str, live_only: bool) -> Totals:  # noqa: FBT001  # reads take positions only
-        """Return one tenant's counts by state and, unless `live_only`, the size of its arguments and results."""
+    def tenant_totals(self, tenant: str, live_only: bool, sized: bool = True) -> Totals:  # noqa: FBT001, FBT002  # reads take positions only
+        """Return one tenant's counts by state. Its size takes a scan, and is 0 if `live_only` or not `sized`."""
 
 
 class Ledger(Protocol):

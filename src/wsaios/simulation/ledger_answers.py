@@ -270,8 +270,8 @@ class SimReads:
         paused = answer(tables, PausedKeys()).facts
         return Totals(counted(tables.live.values()), counted(tables.outcomes.values()), 0, runs, paused)
 
-    def tenant_totals(self, tenant: str, live_only: bool) -> Totals:  # noqa: FBT001  # reads take positions only
-        """Return one tenant's counts by state and, unless `live_only`, the size of its arguments and results."""
+    def tenant_totals(self, tenant: str, live_only: bool, sized: bool = True) -> Totals:  # noqa: FBT001, FBT002  # reads take positions only
+        """Return one tenant's counts by state. Its size takes a scan, and is 0 if `live_only` or not `sized`."""
         tables = self._read()
         own = [row for row in tables.tasks() if tables.shards[row.shard].tenant == tenant]
         live = counted(row for row in own if isinstance(row, Task))
@@ -281,7 +281,7 @@ class SimReads:
             len(each[row.id].data) for each in (tables.payloads, tables.results) for row in own if row.id in each
         )
         runs = counted(run for run in tables.runs.values() if run.state < RunState.SUCCEEDED and run.tenant == tenant)
-        return Totals(live, counted(row for row in own if isinstance(row, Outcome)), size, runs)
+        return Totals(live, counted(row for row in own if isinstance(row, Outcome)), size if sized else 0, runs)
 
     def close(self) -> None:
         """Close the reader. Later reads raise `NotRunning`."""

@@ -136,6 +136,21 @@ def test_totals_count_every_state(desk: Desk) -> None:
     assert totals.size_bytes >= 0
 
 
+def test_a_tenants_totals_count_only_its_tasks_also_after_pruning(desk: Desk) -> None:
+    _mixed(desk)
+    desk.write(shards=[shard(2, tenant="other")])
+    rows = desk.add(*(task(number, shard=2) for number in range(20, 24)))
+    desk.end(outcome(rows[0], ended_us=1), outcome(rows[1]), outcome(rows[2], State.FAILED))
+    totals = desk.ledger.reads().tenant_totals
+    assert totals(shard().tenant, False).ended == {6: 1, 7: 1, 8: 1, 9: 1, 10: 1}
+    assert totals("nobody", False).ended == {}
+    quick = totals("other", False, False)
+    assert (quick.live, quick.ended, quick.size_bytes) == ({2: 1}, {6: 2, 7: 1}, 0)
+    assert totals("other", False).size_bytes > 0
+    assert desk.ledger.prune(2, 100) == 1
+    assert totals("other", False).ended == {6: 1, 7: 1}
+
+
 def test_totals_name_what_is_paused_as_a_whole(desk: Desk) -> None:
     assert desk.ledger.reads().totals().paused == []
     desk.write(facts=[("pause", "lane:gpu", "dear"), ("pause", "all:*", "paused"), ("state", "a", 1)])

@@ -100,9 +100,11 @@ async def totals(session: Session) -> Totals:
     return await _in_snapshot(session, _totals)
 
 
-async def tenant_totals(session: Session, tenant: str, live_only: bool) -> Totals:  # noqa: FBT001  # reads take positions only
-    """Return one tenant's counts by state and, unless `live_only`, the size of its arguments and results."""
-    return await _in_snapshot(session, _tenant_live if live_only else _tenant_totals, tenant)
+async def tenant_totals(session: Session, tenant: str, live_only: bool, sized: bool = True) -> Totals:  # noqa: FBT001, FBT002  # reads take positions only
+    """Return one tenant's counts by state. Its size takes a scan, and is 0 if `live_only` or not `sized`."""
+    if live_only:
+        return await _in_snapshot(session, _tenant_live, tenant)
+    return await _in_snapshot(session, _tenant_totals, tenant, sized)
 
 
 class AsyncReads:
@@ -195,11 +197,10 @@ async def _tenant_live(session: Session, tenant: str) -> Totals:
     return Totals(dict(await session.rows("tenant_live", tenant=tenant)), {}, 0, {})
 
 
-async def _tenant_totals(session: Session, tenant: str) -> Totals:
-    live, ended, runs = [
-        dict(await session.rows(f"tenant_{each}", tenant=tenant)) for each in ("live", "ended", "runs")
-    ]
-    return Totals(live, ended, await session.value("tenant_bytes", tenant=tenant), runs)
+async def _tenant_totals(session: Session, tenant: str, sized: bool) -> Totals:  # noqa: FBT001  # passed by position
+    live, runs = [dict(await session.rows(f"tenant_{each}", tenant=tenant)) for each in ("live", "runs")]
+    ended = dict(await session.rows("tenant_ended", tenant=tenant, live=sum(live.values())))
+    return Totals(live, ended, await session.value("tenant_bytes", tenant=tenant) if sized else 0, runs)
 
 
 async def _totals(session: Session) -> Totals:

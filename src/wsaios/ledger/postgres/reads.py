@@ -89,9 +89,9 @@ class PostgresReads:
         """Return the task and run counts by state, the size on disk, and the paused scopes."""
         return self._run(async_reads.totals)
 
-    def tenant_totals(self, tenant: str, live_only: bool) -> Totals:  # noqa: FBT001  # reads take positions only
-        """Return one tenant's counts by state and, unless `live_only`, the size of its arguments and results."""
-        return self._run(lambda session: async_reads.tenant_totals(session, tenant, live_only))
+    def tenant_totals(self, tenant: str, live_only: bool, sized: bool = True) -> Totals:  # noqa: FBT001, FBT002  # reads take positions only
+        """Return one tenant's counts by state. Its size takes a scan, and is 0 if `live_only` or not `sized`."""
+        return self._run(lambda session: async_reads.tenant_totals(session, tenant, live_only, sized))
 
     def close(self) -> None:
         """Close the connection. Safe to call twice."""

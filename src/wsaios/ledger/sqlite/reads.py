@@ -154,16 +154,19 @@ class SqliteReads:
         size += log.stat().st_size if log is not None and log.exists() else 0
         return Totals(live, ended, size, runs, paused)
 
-    def tenant_totals(self, tenant: str, live_only: bool) -> Totals:  # noqa: FBT001  # reads take positions only
-        """Return one tenant's counts by state and, unless `live_only`, the size of its arguments and results."""
+    def tenant_totals(self, tenant: str, live_only: bool, sized: bool = True) -> Totals:  # noqa: FBT001, FBT002  # reads take positions only
+        """Return one tenant's counts by state. Its size takes a scan, and is 0 if `live_only` or not `sized`."""
         with self._snapshot() as connection:
             given = {"tenant": tenant}
             live = dict(_PAIRS.decode(connection.execute(self._sql["tenant_live"], given).get))
             if live_only:
                 return Totals(live, {}, 0, {})
-            ended = dict(_PAIRS.decode(connection.execute(self._sql["tenant_ended"], given).get))
+            ended = dict(
+                _PAIRS.decode(connection.execute(self._sql["tenant_ended"], given | {"live": sum(live.values())}).get)
+            )
             runs = dict(_PAIRS.decode(connection.execute(self._sql["tenant_runs"], given).get))
-            return Totals(live, ended, int(connection.execute(self._sql["tenant_bytes"], given).get), runs)
+            size = int(connection.execute(self._sql["tenant_bytes"], given).get) if sized else 0
+            return Totals(live, ended, size, runs)
 
     def close(self) -> None:
         """Release the connection. Safe to call twice."""

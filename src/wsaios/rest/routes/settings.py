@@ -45,9 +45,12 @@ class NewOrdering(Body):
 
 
 @routes.add("GET", "/overview", Role.VIEWER)
-async def get_overview(call: Call) -> Overview:
-    """Count the tasks and runs of the whole ledger."""
-    return await call.guard.ask(requests.OverviewOf())
+async def get_overview(call: Call, *, size: bool = True) -> Overview:
+    """Count the tasks and runs of the whole ledger, or of the caller's tenant.
+
+    A tenant's `size_bytes` takes a scan of all tasks. With `size=false` it is 0.
+    """
+    return await call.guard.ask(requests.OverviewOf(sized=size))
 
 
 @routes.add("GET", "/handlers", Role.VIEWER)

@@ -220,13 +220,13 @@ class Inspector:
             low, high = (low, edge - 1) if where.newest_first else (edge + 1, high)
         return views
 
-    async def overview(self, tenant: str = "", *, live_only: bool = False) -> Overview:
+    async def overview(self, tenant: str = "", *, live_only: bool = False, sized: bool = True) -> Overview:
         """Return overall counts and the tasks suspected of crashing the scheduler. Can be slow on a large ledger.
 
-        With `tenant`, return only its counts, and the size of its tasks' arguments and results.
+        With `tenant`, return only its counts and, if `sized`, the size of its tasks' arguments and results.
         """
         if tenant:
-            return self._counts(await self._read(self._reads.tenant_totals, tenant, live_only))
+            return self._counts(await self._read(self._reads.tenant_totals, tenant, live_only, sized))
         totals = await self._read(self._reads.totals)
         core = self._core()
         views = await self._read(self._reads.task_list, (State.RUNNING,), 0, AHEAD_COUNTED)

@@ -141,9 +141,19 @@ SELECT state, count(*) FROM live
 WHERE state <> 2 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant::text) GROUP BY state;
 
 -- name: tenant_ended
--- Count one tenant's outcomes by state.
--- Parameters: tenant
-SELECT state, count(*) FROM outcome WHERE shard IN (SELECT id FROM shard WHERE tenant = :tenant::text) GROUP BY state;
+-- Count one tenant's outcomes by state. Its shards count all its tasks, so the successes are those that are neither
+-- live nor in the index of the other outcomes.
+-- Parameters: tenant, live
+WITH others AS (
+    SELECT state, count(*) AS tasks FROM outcome
+    WHERE state <> 6 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant::text) GROUP BY state
+)
+SELECT state, tasks FROM (
+    SELECT 6 AS state, (sum(tasks) - :live::bigint - (SELECT coalesce(sum(tasks), 0) FROM others))::bigint AS tasks
+    FROM shard WHERE tenant = :tenant::text
+    UNION ALL
+    SELECT state, tasks FROM others
+) AS counted WHERE tasks > 0;
 
 -- name: tenant_runs
 -- Count one tenant's unfinished runs by state.

@@ -204,12 +204,19 @@ SELECT json_group_array(json_array(state, tasks)) FROM (
 ) WHERE tasks > 0;
 
 -- name: tenant_ended
--- Count one tenant's outcomes by state.
+-- Count one tenant's outcomes by state. Its shards count all its tasks, so the successes are those that are neither
+-- live nor in the index of the other outcomes.
 -- Returns: [[state, count], …]
--- Parameters: tenant
+-- Parameters: tenant, live
+WITH others AS (
+    SELECT state, count(*) AS tasks FROM outcome INDEXED BY outcome_unsuccessful
+    WHERE state <> 6 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant) GROUP BY state
+)
 SELECT json_group_array(json_array(state, tasks)) FROM (
-    SELECT state, count(*) AS tasks FROM outcome WHERE shard IN (SELECT id FROM shard WHERE tenant = :tenant) GROUP BY state
-);
+    SELECT 6 AS state, sum(tasks) - :live - (SELECT coalesce(sum(tasks), 0) FROM others) AS tasks FROM shard WHERE tenant = :tenant
+    UNION ALL
+    SELECT state, tasks FROM others
+) WHERE tasks > 0;
 
 -- name: tenant_runs
 -- Count one tenant's unfinished runs by state.
