@@ -1,7 +1,7 @@
 """What the routes need from the process that serves them."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -12,12 +12,23 @@ from wsaios.api.catalog import Catalog
 from wsaios.api.online import OnlineCalls
 from wsaios.api.updates import FeedSource
 from wsaios.planning.inputs.mapping import ColumnMapping
+from wsaios.rest.input_ids import InputIds
 from wsaios.rest.openai_jobs.runner import BatchRunner
 from wsaios.scheduler.runtime.log import Log
 from wsaios.tables.options import TableOptions
 
 WriteTable = Callable[[Sequence[str], IO[bytes], Path], None]
 """Writes these columns of a JSON Lines file to a path, in the format of its extension. Blocks."""
+
+
+class Upload(Protocol):
+    """The rows of an uploaded file. Both methods read the file, and block."""
+
+    def __iter__(self) -> Iterator[dict[str, Any]]:
+        """Yield the handler's arguments for each row."""
+
+    def ids(self) -> list[str | int]:
+        """Return each row's value in the id column."""
 
 
 class ReadTable(Protocol):
@@ -33,8 +44,9 @@ class ReadTable(Protocol):
         *,
         prompt: str | None,
         system: str | None,
-    ) -> Iterable[dict[str, Any]]:
-        """Return the handler's arguments for each row. They can be iterated repeatedly, which blocks."""
+        id_column: str | None,
+    ) -> Upload:
+        """Open the file as rows for the handler."""
 
 
 class Waits:
@@ -91,4 +103,5 @@ class Gateway:
     online_wait_s: Callable[[str], float]
     openai: BatchRunner
     endpoint_health: Callable[[str], list[str]]
+    input_ids: InputIds
     waits: Waits = field(default_factory=Waits)

@@ -13,6 +13,7 @@ from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
+from wsaios.rest.input_ids import InputIds
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.sdk.embedded.scheduler import Scheduler
@@ -60,6 +61,7 @@ class Server:
             role=self._role,
             read_table=partial(UploadedRows, scheduler._handlers, models=scheduler._models.served),
             write_table=write_table,
+            input_ids=InputIds(responder),
             log=wiring.log,
             endpoint_health=scheduler._models.endpoint_health,
             online=OnlineCalls(self._chunk_queues, responder),

@@ -13,8 +13,9 @@ from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
 from wsaios.kernel.task import MODEL
 from wsaios.planning.inputs.mapping import ColumnMapping
 from wsaios.planning.inputs.prompts import Prompts
-from wsaios.planning.inputs.reader import RowSelection, entries, text_column, wanted_columns
+from wsaios.planning.inputs.reader import RowSelection, check, entries, text_column, wanted_columns
 from wsaios.planning.inputs.typed_cells import TypedCells
+from wsaios.rest.input_ids import MAX_ID_LENGTH
 from wsaios.sdk.batch.output import table as output
 from wsaios.sdk.batch.output.formats import writer_for
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
@@ -44,6 +45,7 @@ class UploadedRows:
         *,
         prompt: str | None = None,
         system: str | None = None,
+        id_column: str | None = None,
         models: Mapping[str, ServedModel] | None = None,
     ) -> None:
         found = handlers.get(handler)
@@ -54,10 +56,10 @@ class UploadedRows:
         content = Content(file, name)
         _check_expanded_size(content)
         required = frozenset(() if found.batched else found.required)
-        wanted = wanted_columns(mapping, None, required, found.accepts, prompts)
-        self._table = Table(content, name, options, wanted=wanted, text_column=text_column(wanted, None))
+        wanted = wanted_columns(mapping, id_column, required, found.accepts, prompts)
+        self._table = Table(content, name, options, wanted=wanted, text_column=text_column(wanted, id_column))
         self._selection = RowSelection(
-            name, self._table.kind, mapping, required=required, accepted=found.accepts, prompts=prompts
+            name, self._table.kind, mapping, id_column, required=required, accepted=found.accepts, prompts=prompts
         )
         taken = arguments_taken(found.function, found.context, batched=found.batched)
         row = row_type(found.function) if found.batched else Any
@@ -74,6 +76,17 @@ class UploadedRows:
                 raise InputError(name, f"row {entry.number}", str(error)) from error
         if not count:
             raise InputError(name, "", "the file has no data rows")
+
+    def ids(self) -> list[str | int]:
+        """Return each row's value in the id column, which must be unique."""
+        check(self._table.rows, self._selection)
+        ids = [entry.id for entry in entries(self._table.rows(), self._selection)]
+        for number, each in enumerate(ids, 1):
+            if len(str(each)) > MAX_ID_LENGTH:
+                raise InputError(
+                    self._table.name, f"row {number}", f"an id may have at most {MAX_ID_LENGTH} characters"
+                )
+        return ids
 
 
 def _prompts(options: PromptOptions, model: ServedModel | None, mapping: ColumnMapping) -> Prompts | None:

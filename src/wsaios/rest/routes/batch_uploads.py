@@ -1,7 +1,7 @@
 """Submit a batch, from JSON rows or from an uploaded file."""
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha256
 from itertools import islice
@@ -18,6 +18,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.planning.inputs.mapping import ColumnMapping
 from wsaios.rest import bodies
+from wsaios.rest.input_ids import ID_COLUMN
 from wsaios.rest.models import Accepted, TaskOptions
 from wsaios.rest.parameters import Name, idempotency_key, token_of
 from wsaios.rest.routing import Call, Routes
@@ -40,6 +41,7 @@ _FORM: Final[dict[str, Any]] = {
         "map": {"type": "array", "items": {"type": "string"}, "description": "`argument=column`, once for each."},
         "prompt": {"type": "string", "description": "For a model: a template with `{column}` placeholders."},
         "system": {"type": "string", "description": "For a model: the system text of every row."},
+        "id": {"type": "string", "description": "The column that identifies each row; `input_id` in the results."},
         "options": {"type": "string", "description": "A JSON object: `name`, `keep`, and the options of a task."},
         **{name: {"type": "string", "description": "As for `batch run`; detected if left out."} for name in _READING},
     },
@@ -92,6 +94,7 @@ async def upload_batch(call: Call) -> AcceptedBatch:
             raise UnknownHandler(handler)
         options = _OPTIONS.decode("".join(_texts(form, "options")[-1:]).encode(errors="replace"))
         mapping = ColumnMapping.parse(_texts(form, "map"))
+        id_column = _prose(form, "id")
         rows = await asyncio.to_thread(
             call.gateway.read_table,
             file.file,
@@ -101,9 +104,11 @@ async def upload_batch(call: Call) -> AcceptedBatch:
             _reading(form),
             prompt=_prose(form, "prompt"),
             system=_prose(form, "system"),
+            id_column=id_column,
         )
         await asyncio.to_thread(call.gateway.catalog.check_rows, handler, rows)
-        return await _submit(call, handler, options, rows)
+        ids = await asyncio.to_thread(rows.ids) if id_column else []
+        return await _submit(call, handler, options, rows, id_column, ids)
     finally:
         await form.close()
 
@@ -125,19 +130,30 @@ def _texts(form: FormData, name: str) -> list[str]:
     return [each for each in form.getlist(name) if isinstance(each, str)]
 
 
-async def _submit(call: Call, handler: str, given: BatchOptions, rows: Iterable[Mapping[str, Any]]) -> AcceptedBatch:
+async def _submit(
+    call: Call,
+    handler: str,
+    given: BatchOptions,
+    rows: Iterable[Mapping[str, Any]],
+    id_column: str | None = None,
+    ids: Sequence[str | int] = (),
+) -> AcceptedBatch:
     """Submit rows, which can be iterated more than once, unless the Idempotency-Key already has its batch."""
     options = given.given("handler", "rows", "name", "keep")
     meta = {"name": given.name} if given.name else {}
+    if id_column:
+        meta[ID_COLUMN] = id_column
     key = token_of(call, "batch")
     if key:
-        meta[_DIGEST] = await asyncio.to_thread(_digest, handler, rows)
+        meta[_DIGEST] = await asyncio.to_thread(_digest, handler, rows, ids)
     batch = await upload_once(call, requests.BatchOpen(handler, options, given.keep, meta, key), _chunks(rows))
     batch_id = encode(batch.id, "batch")
     if batch.meta.get(_DIGEST) != meta.get(_DIGEST):
         raise IdempotencyConflict(idempotency_key(call) or "", batch_id)
     if batch.state == BatchState.STAGING:
         raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
+    if ids:
+        await call.gateway.input_ids.store(batch.id, ids)
     return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows)
 
 
@@ -175,8 +191,10 @@ def _chunks(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[bytes]]:
         yield chunk
 
 
-def _digest(handler: str, rows: Iterable[Mapping[str, Any]]) -> str:
+def _digest(handler: str, rows: Iterable[Mapping[str, Any]], ids: Sequence[str | int]) -> str:
     found = sha256(msgspec.json.encode(handler))
     for row in rows:
         found.update(msgspec.json.encode(row, order="sorted"))
+    if ids:
+        found.update(msgspec.json.encode(ids))
     return found.hexdigest()

@@ -15,6 +15,7 @@ from wsaios.api import requests
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.rest import event_stream
+from wsaios.rest.input_ids import ID_COLUMN
 from wsaios.rest.models import NULL, Error, error_of
 from wsaios.rest.parameters import (
     PAGE_SIZE,
@@ -38,6 +39,7 @@ _MEDIA_TYPES: Final = {
     "xlsx": "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet",
     "parquet": "application/vnd.apache.parquet",
 }
+_COLUMNS: Final = ("row", "id", "state", "result", "failure")
 _DOWNLOAD_PAGE: Final = 1000
 _RowCursor = Annotated[int, msgspec.Meta(ge=0, le=requests.MAX_NUMBER)]
 
@@ -50,13 +52,17 @@ class Batch(BatchView, frozen=True):
 
 
 class Row(msgspec.Struct):
-    """A row of a batch, counted from 1. `state` is how its task `id` finished, ``unfinished`` or ``pruned``."""
+    """A row of a batch, counted from 1. `state` is how its task `id` finished, ``unfinished`` or ``pruned``.
+
+    `input_id` is its value in the id column, and is present only if the upload named one.
+    """
 
     row: int
     id: str
     state: str
     result: msgspec.Raw
     failure: Error | None
+    input_id: str | int | msgspec.UnsetType | None = msgspec.UNSET
 
 
 @routes.add("GET", "/batches", Role.VIEWER)
@@ -94,25 +100,26 @@ async def list_batch_results(call: Call, batch_id: str, cursor: Cursor = "", lim
     except msgspec.ValidationError as error:
         raise InvalidInput("cursor", "must be the `next` of the previous page") from error
     batch = await call.guard.ask(requests.BatchStatusOf(number))
-    rows = await call.guard.ask(requests.BatchResults(number, after, limit))
-    return Page([_row(each) for each in rows], str(rows[-1].row) if rows and rows[-1].row < batch.rows else None)
+    rows = await _rows(call, batch, number, after, limit)
+    return Page(rows, str(rows[-1].row) if rows and rows[-1].row < batch.rows else None)
 
 
 @routes.add("GET", "/batches/{batch_id}/download", Role.VIEWER, produces=dict.fromkeys(_MEDIA_TYPES.values(), bytes))
 async def download_batch_results(call: Call, batch_id: str, format: Format = "jsonl") -> Response:  # noqa: A002  # the query parameter
     """Download all rows of a batch with their results, in input order."""
     number = number_in_path(batch_id, "batch")
-    await call.guard.ask(requests.BatchStatusOf(number))
+    batch = await call.guard.ask(requests.BatchStatusOf(number))
     name = f"{batch_id}.{format}"
     if format == "jsonl":
         headers = {"Content-Disposition": f'attachment; filename="{name}"'}
-        return StreamingResponse(_lines(call, number), headers=headers, media_type=_MEDIA_TYPES[format])
+        return StreamingResponse(_lines(call, batch, number), headers=headers, media_type=_MEDIA_TYPES[format])
+    columns = ("input_id", *_COLUMNS) if ID_COLUMN in batch.meta else _COLUMNS
     folder = TemporaryDirectory(prefix="wsaios-")
     try:
         with Path(folder.name, "rows").open("w+b") as lines:  # noqa: ASYNC230  # a new local file
-            async for chunk in _lines(call, number):
+            async for chunk in _lines(call, batch, number):
                 await asyncio.to_thread(lines.write, chunk)
-            await asyncio.to_thread(call.gateway.write_table, Row.__struct_fields__, lines, Path(folder.name, name))
+            await asyncio.to_thread(call.gateway.write_table, columns, lines, Path(folder.name, name))
     except BaseException:
         folder.cleanup()
         raise
@@ -137,11 +144,19 @@ class _TemporaryFileResponse(FileResponse):
             await super().__call__(scope, receive, send)
 
 
-async def _lines(call: Call, number: int) -> AsyncIterator[bytes]:
+async def _lines(call: Call, batch: BatchView, number: int) -> AsyncIterator[bytes]:
     encoder, after = msgspec.json.Encoder(), 0
-    while rows := await call.guard.ask(requests.BatchResults(number, after, _DOWNLOAD_PAGE)):
-        yield encoder.encode_lines([_row(each) for each in rows])
+    while rows := await _rows(call, batch, number, after, _DOWNLOAD_PAGE):
+        yield encoder.encode_lines(rows)
         after = rows[-1].row
+
+
+async def _rows(call: Call, batch: BatchView, number: int, after: int, limit: int) -> list[Row]:
+    rows = [_row(each) for each in await call.guard.ask(requests.BatchResults(number, after, limit))]
+    if rows and ID_COLUMN in batch.meta:
+        for row, input_id in zip(rows, await call.gateway.input_ids.read(number, after, len(rows)), strict=True):
+            row.input_id = input_id
+    return rows
 
 
 def _batch(view: BatchView) -> Batch:
