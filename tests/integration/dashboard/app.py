@@ -1,8 +1,10 @@
 """The scheduler that the dashboard's tests serve."""
 
+import asyncio
+
 from wsaios import ModelOutput, Scheduler
 
-scheduler = Scheduler(grace_s=0.1)
+scheduler = Scheduler(grace_s=0.1, config="wsaios.toml")
 SEEN = set()
 
 
@@ -17,6 +19,11 @@ async def second_time(name: str):
 @scheduler.handler()
 async def score():
     return {"score": 7}
+
+
+@scheduler.handler(lane="narrow")
+async def block():
+    await asyncio.Event().wait()
 
 
 class Echo:

@@ -1,10 +1,12 @@
 """One server and one Chromium for the module. Any script error or policy violation fails the test."""
 
 import shutil
+import socket
 
 import pytest
 
 from tests.servers.postgres import lacking
+from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import Served
 
 OFFLINE = [
@@ -13,12 +15,39 @@ OFFLINE = [
     "--no-proxy-server",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
+CONFIG = """
+[lanes.narrow]
+slots = 1
+
+[lanes.remote]
+engine = "celery"
+broker = "{broker}"
+handlers = ["tests.integration.alerts.site:wait_for_file"]
+
+[models.down]
+base_url = "http://127.0.0.1:{port}/v1"
+health = {{ check = "tcp", interval_s = 0.5 }}
+
+[alerts]
+interval_s = 0.2
+clear_s = 0
+watch_s = 0
+queue_length = {{ lanes.narrow.above = 2, for_s = 0 }}
+utilization.enabled = false
+latency.enabled = false
+
+[alerts.degrade]
+"""
 
 
 @pytest.fixture(scope="module")
 def served(tmp_path_factory):
-    with Served(tmp_path_factory.mktemp("served"), "--app", "tests.integration.dashboard.app:scheduler") as server:
-        yield server
+    folder = tmp_path_factory.mktemp("served")
+    with served_redis(folder) as redis, socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        (folder / "wsaios.toml").write_text(CONFIG.format(broker=redis.url, port=refusing.getsockname()[1]))
+        with Served(folder, "--app", "tests.integration.dashboard.app:scheduler") as server:
+            yield server
     assert "Traceback" not in server.output, server.output
 
 

@@ -6,6 +6,8 @@ import re
 import pytest
 
 from tests.integration.service.helpers import finished, ok, submit, unique
+from tests.servers.wsaios_serve import ADMIN_KEY
+from tests.servers.wsaios_worker import WorkerProcess
 
 pytestmark = pytest.mark.slow
 HTML = "<img src=x onerror=alert(1)><script>alert(2)</script>"
@@ -45,6 +47,7 @@ def test_a_viewer_signs_in_and_sees_each_empty_page_in_both_languages(served, pa
         "Batches": "No batches yet",
         "Workflow runs": "No workflow runs yet",
         "Goals": "No goals yet",
+        "Alerts": "This page cannot be shown",
         "Workers": "This page cannot be shown",
         "Models": "model/echo",
         "Limits": "No limits",
@@ -60,12 +63,13 @@ def test_a_viewer_signs_in_and_sees_each_empty_page_in_both_languages(served, pa
 
 
 def test_a_file_of_prompts_becomes_answers_and_its_html_stays_text(page, key, tmp_path):
-    (tmp_path / "<i>in.csv").write_text(f"id,text\n1,{HTML}\n2,你好\n", encoding="utf-8")
+    (tmp_path / "<i>in.csv").write_text(f"id,text\na,{HTML}\nb,你好\n", encoding="utf-8")
     sign_in(page, key, "#/upload?model=echo")
     page.get_by_label("File").set_input_files(tmp_path / "<i>in.csv")
     press(page, "Start batch")
     expect(page.get_by_role("alert")).to_contain_text("prompt")
     page.get_by_label("Prompt template").fill("<b>Say</b>\n{text}")
+    page.get_by_label("ID column").fill("id")
     press(page, "Start batch")
     shows_state(page, "succeeded")
     expect(page.get_by_role("heading", level=1)).to_have_text("<i>in.csv")
@@ -75,7 +79,8 @@ def test_a_file_of_prompts_becomes_answers_and_its_html_stays_text(page, key, tm
     with page.expect_download() as download:
         press(page, "CSV")
     with download.value.path().open(encoding="utf-8-sig", newline="") as file:
-        assert [row["result"] for row in csv.DictReader(file)] == [f"<b>Say</b>\n{HTML}", "<b>Say</b>\n你好"]
+        answers = [(row["input_id"], row["result"]) for row in csv.DictReader(file)]
+    assert answers == [("a", f"<b>Say</b>\n{HTML}"), ("b", "<b>Say</b>\n你好")]
     page.locator("tbody a").first.click()
     expect(page.locator("pre")).to_have_text(f"<b>Say</b>\n{HTML}")
     page.locator("nav").get_by_role("link", name="Overview").click()
@@ -137,3 +142,47 @@ def test_a_goal_shows_its_curve(served, page, key):
     expect(page.locator(".legend").first).to_have_text("Latest7")
     press(page, "Pause")
     shows_state(page, "paused")
+
+
+def test_a_step_links_to_its_child_run(served, page):
+    ok(
+        served.http.post("/workflows", json={"name": "child", "steps": [{"id": "s", "handler": "score"}]}),
+        201,
+    )
+    parent = {"name": "parent", "steps": [{"id": "call", "workflow": "child"}]}
+    run = ok(served.http.post("/runs", json={"definition": parent}), 201)
+    sign_in(page, ADMIN_KEY, f"#/runs/{run['id']}")
+    page.locator(".links a").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("child")
+
+
+def test_an_alert_shows_on_every_page_until_it_resolves(served, page):
+    sign_in(page, ADMIN_KEY, "#/alerts")
+    expect(page.locator("main")).to_contain_text("No alert is firing")
+    batch = ok(served.http.post("/batches", json={"handler": "block", "rows": [{}] * 5}), 201)
+    page.locator("nav").get_by_role("link", name="Models").click()
+    expect(page.locator("tbody .badge")).to_have_text(["unhealthy"])
+    expect(page.get_by_role("status")).to_contain_text("Degraded mode is on.")
+    page.get_by_role("status").get_by_role("link").click()
+    expect(page.locator(".alert h2")).to_have_text("Queue length · lane:narrowfiring")
+    [alert] = ok(served.http.get("/alerts"))["active"]
+    expect(page.locator("tbody tr").first).to_contain_text(f"{alert['actions'][0]['cause']}Still in force")
+    ok(served.http.post(f"/batches/{batch['id']}/cancel", json={}))
+    expect(page.get_by_role("status")).to_be_empty()
+    press(page, "中文")
+    expect(page.locator(".alert h2")).to_have_text("队列长度 · lane:narrow已恢复")
+    expect(page.locator("main")).not_to_contain_text("仍在生效")
+
+
+def test_a_celery_worker_is_listed_and_drained(served, page):
+    sign_in(page, ADMIN_KEY, "#/workers")
+    expect(page.locator("main")).to_contain_text("No remote workers")
+    with WorkerProcess(served.folder, "--slots", 2) as worker:
+        row = page.locator("tbody tr", has_text=worker.id)
+        submit(served.http, "tests.integration.alerts.site:wait_for_file", {"folder": str(served.folder)})
+        expect(row).to_contain_text("activeremote1 / 2")
+        press(page, "Drain")
+        expect(row.locator(".badge")).to_have_text("draining")
+        expect(row.get_by_role("button")).to_have_count(0)
+        (served.folder / "go").touch()
+        assert worker.process.wait(60) == 0

@@ -4,6 +4,7 @@ import { h } from "./lib/dom.js";
 import { language, switchLanguage, t } from "./lib/language.js";
 import { hideNotice, showError } from "./lib/notice.js";
 import { empty } from "./lib/widgets.js";
+import { alertList, watchAlerts } from "./pages/alerts.js";
 import { batchList, batchPage } from "./pages/batches.js";
 import { goalList, goalPage } from "./pages/goals.js";
 import { overviewPage } from "./pages/overview.js";
@@ -20,12 +21,25 @@ const sections = () => [
   { path: "upload", title: t("New batch"), list: uploadPage },
   { path: "runs", title: t("Workflow runs"), list: runList, one: runPage },
   { path: "goals", title: t("Goals"), list: goalList, one: goalPage },
+  { path: "alerts", title: t("Alerts"), list: alertList },
   { path: "workers", title: t("Workers"), list: workerList },
   { path: "models", title: t("Models"), list: modelList },
   { path: "limits", title: t("Limits"), list: limitList },
   { path: "usage", title: t("Usage"), list: usagePage },
 ];
 let shown = new AbortController();
+// The notice of alerts outlives a page, so that it does not flicker.
+const banner = h("div", { id: "banner", role: "status" });
+let watched = null;
+
+/** Watch the alerts anew whenever the key has changed. */
+function watch(key) {
+  if (watched?.key === key) return;
+  watched?.controller.abort();
+  watched = { key, controller: new AbortController() };
+  banner.replaceChildren();
+  if (key) watchAlerts(banner, watched.controller.signal);
+}
 
 function switchTheme() {
   const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
@@ -58,13 +72,14 @@ async function show() {
   const { signal } = shown;
   const app = document.getElementById("app");
   document.documentElement.lang = language();
+  watch(credential.get());
   if (!credential.get()) return app.replaceChildren(signInPage(preferences()));
   const [path, search] = location.hash.slice(2).split("?");
   const [name, id] = (path || "overview").split("/");
   const section = sections().find((each) => each.path === name);
   const page = id ? section?.one : section?.list;
   const root = h("main", { "data-loading": t("Loading…") });
-  app.replaceChildren(navigation(name), root);
+  app.replaceChildren(navigation(name), h("div", { class: "content" }, banner, root));
   document.title = section ? `${section.title} · WSAIOS` : "WSAIOS";
   if (!page) return root.append(empty(t("There is no such page.")));
   try {

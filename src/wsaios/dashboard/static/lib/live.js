@@ -4,9 +4,9 @@ import { hideNotice, showError } from "./notice.js";
 
 const POLL_MS = 2000;
 // Pausing for ten times as long as a refresh took keeps a large ledger or a busy server from being asked too often.
-const PAUSE_FACTOR = 10;
+export const PAUSE_FACTOR = 10;
 
-const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 async function visible() {
   while (document.hidden) await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));

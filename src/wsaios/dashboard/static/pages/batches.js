@@ -101,6 +101,7 @@ export function batchPage({ root, id, query, signal }) {
       card(t("Results"), downloads(batch),
         table(results.items, [
           [t("Row"), (row) => link("tasks", row.id, number(row.row)), "number"],
+          ...(batch.meta.id_column ? [[text(batch.meta.id_column), (row) => shortened(text(row.input_id ?? ""), 60)]] : []),
           [t("State"), (row) => badge(row.state)],
           [t("Result"), (row) => shortened(row.state === "succeeded" ? text(row.result) : failure(row.failure), 300), "text"],
         ]),

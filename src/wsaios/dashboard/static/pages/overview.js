@@ -5,7 +5,7 @@ import { h, update } from "../lib/dom.js";
 import { duration, number, sum } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
-import { levels, rates, takeSample } from "../lib/samples.js";
+import { latencyMeter, levels, rates, takeSample } from "../lib/samples.js";
 import { card, heading, note, table, tiles } from "../lib/widgets.js";
 import { batchColumns, newBatchButton, noBatches } from "./batches.js";
 
@@ -30,13 +30,14 @@ function charts(samples) {
     chart(t("Latency"), [
       { label: "p50", state: "running", points: levels(samples, "p50") },
       { label: "p95", state: "waiting", points: levels(samples, "p95") },
-    ], { formatY: duration, otherwise: t("No task has succeeded yet.") }),
+    ], { formatY: duration, otherwise: samples.at(-1).succeeded ? otherwise : t("No task has succeeded yet.") }),
     chart(t("Failures"), [{ label: t("Failed per second"), state: "failed", points: rates(samples, "failed") }], { otherwise }));
 }
 
-export const overviewPage = ({ root, signal }) =>
-  poll(signal, async () => {
-    const [{ overview, samples }, batches] = await Promise.all([takeSample(signal), items("/batches", { limit: 5 })]);
+export function overviewPage({ root, signal }) {
+  const meter = latencyMeter();
+  return poll(signal, async () => {
+    const [{ overview, samples }, batches] = await Promise.all([takeSample(signal, meter), items("/batches", { limit: 5 })]);
     const now = samples.at(-1);
     update(root,
       heading(t("Overview"), null, newBatchButton()),
@@ -51,3 +52,4 @@ export const overviewPage = ({ root, signal }) =>
       card(t("Latest batches"), table(batches, batchColumns(), noBatches())),
       note(t("The charts are sampled while this page is open. Latency is from submission to result, over the 100 newest successful tasks.")));
   });
+}

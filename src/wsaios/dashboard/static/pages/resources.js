@@ -22,15 +22,16 @@ export const workerList = (page) =>
     ["GPU", (worker) => percent(worker.gpu), "number"],
     [t("Labels"), (worker) => pairs(worker.labels), "text"],
     [t("Heartbeat"), (worker) => moment(worker.heartbeat_at)],
-    ["", (worker) => action(t("Drain"), `/workers/${encodeURIComponent(worker.id)}/drain`, { question: t("Stop this worker once its tasks have finished?") })],
+    ["", (worker) => worker.state === "active" && action(t("Drain"), `/workers/${encodeURIComponent(worker.id)}/drain`, { question: t("Stop this worker once its tasks have finished?") })],
   ], empty(t("No remote workers"), t("Tasks run on the server itself. “wsaios worker start” adds a worker to a remote lane.")));
 
-export const noModels = () => empty(t("No models yet"), t("Declare one under [models.NAME] in wsaios.toml, and restart the server."));
+export const noModels = () => empty(t("No models yet"), t("Declare one under [models.NAME] in wsaios.toml."));
 
 export const modelList = (page) =>
   listPage(page, t("Models"), "/models", [
     [t("Model"), (model) => model.name],
     [t("Handler"), (model) => h("a", { href: `#/tasks?${new URLSearchParams({ handler: model.handler })}` }, model.handler), "text"],
+    [t("Endpoints"), (model) => (model.endpoints.length ? model.endpoints.map(badge) : "–")],
     [t("Batch size"), (model) => model.batch_size, "number"],
     ["", (model) => h("a", { class: "button", href: `#/upload?${new URLSearchParams({ model: model.name })}` }, t("New batch"))],
   ], noModels());

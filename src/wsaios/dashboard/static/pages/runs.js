@@ -10,6 +10,7 @@ import { action, badge, busy, card, controls, empty, facts, failureCard, heading
 
 const STATES = ["running", "paused", "cancelling", "succeeded", "failed", "cancelled"];
 const lengthOf = (run) => duration(secondsBetween(run.created_at, run.ended_at));
+const childLinks = (step) => h("div", { class: "links" }, step.children.map((id) => link("runs", id)));
 
 export const runList = (page) =>
   pagedList(page, {
@@ -63,6 +64,7 @@ export function runPage({ root, id, signal }) {
         [t("Step"), (step) => step.id],
         [t("State"), (step) => badge(step.state)],
         [t("Task"), (step) => link("tasks", step.task)],
+        ...(steps.some((step) => step.children.length) ? [[t("Child runs"), childLinks]] : []),
         [t("Attempts"), (step) => step.attempts, "number"],
         [t("Details"), (step) => shortened(failure(step.failure) || step.does), "text"],
       ])),

@@ -11,7 +11,7 @@ export async function uploadPage({ root, query }) {
   if (!models.length) return root.append(h("section", { class: "card" }, noModels()));
   const onsubmit = busy(async () => {
     const body = new FormData(form);
-    for (const name of ["prompt", "system"]) if (!body.get(name).trim()) body.delete(name);
+    for (const name of ["prompt", "system", "id"]) if (!body.get(name).trim()) body.delete(name);
     body.set("options", JSON.stringify({ name: body.get("file").name.slice(0, 60) }));
     location.hash = `#/batches/${(await post("/batches/upload", body)).id}`;
   });
@@ -23,6 +23,8 @@ export async function uploadPage({ root, query }) {
     h("label", {}, t("Prompt template"), h("textarea", { name: "prompt", rows: 5 }, "{prompt}")),
     note(t("Put a column's name in braces, as in “Summarize: {text}”.")),
     h("label", {}, t("System text (optional)"), h("textarea", { name: "system", rows: 2 })),
+    h("label", {}, t("ID column (optional)"), h("input", { name: "id" })),
+    note(t("The download has this column's values as “input_id”. They must be unique.")),
     h("button", { class: "primary" }, t("Start batch")));
   root.append(form);
 }
