@@ -1,4 +1,4 @@
-"""Serve the dashboard with live work: tasks, batches, workflow runs and a goal. Ctrl-C stops it and deletes its data.
+"""Serve the dashboard with live work: tasks, batches, workflow runs, a goal and an alert. Ctrl-C deletes its data.
 
 The model `simulated` is no language model. It waits a moment, answers in capitals and sometimes fails.
 """
@@ -22,6 +22,7 @@ from wsaios.server.http import HttpListener
 
 PROMPTS = Path(__file__).with_name("prompts.csv")
 FAILING_SHARE = 0.02
+LARGE_AT_S = 120
 REVIEW = {
     "name": "publish-article",
     "steps": [
@@ -67,7 +68,9 @@ async def submit_work(scheduler: Scheduler) -> None:
         for page in range(round(16 + 12 * math.sin(second / 6))):
             await scheduler.submit("fetch_page", {"page": page})
         if second % 30 == 0:
-            await scheduler.submit_many("model/simulated", [{"prompt": f"Classify review {n}."} for n in range(300)])
+            # One batch in ten is large enough to raise the latency alert.
+            rows = [{"prompt": f"Classify review {n}."} for n in range(500 if second % 300 == LARGE_AT_S else 120)]
+            await scheduler.submit_many("model/simulated", rows, name=f"reviews-{second // 30 + 1}")
         if second % 300 == 0:
             await scheduler.run_workflow(REVIEW, priority=10)
         await asyncio.sleep(1)

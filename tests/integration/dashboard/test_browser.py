@@ -64,7 +64,9 @@ def test_a_viewer_signs_in_and_sees_each_empty_page_in_both_languages(served, pa
 
 def test_a_file_of_prompts_becomes_answers_and_its_html_stays_text(page, key, tmp_path):
     (tmp_path / "<i>in.csv").write_text(f"id,text\na,{HTML}\nb,你好\n", encoding="utf-8")
-    sign_in(page, key, "#/upload?model=echo")
+    sign_in(page, key, "#/upload")
+    expect(page.get_by_label("Model")).not_to_have_value(re.compile("MiniLM"))
+    page.get_by_label("Model").select_option("model/echo")
     page.get_by_label("File").set_input_files(tmp_path / "<i>in.csv")
     press(page, "Start batch")
     expect(page.get_by_role("alert")).to_contain_text("prompt")
@@ -154,6 +156,8 @@ def test_a_step_links_to_its_child_run(served, page):
     sign_in(page, ADMIN_KEY, f"#/runs/{run['id']}")
     page.locator(".links a").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("child")
+    page.locator("header").get_by_role("link", name="Workflow runs").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("Workflow runs")
 
 
 def test_an_alert_shows_on_every_page_until_it_resolves(served, page):
@@ -161,7 +165,7 @@ def test_an_alert_shows_on_every_page_until_it_resolves(served, page):
     expect(page.locator("main")).to_contain_text("No alert is firing")
     batch = ok(served.http.post("/batches", json={"handler": "block", "rows": [{}] * 5}), 201)
     page.locator("nav").get_by_role("link", name="Models").click()
-    expect(page.locator("tbody .badge")).to_have_text(["unhealthy"])
+    expect(page.locator("main")).to_contain_text("model/echo")
     expect(page.get_by_role("status")).to_contain_text("Degraded mode is on.")
     page.get_by_role("status").get_by_role("link").click()
     expect(page.locator(".alert h2")).to_have_text("Queue length · lane:narrowfiring")
@@ -172,6 +176,13 @@ def test_an_alert_shows_on_every_page_until_it_resolves(served, page):
     press(page, "中文")
     expect(page.locator(".alert h2")).to_have_text("队列长度 · lane:narrow已恢复")
     expect(page.locator("main")).not_to_contain_text("仍在生效")
+
+
+def test_a_model_shows_the_health_of_its_endpoint(served, page, key):
+    sign_in(page, key, "#/models")
+    expect(page.locator("tbody .badge")).to_have_text(["unchecked"])
+    submit(served.client(key), "model/down", {"prompt": "Hello."})
+    expect(page.locator("tbody .badge")).to_have_text(["unhealthy"])
 
 
 def test_a_celery_worker_is_listed_and_drained(served, page):

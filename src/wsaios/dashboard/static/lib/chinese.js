@@ -55,6 +55,7 @@ export const CHINESE = {
   "Goals": "目标",
   "Graph": "流程图",
   "Handler": "处理函数",
+  "Handlers": "处理函数",
   "Heartbeat": "心跳",
   "History": "历史",
   "Hold work": "暂缓任务",

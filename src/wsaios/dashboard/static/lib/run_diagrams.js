@@ -1,6 +1,6 @@
 // Draw the steps of a workflow run as a graph and as a timeline.
 import { h, svg } from "./dom.js";
-import { duration, shortened } from "./format.js";
+import { clock, duration, shortened } from "./format.js";
 import { t } from "./language.js";
 
 const [WIDTH, HEIGHT, COLUMN, ROW] = [160, 52, 204, 68];
@@ -39,7 +39,8 @@ export function timeline(run, steps) {
   const time = (at) => (at ? Date.parse(at) : Date.now());
   const start = time(run.created_at);
   const share = (ms) => `${(100 * ms) / Math.max(time(run.ended_at) - start, 1)}%`;
-  return h("div", { class: "timeline" }, steps.map((step) => {
+  const marks = [0, 0.25, 0.5, 0.75, 1].map((part) => h("span", {}, part ? `+${duration((part * (time(run.ended_at) - start)) / 1000)}` : clock(start)));
+  return h("div", { class: "timeline" }, h("span"), h("div", { class: "axis" }, marks), h("span"), steps.map((step) => {
     const ms = Math.max(time(step.ended_at ?? run.ended_at) - time(step.began_at), 0);
     const style = { left: share(time(step.began_at) - start), width: share(ms) };
     return [

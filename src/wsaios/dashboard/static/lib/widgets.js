@@ -8,6 +8,10 @@ import { hideNotice, showError } from "./notice.js";
 export const heading = (title, state, ...actions) =>
   h("header", {}, h("h1", {}, title), state && badge(state), h("div", { class: "actions" }, actions));
 
+/** Return the heading of one item, after a link to the list at `section`. */
+export const itemHeading = (section, label, title, state, ...actions) =>
+  h("header", {}, h("a", { class: "breadcrumb", href: `#/${section}` }, label), [...heading(title, state, ...actions).children]);
+
 export const card = (title, ...content) => h("section", { class: "card" }, title && h("h2", {}, title), content);
 
 export const empty = (title, hint) => h("div", { class: "empty" }, h("strong", {}, title), hint && h("p", {}, hint));

@@ -6,7 +6,7 @@ import { t } from "../lib/language.js";
 import { pagedList, pager } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { unsuccessful } from "../lib/samples.js";
-import { action, badge, bar, busy, card, controls, empty, facts, heading, link, note, table, tiles } from "../lib/widgets.js";
+import { action, badge, bar, busy, card, controls, empty, facts, heading, itemHeading, link, note, table, tiles } from "../lib/widgets.js";
 
 const FORMATS = ["csv", "xlsx", "jsonl", "parquet"];
 const GROUPED_ERRORS = 500;
@@ -86,7 +86,7 @@ export function batchPage({ root, id, query, signal }) {
     ]);
     counted = { failed, errors };
     update(root,
-      heading(nameOf(batch), stateOf(batch),
+      itemHeading("batches", t("Batches"), nameOf(batch), stateOf(batch),
         failed > 0 && action(t("Replay failed rows"), `${path}/replay`),
         !batch.finished && batch.state === "sealed" && controls(path, batch.paused)),
       card(null, bar(batch.ended, batch.rows), facts(

@@ -6,7 +6,7 @@ import { number, pairs, shortened } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
-import { action, badge, card, empty, facts, heading, link, table } from "../lib/widgets.js";
+import { action, badge, card, empty, facts, heading, itemHeading, link, table } from "../lib/widgets.js";
 
 const setting = ({ workflow, actions, params }) => `${workflow || actions.join(" → ")} ${pairs(params)}`;
 
@@ -35,7 +35,7 @@ export function goalPage({ root, id, signal }) {
         { formatX: (cycle) => t("Cycle {0}", cycle), otherwise: t("Nothing has been measured yet.") });
     const toggle = goal.state === "paused" ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`);
     update(root,
-      heading(shortened(goal.desc), goal.state, !goal.done && toggle),
+      itemHeading("goals", t("Goals"), shortened(goal.desc), goal.state, !goal.done && toggle),
       card(null, facts(
         [t("Metric"), goal.metric],
         [t("Target"), goal.target],

@@ -20,7 +20,8 @@ export const workerList = (page) =>
     ["CPU", (worker) => percent(worker.cpu), "number"],
     [t("Memory"), (worker) => percent(worker.memory), "number"],
     ["GPU", (worker) => percent(worker.gpu), "number"],
-    [t("Labels"), (worker) => pairs(worker.labels), "text"],
+    [t("Handlers"), (worker) => worker.handlers.join(", "), "text"],
+    [t("Labels"), (worker) => pairs(worker.labels)],
     [t("Heartbeat"), (worker) => moment(worker.heartbeat_at)],
     ["", (worker) => worker.state === "active" && action(t("Drain"), `/workers/${encodeURIComponent(worker.id)}/drain`, { question: t("Stop this worker once its tasks have finished?") })],
   ], empty(t("No remote workers"), t("Tasks run on the server itself. “wsaios worker start” adds a worker to a remote lane.")));

@@ -6,10 +6,10 @@ import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { graph, timeline } from "../lib/run_diagrams.js";
-import { action, badge, busy, card, controls, empty, facts, failureCard, heading, link, note, table } from "../lib/widgets.js";
+import { action, badge, busy, card, controls, empty, facts, failureCard, heading, itemHeading, link, note, table } from "../lib/widgets.js";
 
 const STATES = ["running", "paused", "cancelling", "succeeded", "failed", "cancelled"];
-const lengthOf = (run) => duration(secondsBetween(run.created_at, run.ended_at));
+const lengthOf = (run) => duration(secondsBetween(run.created_at, run.ended_at ?? Date.now()));
 const childLinks = (step) => h("div", { class: "links" }, step.children.map((id) => link("runs", id)));
 
 export const runList = (page) =>
@@ -18,9 +18,9 @@ export const runList = (page) =>
     path: "/runs",
     filters: [["state", t("State"), STATES], ["workflow", t("Workflow")], ["tenant", t("Tenant")]],
     columns: [
-      [t("Run"), (run) => link("runs", run.id)],
+      [t("Workflow"), (run) => link("runs", run.id, run.workflow)],
       [t("State"), (run) => badge(run.state)],
-      [t("Workflow"), (run) => run.workflow],
+      [t("Run"), (run) => run.id, "id"],
       [t("Tenant"), (run) => run.tenant],
       [t("Submitted"), (run) => moment(run.created_at)],
       [t("Duration"), lengthOf, "number"],
@@ -49,12 +49,12 @@ export function runPage({ root, id, signal }) {
     const steps = await items(`${path}/steps`);
     const actions = run.ended_at ? run.state !== "succeeded" && action(t("Retry"), `${path}/retry`) : controls(path, run.state === "paused");
     update(root,
-      heading(run.workflow, run.state, actions),
+      itemHeading("runs", t("Workflow runs"), run.workflow, run.state, actions),
       card(null, facts(
         [t("Run"), run.id],
         [t("Tenant"), run.tenant],
         [t("Submitted"), moment(run.created_at)],
-        [t("Duration"), run.ended_at && lengthOf(run)],
+        [t("Duration"), lengthOf(run)],
         [t("Retries"), run.tries],
         [t("Input"), shortened(text(run.input))])),
       h("div", {}, steps.filter((step) => step.state === "waiting").map((step) => approval(run, step))),

@@ -5,7 +5,7 @@ import { duration, failure, moment, number, percent, secondsBetween, shortened, 
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
-import { action, badge, card, controls, empty, facts, failureCard, heading, link, table } from "../lib/widgets.js";
+import { action, badge, card, controls, empty, facts, failureCard, heading, itemHeading, link, table } from "../lib/widgets.js";
 
 const STATES = ["pending", "ready", "running", "retrying", "paused", "succeeded", "failed", "cancelled", "expired", "lost"];
 const latency = (task) => duration(secondsBetween(task.accepted_at, task.ended_at));
@@ -58,7 +58,7 @@ export function taskPage({ root, id, signal }) {
     const succeeded = task.state === "succeeded";
     const actions = task.ended_at ? !succeeded && action(t("Replay"), `${path}/replay`) : controls(path, task.state === "paused");
     update(root,
-      heading(task.id, task.state, actions),
+      itemHeading("tasks", t("Tasks"), task.id, task.state, actions),
       card(null, taskFacts(task)),
       why && whyCard(why),
       succeeded && card(t("Result"), h("pre", {}, shortened(text(task.result, 2), 100_000))),
