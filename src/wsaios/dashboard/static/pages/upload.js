@@ -7,9 +7,9 @@ import { noModels } from "./resources.js";
 
 export async function uploadPage({ root, query }) {
   const models = await items("/models");
-  // The first model is preselected, and an embedding model would answer a prompt with numbers.
-  const answers = (model) => Boolean(model.schema.properties?.prompt);
-  models.sort((a, b) => answers(b) - answers(a));
+  // The first model is preselected, and the built-in embedding model would answer a prompt with numbers.
+  const builtIn = (model) => model.name === "all-MiniLM-L6-v2";
+  models.sort((a, b) => builtIn(a) - builtIn(b));
   root.append(heading(t("New batch")));
   if (!models.length) return root.append(h("section", { class: "card" }, noModels()));
   const onsubmit = busy(async () => {
