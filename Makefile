@@ -69,6 +69,7 @@ test-setup: setup
 	@tools/postgres.sh
 	@tools/redis.sh
 	@tools/etcd.sh
+	@tools/mosquitto.sh
 	@tools/grpcurl.sh $(VENV)
 # Tests start many processes. If Python may not write bytecode, each would compile the package again.
 	@$(PY) -m compileall -q src tests benchmarks

@@ -49,7 +49,7 @@ def _lines(found: "ClusterStatus") -> list[str]:
             each.id,
             roles.get(each.id, "replaced" if each.role == "leader" else each.role),
             each.health,
-            each.address,
+            ",".join(filter(None, (each.address, *each.other_addresses))),
             _checks(each, found.members),
         )
         for each in found.members

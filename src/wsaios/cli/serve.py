@@ -107,11 +107,16 @@ def serve(  # noqa: C901  # one argument for each option
             server = Server(scheduler)
             await scheduler.watch_config()
             listeners: list[run.Listener] = [HttpListener(server, host, port, tls)]
-            _advertise(scheduler, advertise, listeners[0].address)
             if grpc_port is not None:
                 from wsaios.server.grpc import GrpcListener
 
                 listeners.append(GrpcListener(server, host, grpc_port, tls))
+            configured = scheduler._models.config  # noqa: SLF001  # not part of the public API
+            if configured.mqtt is not None:
+                from wsaios.server.mqtt import MqttListener
+
+                listeners.append(MqttListener(server, configured.mqtt, configured.folder))
+            _advertise(scheduler, advertise, [listener.address for listener in listeners])
 
             async def started() -> None:
                 if watch is not None:
@@ -129,14 +134,15 @@ def serve(  # noqa: C901  # one argument for each option
         run_loop(main())
 
 
-def _advertise(scheduler: "Scheduler", given: str | None, served: str) -> None:
+def _advertise(scheduler: "Scheduler", given: str | None, served: list[str]) -> None:
     from wsaios.config.cluster import check_url
 
     membership = scheduler._membership  # noqa: SLF001  # not part of the public API
     if membership is not None:
         # Other machines cannot connect to the address that stands for all interfaces.
-        own = re.sub(r"(?<=//)(0\.0\.0\.0|\[::\]|)(?=:)", socket.gethostname(), served)
+        own, *others = (re.sub(r"(?<=//)(0\.0\.0\.0|\[::\]|)(?=:)", socket.gethostname(), each) for each in served)
         membership.address = check_url("--advertise", given or own)
+        membership.other_addresses = tuple(others)
     elif given is not None:
         raise InvalidInput("--advertise", "needs a [cluster] table in the configuration file")
 

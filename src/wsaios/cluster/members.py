@@ -20,6 +20,7 @@ class Member(msgspec.Struct, frozen=True):
         address: the URL of its service, if it has one.
         epoch: the ledger's epoch if it is the leader, else 0.
         checks: why each other member fails this one's health checks, or an empty string if it passes them.
+        other_addresses: the URLs of its gRPC service and its MQTT broker, if it has them.
     """
 
     id: str
@@ -28,6 +29,7 @@ class Member(msgspec.Struct, frozen=True):
     address: str | None = None
     epoch: int = 0
     checks: dict[str, str] = {}
+    other_addresses: tuple[str, ...] = ()
 
 
 def prefix_of(cluster: str) -> str:

@@ -30,11 +30,13 @@ class Membership:
 
     Attributes:
         address: the URL of the scheduler's service, if it has one.
+        other_addresses: the URLs of its other protocols.
     """
 
     def __init__(self, config: ClusterConfig, describe: Callable[[], tuple[Role, Health, int]], log: Log) -> None:
         """Prepare, without connecting. `describe` returns the scheduler's current role, health and epoch."""
         self.address: str | None = None
+        self.other_addresses: tuple[str, ...] = ()
         self._config = config
         self._credentials = read_credentials(config.etcd)
         self._checker = Checker(config.health, self._targets, self._health_changed)
@@ -100,7 +102,8 @@ class Membership:
                         self._lease, stored = await etcd.grant(self._config.lease_s), None
                     renew_at_s = now_s + self._config.lease_s / _RENEWALS_PER_LEASE
                 role, health, epoch = self._describe()
-                member = Member(self._id, role, health, self.address, epoch, dict(self._checker.verdicts))
+                checks = dict(self._checker.verdicts)
+                member = Member(self._id, role, health, self.address, epoch, checks, self.other_addresses)
                 if member != stored:
                     await etcd.put(key, msgspec.json.encode(member), self._lease)
                     stored = member

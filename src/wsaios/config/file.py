@@ -16,6 +16,7 @@ from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
+from wsaios.config.mqtt import MqttConfig, mqtt_config
 from wsaios.config.plugins import PluginsConfig, plugins_config
 from wsaios.config.scheduling import PolicyConfig, limits_config, policy_config, rules_config
 from wsaios.config.traces import TracesConfig, traces_config
@@ -51,6 +52,7 @@ class Config(msgspec.Struct, frozen=True):
     rules: tuple[object, ...] = ()
     file_name: str = FILE_NAME
     document: dict[str, Any] = {}
+    mqtt: MqttConfig | None = None
 
     @property
     def file(self) -> Path:
@@ -128,5 +130,6 @@ _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
     "traces": traces_config,
     "alerts": alerts_config,
     "anomalies": anomalies_config,
+    "mqtt": mqtt_config,
 }
 """The parser of each top-level table. Each is a field of `Config`."""

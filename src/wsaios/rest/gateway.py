@@ -11,6 +11,7 @@ from wsaios.access.gate import Access
 from wsaios.api.catalog import Catalog
 from wsaios.api.online import OnlineCalls
 from wsaios.api.updates import FeedSource
+from wsaios.config.mqtt import MqttConfig
 from wsaios.planning.inputs.mapping import ColumnMapping
 from wsaios.rest.input_ids import InputIds
 from wsaios.rest.openai_jobs.runner import BatchRunner
@@ -81,6 +82,14 @@ class Waits:
             limit.reschedule(0)
 
 
+@dataclass
+class Protocols:
+    """What the process serves beside HTTP: its gRPC address, and the broker from which it takes messages."""
+
+    grpc: str | None = None
+    mqtt: MqttConfig | None = None
+
+
 @dataclass(frozen=True)
 class Gateway:
     """The collaborators of all routes. The scheduler itself is reachable only through a guard from `access`.
@@ -89,6 +98,7 @@ class Gateway:
         role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
         online_wait_s: Returns how long an online call of a model's handler may wait to start.
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
+        model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
 
@@ -104,4 +114,6 @@ class Gateway:
     openai: BatchRunner
     endpoint_health: Callable[[str], list[str]]
     input_ids: InputIds
+    model_api: Callable[[str], str]
     waits: Waits = field(default_factory=Waits)
+    protocols: Protocols = field(default_factory=Protocols)

@@ -18,7 +18,7 @@ from wsaios.scheduler.runtime.change_feed import ChangeFeed
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.reload.follower import checked_setting
-from wsaios.server.models import online_wait_s, prepare_models
+from wsaios.server.models import model_api, online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
 from wsaios.server.tables import UploadedRows, write_table
 
@@ -64,6 +64,7 @@ class Server:
             input_ids=InputIds(responder),
             log=wiring.log,
             endpoint_health=scheduler._models.endpoint_health,
+            model_api=partial(model_api, scheduler),
             online=OnlineCalls(self._chunk_queues, responder),
             online_wait_s=partial(online_wait_s, scheduler),
             openai=BatchRunner(responder, access, wiring.log, wiring.settings.limits.payload_bytes),

@@ -46,7 +46,7 @@ class GrpcListener:
         except (OSError, RuntimeError) as error:
             reason = getattr(error, "strerror", None) or str(error)
             raise InvalidInput("--grpc-port", f"cannot listen on {shown}:{port}: {reason}") from error
-        self.address = f"{'grpcs' if tls else 'grpc'}://{shown}:{port}"
+        self.address = gateway.protocols.grpc = f"{'grpcs' if tls else 'grpc'}://{shown}:{port}"
 
     @asynccontextmanager
     async def listening(self) -> AsyncIterator[None]:

@@ -41,6 +41,12 @@ def _reserved_share(name: str, model: ServedModel) -> float:
     return reserved / model.running
 
 
+def model_api(scheduler: Scheduler, name: str) -> str:
+    """Return which of OpenAI's APIs a model has."""
+    model = scheduler._models.served.get(name)
+    return "chat" if model is None else model.backend.api
+
+
 def online_wait_s(scheduler: Scheduler, handler: str) -> float:
     """Return how long an online call of a model's handler may wait to start."""
     model = scheduler._models.served.get(handler.removeprefix(MODEL))

@@ -23,14 +23,16 @@ NO_LANE: Final = "(none)"
 _BOUNDS: Final = (*(str(float(bound)) for bound in BOUNDS_S), "+Inf")
 
 
-def scheduler_text(gauges: Gauges, counts: Counts, hooks: HookCounts | None = None) -> bytes:
+def scheduler_text(
+    gauges: Gauges, counts: Counts, hooks: HookCounts | None = None, others: Iterable[Metric] = ()
+) -> bytes:
     """Return the metrics of a scheduler."""
     # `rate` misses the first increase of a series that does not start at 0.
     for handler in gauges.handlers:
         counts.label(handler)
     for lane in gauges.lanes:
         counts.waits.setdefault(lane, Histogram())
-    return _text([*_load(gauges), *_totals(counts), *_hooks(hooks or {})])
+    return _text([*_load(gauges), *_totals(counts), *_hooks(hooks or {}), *others])
 
 
 def worker_text(lane: str, load: LaneLoad, attempts: Mapping[str, int], *, connected: bool) -> bytes:
@@ -40,6 +42,14 @@ def worker_text(lane: str, load: LaneLoad, attempts: Mapping[str, int], *, conne
     for outcome, count in attempts.items():
         outcomes.add_metric([lane, outcome], count)
     return _text([*_slots({lane: load}), heard, outcomes])
+
+
+def mqtt_metrics(counts: Mapping[str, int], *, connected: bool) -> list[Metric]:
+    """Return the metrics of the MQTT subscriber. `counts` has the number of messages by outcome."""
+    messages = CounterMetricFamily("wsaios_mqtt_messages", "Messages from the MQTT broker.", labels=["outcome"])
+    for outcome, count in counts.items():
+        messages.add_metric([outcome], count)
+    return [messages, GaugeMetricFamily("wsaios_mqtt_connected", "1 while subscribed to the broker.", int(connected))]
 
 
 def _load(gauges: Gauges) -> Iterator[Metric]:

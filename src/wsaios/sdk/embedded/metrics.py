@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import AsyncExitStack
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -23,6 +24,8 @@ class Metrics:
         self._desired_replicas = desired_replicas
         self.home = home
         self.ports = AsyncExitStack()
+        self.others: list[Callable[[], list[Any]]] = []
+        """Each returns further metric families."""
         self._counts = Counts()
         self._reader = GaugeReader(wiring.loop, wiring.reads, wiring.reader.call, wiring.service.workers)
         wiring.loop.recorders.add(self._counts)
@@ -31,7 +34,7 @@ class Metrics:
     async def scrape(self) -> bytes:
         """Return the metrics in Prometheus's text format."""
         gauges = replace(await self._reader.gauges(), desired_replicas=self._desired_replicas())
-        return scheduler_text(gauges, self._counts, self._hooks)
+        return scheduler_text(gauges, self._counts, self._hooks, [each for read in self.others for each in read()])
 
     async def serve(self, host: str, port: int) -> str:
         """Serve the metrics until `ports` is closed, and return their URL."""

@@ -1,0 +1,1 @@
+"""Takes tasks, runs and events from an MQTT broker, and maps them onto requests."""
