@@ -108,6 +108,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "create_key": ({"tenant": tenant, "role": "admin"}, {403}),
         "flush": (None, {204}),
         "list_alerts": (None, {403}),
+        "list_config_versions": (None, {403}),
         "list_workers": (None, {403}),
         "drain_worker": (None, {403}),
         **{
