@@ -66,3 +66,8 @@ def rabbitmq(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RabbitServer]
     """A RabbitMQ server, one for all tests of this process, since it is slow to start."""
     with served_rabbitmq(tmp_path_factory.mktemp("rabbitmq")) as server:
         yield server
+
+
+def pytest_make_parametrize_id(val, argname):
+    """Keep bytes out of test ids. An archive holds the time, and xdist's workers must collect the same ids."""
+    return argname if isinstance(val, bytes) else None
