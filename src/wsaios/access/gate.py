@@ -1,5 +1,6 @@
 """`Access`: what a server calls for each request, to authenticate it, limit its rate and get its guard."""
 
+import asyncio
 import hmac
 import os
 import time
@@ -127,6 +128,16 @@ class Access:
     def enforcing_quotas(self) -> AbstractAsyncContextManager[None]:
         """Return a block during which the goals of a tenant are paused when its quota is used up."""
         return enforcing(self._responder, self._quotas)
+
+    async def check_child(self, tenant: str, depth: int) -> None:
+        """Raise `QuotaExceeded` if the tenant may not start a child run at this depth, from 1.
+
+        A run's own children are as many as its steps, which may exceed `waiting`. Those below them multiply.
+        """
+        if depth == 1:
+            await self._quotas.check_usage(tenant)
+        else:
+            await self._quotas.charge(tenant, 1, 0, asyncio.sleep, 0)  # the caller starts the run itself
 
     async def ensure_key(self) -> str | None:
         """Create and return a global admin's key if no credential could be accepted otherwise."""

@@ -1,7 +1,7 @@
 """The built-in handlers of the workflow steps `command` and `workflow`."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from wsaios.engines.invoke.context import Context
@@ -11,7 +11,7 @@ from wsaios.engines.program import run_program
 from wsaios.kernel.errors import CallerError, NotRunning, RunFailed, UnknownRun, UnknownWorkflow
 from wsaios.kernel.ids import decode
 from wsaios.kernel.run import Published, Run
-from wsaios.kernel.task import COMMAND_HANDLER, WORKFLOW_HANDLER
+from wsaios.kernel.task import COMMAND_HANDLER, DEFAULT_TENANT, WORKFLOW_HANDLER
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.trace_context import continued
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
@@ -34,6 +34,8 @@ class StepHandlers:
     def __init__(self, workflows: WorkflowService, lifecycle: Lifecycle) -> None:
         self._lifecycle = lifecycle
         self._workflows = workflows
+        self.check_quotas: Callable[[str, int], Awaitable[None]] | None = None
+        """Raises `QuotaExceeded` if a tenant has no room for a child at this depth, from 1. A server sets it."""
 
     def by_name(self) -> dict[str, tuple[Callable[..., Any], dict[str, Any]]]:
         """Return each handler with its options."""
@@ -91,6 +93,9 @@ class StepHandlers:
             ancestor = await self._workflows.run_of_task(ancestor.id)
         if len(names) - 1 > MAX_NESTING:
             raise ChildFailed(f"child workflows are nested more than {MAX_NESTING} levels deep: {' → '.join(names)}")
+        # A local run of the default tenant has no quota.
+        if self.check_quotas and (parent.tenant != DEFAULT_TENANT or ":" in parent.name):
+            await self.check_quotas(parent.tenant, len(names) - 1)
         options = continued({"tenant": parent.tenant, "priority": parent.priority})
         await self._workflows.start(await self._plan(parent, name, version), values, options, child_of=number)
 

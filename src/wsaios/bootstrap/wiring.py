@@ -14,6 +14,7 @@ from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.ledgers import LazyReads, ledger_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings, callback_keys, check_settings
+from wsaios.bootstrap.step_handlers import StepHandlers
 from wsaios.components.goals import GoalQueue
 from wsaios.components.optimizer import ParamOptimizer
 from wsaios.components.relations import RelationStore
@@ -134,6 +135,7 @@ class Wiring:
         self.service.goals.queue = self.components.goals
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.lifecycle = Lifecycle(self.loop, engine, reader, self.pruning, settings.grace_s)
+        self.step_handlers = StepHandlers(self.service.workflows, self.lifecycle)
         self._missing_handlers = MissingHandlerLog(self.loop, self.log)
         self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
         self._rng = random.Random()  # noqa: S311  # used for jitter, not for secrets

@@ -100,6 +100,9 @@ async def run_program(
     Raises:
         OSError, ValueError: the program cannot be started.
     """
+    # uvloop would cut the text off there.
+    if any("\0" in text for text in (*argv, *(env or {}).values(), str(cwd))):
+        raise ValueError("an argument, a variable or the folder contains a null byte")
     process = _Process(stdin, max_output_bytes)
     starting = asyncio.ensure_future(
         asyncio.get_running_loop().subprocess_exec(

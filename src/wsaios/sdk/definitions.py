@@ -7,7 +7,6 @@ from typing import Any, Protocol
 
 import msgspec
 
-from wsaios.bootstrap.step_handlers import StepHandlers
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
@@ -82,7 +81,7 @@ def register_plan_handlers(scheduler: HasHandlers, known: Specs, plan: WorkflowP
     """Register every handler that a plan calls; see `register_handlers`."""
     names = dict.fromkeys(each for step in plan.steps for each in (handler_of(step), *step.then))
     wiring = scheduler._wiring  # noqa: SLF001
-    for name, (function, options) in StepHandlers(wiring.service.workflows, wiring.lifecycle).by_name().items():
+    for name, (function, options) in wiring.step_handlers.by_name().items():
         if name in names and name not in known:
             scheduler.add_handler(name, function, **options)
             known[name] = msgspec.structs.replace(known[name], implicit=True)

@@ -54,6 +54,7 @@ class Server:
         responder, wiring = GatewayResponder(scheduler), scheduler._wiring
         access = Access(responder, scheduler._specs, config=scheduler._models.config.access)
         scheduler._config.follower.parts.append(checked_setting(lambda _: None, access.set_quotas, "access"))
+        wiring.step_handlers.check_quotas = access.check_child
         self.gateway = Gateway(
             access=access,
             catalog=catalog,

@@ -127,6 +127,10 @@ def test_a_local_definition_can_be_started_by_name_and_its_input_stays_text(serv
         assert json.loads(caller.get(caller.start("greet", who=text).instance_id).result_json) == f"{text}\n"
 
 
+def test_an_argument_is_not_cut_off_at_a_null_byte(served):
+    assert "null byte" in run(served.http, workflow="greet", input={"who": "a\0b"})["failure"]["message"]
+
+
 def test_a_child_is_the_tenants_own_workflow_or_a_shared_one(served):
     acme, other = (served.client(served.new_key(name, "operator")) for name in ("acme", "other"))
     ok(acme.post("/workflows", json=constant("greet", "acme's") | {"input": {"who": {}}}), 201)
