@@ -176,3 +176,17 @@ async def test_the_fallback_model_answers_until_the_recovery(site):
     assert await ask() == "small"
     await site.recover(scheduler)
     assert await ask() == "large"
+
+
+async def test_the_fallback_gets_the_system_message_of_the_model_that_was_asked(site):
+    class Echo:
+        async def generate(self, inputs):
+            return [f"{each.messages[0]['content']} {each.params['size']}" for each in inputs]
+
+    scheduler = site.make(DEGRADE + 'fallback_models = { large = "small" }')
+    scheduler.add_model("large", Echo(), system="Translate.", params={"size": "large"})
+    scheduler.add_model("small", Echo(), system="Classify.", params={"size": "small"})
+    await scheduler.start()
+    await site.degrade(scheduler)
+    assert await (await scheduler.submit("model/large", {"prompt": "tea"})).result() == "Translate. small"
+    assert await (await scheduler.submit("model/small", {"prompt": "tea"})).result() == "Classify. small"

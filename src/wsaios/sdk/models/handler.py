@@ -79,31 +79,37 @@ class ServedModel:
         """Whether the model computes vectors rather than texts."""
         return self.backend.api == "embeddings"
 
-    def input_of(self, row: object) -> ModelInput:
-        """Return the input for a task's arguments. Raises `InvalidInput` if they are not valid."""
-        config = self.config
+    def input_of(self, row: object, asked: ModelConfig | None = None) -> ModelInput:
+        """Return the input for a task's arguments. Raises `InvalidInput` if they are not valid.
+
+        A fallback takes the system message and the schema from `asked`, the model in whose place it answers, since
+        they define the task. It keeps its own parameters, since it may not accept those of another model.
+        """
+        config, params = asked or self.config, self.config.params
         if is_request(row):
-            return request_input(row, system=config.system, params=config.params)
-        return model_input(row, embeds=self.embeds, system=config.system, params=config.params, schema=config.schema)
+            return request_input(row, system=config.system, params=params)
+        return model_input(row, embeds=self.embeds, system=config.system, params=params, schema=config.schema)
 
     async def __call__(self, rows: list[object], context: Context) -> list[Any]:
         """Return the text, the vector or the error of each row."""
-        self.calls += 1
+        model = self.fallback or self
+        # Neither may be unloaded before the call ends.
+        for each in {self, model}:
+            each.calls += 1
         try:
-            return await self._results(rows, context)
+            return await model._results(rows, context, self.config)  # noqa: SLF001  # the same class
         finally:
-            self.calls -= 1
+            for each in {self, model}:
+                each.calls -= 1
 
-    async def _results(self, rows: list[object], context: Context) -> list[Any]:
-        if self.fallback is not None:
-            return await self.fallback(rows, context)
+    async def _results(self, rows: list[object], context: Context, asked: ModelConfig) -> list[Any]:
         if isinstance(self.backend, TransformersBackend) and not self.backend.found:
             try:
                 await asyncio.to_thread(self.backend.find)
             except OperatorError as error:
                 return [error] * len(rows)
         online = OnlineRows(rows, context, self.name)
-        checked = [self._checked(row, at, once=context.at_most_once) for at, row in enumerate(online.rows)]
+        checked = [self._checked(row, at, asked, once=context.at_most_once) for at, row in enumerate(online.rows)]
         inputs = [each for each in checked if isinstance(each, ModelInput)]
         if not inputs:
             return checked
@@ -144,9 +150,9 @@ class ServedModel:
         self.limits.observe(inputs, outputs)
         return outputs
 
-    def _checked(self, row: object, at: int, *, once: bool) -> ModelInput | Unfit:
+    def _checked(self, row: object, at: int, asked: ModelConfig, *, once: bool) -> ModelInput | Unfit:
         try:
-            given = self.input_of(row)
+            given = self.input_of(row, asked)
         except (InvalidInput, MissingExtra) as error:
             return Unfit(str(error))
         return msgspec.structs.replace(given, at_most_once=once, row=at) if once or at else given
