@@ -2,8 +2,9 @@
 
 import math
 from collections import defaultdict
-from collections.abc import Mapping
-from datetime import UTC, datetime
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime, timedelta
+from functools import cache, partial
 from pathlib import Path
 from typing import Final
 
@@ -12,6 +13,7 @@ import msgspec
 
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.monitor.anomalies.series import Series
+from wsaios.planning.inputs.dates import date_parts, parse_datetime
 from wsaios.planning.inputs.mapping import missing_column
 from wsaios.planning.inputs.numbers import plain_number
 from wsaios.tables.table import Table
@@ -22,6 +24,10 @@ _MAX_POINTS: Final = 1_000_000
 _MAX_VALUE: Final = 1e100
 """Sums of values up to this size cannot overflow. Larger ones count as missing, like NaN and infinity."""
 _TIMEOUT_S: Final = 120.0
+_MONTHS: Final = 12
+_EXCEL_EPOCH: Final = datetime(1899, 12, 30, tzinfo=UTC)
+_EXCEL_DAYS: Final = (36_526, 55_153)
+"""The years 2000 to 2050. As Unix seconds, these would be five hours of 1 January 1970."""
 
 
 class _Result(msgspec.Struct):
@@ -40,20 +46,24 @@ class _Answer(msgspec.Struct):
 
 
 def read_table(path: Path, time_column: str, value_column: str) -> Series:
-    """Read a series in any order, skipping empty values. Times are ISO 8601 (UTC by default) or Unix seconds.
+    """Read a series in any order, skipping empty values. Times are dates (UTC by default) or Unix seconds.
 
     Raises:
         InputError: the file cannot be read, or a row is wrong.
     """
     name = str(path)
     table, points = Table(path, name, wanted=(time_column, value_column)), []
+    day_first = cache(partial(_is_day_first, table, time_column))
+    excel = cache(partial(_has_excel_days, table, time_column))
     for row in table.rows():
         for column in (time_column, value_column):
             if column not in row.values:
                 raise missing_column(row, column, name, "; name the columns with --time-column and --value-column")
         when, cell = row.values[time_column], row.values[value_column]
         try:
-            at = _time(str(when).strip())
+            at = _time(str(when).strip(), table, day_first, excel)
+        except InputError:
+            raise
         except (ValueError, OverflowError, OSError):
             raise InputError(name, row.place, f"{when!r} is not an ISO 8601 time or Unix seconds") from None
         try:
@@ -111,11 +121,38 @@ def _name(metric: Mapping[str, str]) -> str:
     return metric.get("__name__", "") + (f"{{{labels}}}" if labels else "")
 
 
-def _time(text: str) -> datetime:
+def _is_day_first(table: Table, column: str) -> bool:
+    dates = [date_parts(str(row.values.get(column)).strip()) for row in table.rows()]
+    day_first, month_first = (any(int(each.get(part, 0)) > _MONTHS for each in dates) for part in ("first", "second"))
+    if day_first == month_first:
+        raise InputError(table.name, "", "the day or the month may come first; write dates as in 2026-03-02 09:00")
+    return day_first
+
+
+def _has_excel_days(table: Table, column: str) -> bool:
     try:
-        return datetime.fromtimestamp(float(text), UTC)
+        return all(
+            _EXCEL_DAYS[0] <= _number(str(row.values.get(column)), table) < _EXCEL_DAYS[1] for row in table.rows()
+        )
     except ValueError:
-        at = datetime.fromisoformat(text)
+        return False
+
+
+def _number(text: str, table: Table) -> float:
+    return float(plain_number(text, decimal_comma=table.decimal_comma and "," in text))
+
+
+def _time(text: str, table: Table, day_first: Callable[[], bool], excel: Callable[[], bool]) -> datetime:
+    try:
+        number = _number(text, table)
+    except ValueError:
+        at = parse_datetime(text, lambda *_: day_first())
+        if at is None:
+            raise
+    else:
+        at = (
+            _EXCEL_EPOCH + timedelta(seconds=round(number * 86_400)) if excel() else datetime.fromtimestamp(number, UTC)
+        )
     return at.astimezone(UTC) if at.tzinfo else at.replace(tzinfo=UTC)
 
 
