@@ -43,6 +43,9 @@ async def test_an_alert_survives_a_restart_and_resolves_by_itself(site, url, cap
     site.gate.set()
     found = await alerts_when(second, lambda found: not found.active)
     assert [(each.id, each.state) for each in found.history] == [(alert.id, "resolved")]
+    line = await until(lambda: [each for each in capsys.readouterr().err.splitlines() if "alert resolved" in each])
+    assert "lasted_s=" in line[0]
+    assert alert.message not in line[0]
 
 
 async def test_a_standby_lists_the_leaders_alerts_and_raises_none(site, postgres):

@@ -205,3 +205,12 @@ async def test_a_service_reloads_at_sighup_and_never_applies_over_http(tmp_path)
             pytest.raises(wsaios.errors.Forbidden, match="not available over the network"),
         ):
             client._send(wsaios.api.requests.ApplyConfig(b"{}", "", ""))
+
+
+async def test_apply_says_that_it_does_not_change_a_secret():
+    write(model("a") + 'options.token = "old"\n')
+    write(model("a") + 'options.token = "new"\n', "next.toml")
+    write(limit(1), "plain.toml")
+    async with watching():
+        assert "secrets were not sent" in (await command("config", "apply", "next.toml")).stderr
+        assert "secrets" not in (await command("config", "apply", "plain.toml")).stderr

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -122,3 +123,15 @@ async def test_the_command_reports_the_outcome_and_works_without_a_scheduler(sch
     async with scheduler_with_handlers() as second:
         await reaches(second, "canary")
         assert "v1 -> v3: canary; 10%" in (await command("workflow", "rollout-status", "report")).stdout
+
+
+async def test_ctrl_c_says_that_the_rollout_continues(scheduler, monkeypatch):
+    def interrupt(_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("wsaios.cli.workflow.rollout.time", SimpleNamespace(sleep=interrupt))
+    Path("new.json").write_text(json.dumps(flow("new")))
+    stopped = await command("workflow", "rollout", "new.json")
+    assert stopped.exit_code == 130
+    assert "the rollout continues: wsaios workflow rollout-status report" in stopped.stderr
+    await reaches(scheduler, "canary")

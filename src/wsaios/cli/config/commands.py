@@ -11,6 +11,7 @@ from wsaios.cli.connect import open_client
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.options import JsonOption, LedgerOption, LimitOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines, printable, table
+from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -123,8 +124,11 @@ def _apply(client: "Client", document: dict[str, Any], note: str, *, as_json: bo
     from wsaios.sdk.identifiers import user
 
     before = next(iter(_versions(client, 0, 1)), None)
-    content = msgspec.json.encode(redacted(document))
+    public = redacted(document)
+    content = msgspec.json.encode(public)
     now = client._send(ApplyConfig(content, storable(f"{user()}@{socket.gethostname()}"), storable(note)))
+    if public != document:
+        print_stderr("the file's secrets were not sent; to change one, edit each node's own file")
     if as_json:
         print_json(plain(now))
         return

@@ -1,12 +1,13 @@
 """``wsaios workflow rollout``: try a new version on a share of the runs, then promote it or roll it back."""
 
 import time
+from shlex import quote
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from wsaios.cli.connect import open_client
-from wsaios.cli.exit_codes import SOME_FAILED
+from wsaios.cli.exit_codes import INTERRUPTED, SOME_FAILED
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
@@ -70,11 +71,16 @@ def rollout(
         if live_owner(ledger) is None:
             print_stderr("no scheduler is running on this ledger; the rollout continues when one starts")
         shown = ""
-        while not (detach or now.ended):
-            if _line(now) != shown:
-                print_stderr(shown := _line(now))
-            time.sleep(_POLL_S)
-            now = client.rollout_status(now.name) or now
+        try:
+            while not (detach or now.ended):
+                if _line(now) != shown:
+                    print_stderr(shown := _line(now))
+                time.sleep(_POLL_S)
+                now = client.rollout_status(now.name) or now
+        except KeyboardInterrupt:
+            hint = printable(f"wsaios workflow rollout-status {quote(now.name)}")
+            print_stderr(f"\nstopped watching; the rollout continues: {hint}")
+            raise typer.Exit(INTERRUPTED) from None
         _show(now, as_json=as_json)
     if now.ended and now.state != "promoted":
         raise typer.Exit(SOME_FAILED)

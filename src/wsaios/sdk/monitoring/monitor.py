@@ -252,7 +252,13 @@ class Monitor:
 
     def _announce(self, event: str, alert: Alert) -> None:
         write = self._wiring.log.error if event == "alert.degraded" else self._wiring.log.warning
-        write(event.replace(".", " "), alert=alert.name, subject=alert.subject, id=alert.id, reason=alert.message)
+        # The message describes the moment at which the alert fired, so it is no longer true of a resolved one.
+        detail: dict[str, object] = (
+            {"reason": alert.message}
+            if alert.resolved_at is None
+            else {"lasted_s": round((alert.resolved_at - alert.fired_at).total_seconds())}
+        )
+        write(event.replace(".", " "), alert=alert.name, subject=alert.subject, id=alert.id, **detail)
         for listener in self.listeners:
             try:
                 listener(event, alert)
