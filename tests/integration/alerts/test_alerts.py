@@ -107,6 +107,14 @@ async def test_the_webhook_needs_permission_for_a_private_address(site, receiver
     assert receiver.quiet()
 
 
+@pytest.mark.parametrize("status", [404, 503])
+async def test_a_failure_is_logged_without_the_webhooks_path(site, receiver, capsys, status):
+    receiver.answers.append((status, {}))
+    await site.overload(await site.open(with_webhook(receiver)))
+    logged = await until(lambda: "could not be sent" in (text := capsys.readouterr().err) and text)
+    assert f"{receiver.server_port}/<redacted>: status {status}" in logged
+
+
 def test_a_webhook_without_a_secret_is_refused(site, receiver, monkeypatch):
     monkeypatch.delenv("WSAIOS_ALERT_SECRET")
     with pytest.raises(InvalidInput, match="WSAIOS_ALERT_SECRET must hold a secret"):

@@ -5,12 +5,14 @@ import os
 from collections.abc import Sequence
 from contextlib import aclosing
 from typing import Final
+from urllib.parse import urlsplit
 
 import msgspec
 
 from wsaios.bootstrap.settings import allows_private
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.alerts import WebhookConfig
+from wsaios.config.redaction import REDACTED
 from wsaios.engines.callback import TIMEOUT_S, keys_of, signed
 from wsaios.kernel.alert import Alert
 from wsaios.kernel.errors import InvalidInput, WsaiosError
@@ -82,7 +84,8 @@ class Webhook:
                     await records.write([RecordChange(ALERTS, record.key, None)])
                     self._queued, retry_s = True, FIRST_RETRY_S
             except WsaiosError as error:
-                self._wiring.log.warning("an alert could not be sent yet", retry_s=retry_s, reason=str(error))
+                reason = _without_path(error, config.url)
+                self._wiring.log.warning("an alert could not be sent yet", retry_s=retry_s, reason=reason)
                 await asyncio.sleep(retry_s)
                 self._queued, retry_s = True, min(_LAST_RETRY_S, 2 * retry_s)
 
@@ -99,4 +102,11 @@ class Webhook:
         except (CallRefused, InvalidInput, StatusFailed) as error:
             if isinstance(error, StatusFailed) and not error.permanent:
                 raise
-            self._wiring.log.error("an alert could not be sent", reason=str(error))  # noqa: TRY400  # not a `logging` logger
+            reason = _without_path(error, config.url)
+            self._wiring.log.error("an alert could not be sent", reason=reason)  # noqa: TRY400  # not a `logging` logger
+
+
+def _without_path(error: Exception, url: str) -> str:
+    """Return an error's text without the path of `url`, which is the secret of a chat service's webhook."""
+    path = urlsplit(url).path
+    return str(error).replace(path, f"/{REDACTED}") if path.strip("/") else str(error)
