@@ -24,7 +24,7 @@ class Duty(Protocol):
 
 
 class Prerequisite(Protocol):
-    """State that the owner loads from the ledger before it answers other processes."""
+    """State that the owner loads from the ledger before it starts tasks or answers other processes."""
 
     async def begin(self) -> None:
         """Load it; the core is running."""
@@ -55,7 +55,13 @@ class Ownership:
             LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be opened.
         """
         self._resolver.open()
-        opening = await self._wiring.start(self._wiring.settings.who, self._declarations.specs())
+        lifecycle = self._wiring.lifecycle
+        # No task starts before everything is loaded. On PostgreSQL, the server decides when that is.
+        waits_for_server, lifecycle.waits = lifecycle.waits, True
+        try:
+            opening = await self._wiring.start(self._wiring.settings.who, self._declarations.specs())
+        finally:
+            lifecycle.waits = waits_for_server
         self.epoch = opening.epoch
         try:
             for each in self.prerequisites:
@@ -70,6 +76,8 @@ class Ownership:
                 await each.end()
             await self._wiring.stop()
             raise
+        if not waits_for_server:
+            lifecycle.go()
         for duty in self.duties:
             duty.begin()
 
