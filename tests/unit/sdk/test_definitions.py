@@ -1,6 +1,7 @@
 """What runs call is made known once; what failed is told apart, and tried again with the next run."""
 
 import asyncio
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -18,6 +19,7 @@ class Shelf:
     """Has handlers, the plans of versions and a log; what is not as it should be breaks in its own way."""
 
     def __init__(self) -> None:
+        self._wiring = SimpleNamespace(step_handlers=SimpleNamespace(by_name=dict))
         self.handlers: list[str] = []
         self.specs: dict[str, HandlerSpec] = {}
         self.told: list[tuple[str, str, str]] = []
