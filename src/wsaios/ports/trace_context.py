@@ -21,7 +21,10 @@ def current_trace() -> TraceContext | None:
     """Return the current span, if there is one."""
     # The attribute is missing while another thread imports the module.
     get_span = getattr(sys.modules.get("opentelemetry.trace"), "get_current_span", None)
-    if get_span is not None and (span := get_span().get_span_context()).is_valid:
+    # Usually the context is empty, which is quicker to find out than that it has no span.
+    if get_span is None or not sys.modules["opentelemetry.context"].get_current():
+        return _CURRENT.get()
+    if (span := get_span().get_span_context()).is_valid:
         return TraceContext(span.trace_id, span.span_id, span.trace_flags.sampled)
     return _CURRENT.get()
 

@@ -96,6 +96,8 @@ class Tracer:
 
     def _parent(self, task: int, body: Body) -> TraceContext | None:
         if body.step is None:
+            if body.traceparent is None and task * _GOLDEN & _MASK >= self._bound:
+                return None
             return self._start(task, body.accepted_us, body.traceparent)
         run, _, item = body.step
         start = self._start(run, body.accepted_us - body.elapsed_us, body.traceparent)
