@@ -96,7 +96,7 @@ class AlertsConfig(msgspec.Struct, frozen=True):
     watch_s: _Seconds = 180.0
     keep_s: Annotated[float, msgspec.Meta(ge=1, le=1e9)] = 7 * 86_400.0
     queue_length: Rule = Rule(5000)
-    # Busy workers harm nobody while the queue is short and the latency low.
+    # Busy workers do no harm while the queue is short and the latency low.
     utilization: Rule = Rule(0.85, degrades=False)
     latency: Rule = Rule(1000)
     webhook: WebhookConfig | None = None

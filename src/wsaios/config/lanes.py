@@ -55,7 +55,7 @@ class RemoteLane(msgspec.Struct, frozen=True):
     def secret(self) -> bytes:
         """Return the secret that signs messages, or nothing. Raises `InvalidInput` if `secret_env` is not set."""
         if self.ray is not None:
-            # Whoever can reach an actor can already run any code on the cluster.
+            # Anyone who can reach an actor can already run any code on the cluster.
             return b""
         found = os.environ.get(self.secret_env or SECRET_VARIABLE, "")
         if self.secret_env and not found:

@@ -43,7 +43,7 @@ class Thresholds(Source):
     """Checks every lane against the rules in `config`.
 
     A condition degrades only while work above the bulk class suffers. Otherwise a large bulk batch would be held for
-    nobody's benefit, and would cause the next degradation as soon as it was released.
+    no benefit, and would cause the next degradation as soon as it was released.
     """
 
     def __init__(self, config: AlertsConfig, firing: Iterable[Alert] = ()) -> None:
