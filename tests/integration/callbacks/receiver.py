@@ -85,8 +85,13 @@ class _Answer(http.server.BaseHTTPRequestHandler):
     server: Receiver
 
     def do_POST(self) -> None:
-        body = self.rfile.read(int(self.headers["Content-Length"])).decode()
-        told = self.server.hear({name.lower(): value for name, value in self.headers.items()}, body)
+        length = int(self.headers["Content-Length"])
+        body = self.rfile.read(length)
+        if len(body) < length:
+            # The sender was stopped between the headers and the body.
+            self.close_connection = True
+            return
+        told = self.server.hear({name.lower(): value for name, value in self.headers.items()}, body.decode())
         if told is None:
             self.send_error(401)
             return
