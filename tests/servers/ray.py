@@ -62,6 +62,8 @@ def pass_isolated(folder, *arguments, timeout_s=900):
     options = ("-q", "-x", "--tb=short", "-p", "no:cacheprovider", "--timeout", 400, "--basetemp", folder / "inside")
     done = run_isolated([sys.executable, "-m", "pytest", *options, *arguments], timeout_s)
     assert done.returncode == 0, done.stdout + done.stderr
+    # pytest also exits with 0 if every test was skipped.
+    assert " passed" in done.stdout, done.stdout
     return done.stdout
 
 

@@ -24,7 +24,7 @@ def run():
         try:
             return command.run(*arguments)
         except network.NoNamespaces as error:
-            pytest.skip(str(error))
+            lacking(str(error))
 
     yield run_or_skip
     assert not list(Path("/run/netns").glob(f"wsaios-{os.getpid()}-*"))
