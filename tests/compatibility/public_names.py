@@ -14,7 +14,15 @@ import wsaios
 
 LIST = Path(__file__).with_name("public_names.txt")
 # Imports that the manual and the demo show, although `wsaios.__all__` does not have them.
-DOCUMENTED = ("inference.models.resolve", "inference.weights.minilm_folder")
+DOCUMENTED = (
+    "inference.models.resolve",
+    "inference.weights.minilm_folder",
+    "rpc.v1.workflow_pb2.GetRequest",
+    "rpc.v1.workflow_pb2.SubmitRequest",
+    "rpc.v1.workflow_pb2_grpc.WorkflowServiceStub",
+    "search.standalone.Search",
+    "server.app.Server",
+)
 # Submodules that `wsaios` exports whole.
 MODULES = ("errors", "policies")
 
