@@ -16,9 +16,9 @@ from random import Random
 from statistics import fmean
 
 from wsaios.config.anomalies import ForecastConfig
-from wsaios.monitor.anomalies.lstm import Lstm
-from wsaios.monitor.anomalies.lstm_training import train
-from wsaios.monitor.anomalies.residuals import Forecaster, Residuals, Smoothing
+from wsaios.monitoring.anomalies.lstm import Lstm
+from wsaios.monitoring.anomalies.lstm_training import train
+from wsaios.monitoring.anomalies.residuals import Forecaster, Residuals, Smoothing
 
 DAY = 288
 """Steps of five minutes."""

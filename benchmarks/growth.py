@@ -24,7 +24,7 @@ from benchmarks.harness.machine import ROOT, Machine, machine
 from benchmarks.harness.processes import BenchmarkFailed, Job, run_in_subprocess
 from benchmarks.harness.servers import Servers
 from benchmarks.report import print_machine
-from wsaios.telemetry.line_chart import Chart, render_svg
+from wsaios.monitoring.loadtest.line_chart import Chart, render_svg
 
 RESULTS: Final = ROOT / "benchmarks" / "results"
 SIZES: Final = (10_000, 100_000, 1_000_000)

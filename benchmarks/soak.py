@@ -25,7 +25,7 @@ from benchmarks.harness.servers import Servers
 from benchmarks.report import print_machine
 from benchmarks.soak_load import LoadConfig, Progress
 from benchmarks.trend import Quantity, Trend, trend
-from wsaios.telemetry.line_chart import Chart, render_svg
+from wsaios.monitoring.loadtest.line_chart import Chart, render_svg
 
 RESULTS: Final = ROOT / "benchmarks" / "results"
 RETENTION_S: Final = 30.0

@@ -26,12 +26,12 @@ from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.planning.calls import TaskBuilder
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.reports import Reports
+from wsaios.scheduler.planning.calls import TaskBuilder
 from wsaios.scheduler.runtime.waiters import Waiters
 
 LEDGER: Final = "statements and COMMIT (ledger thread)"

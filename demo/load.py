@@ -21,7 +21,7 @@ import httpx
 import msgspec
 
 from wsaios.kernel.alert import AlertList
-from wsaios.loadtest.observer import events_of
+from wsaios.monitoring.loadtest.observer import events_of
 
 WSAIOS = (sys.executable, "-m", "wsaios")
 PATIENCE_S = 90

@@ -5,7 +5,7 @@ from benchmarks.harness.processes import Job
 from wsaios.engines.remote.balancer import Balancer
 from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.messages import Registration
-from wsaios.ports.engine import Work
+from wsaios.kernel.ports.engine import Work
 
 
 def measure(job: Job) -> Values:

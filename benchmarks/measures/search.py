@@ -13,9 +13,9 @@ from wsaios import ParamOptimizer
 from wsaios.kernel.goals.cycle import WINDOW, Cycle
 from wsaios.kernel.goals.goal import GoalOptions, SamplerName
 from wsaios.kernel.goals.space import strategy_of
-from wsaios.ports.search import Question
-from wsaios.search.standalone import Search
-from wsaios.search.suggest import suggest
+from wsaios.kernel.ports.search import Question
+from wsaios.scheduler.search.standalone import Search
+from wsaios.scheduler.search.suggest import suggest
 
 STYLES = ["plain", "formal", "terse", "lively", "listed"]
 SPACE = {"length": {"low": 1, "high": 16}, "depth": {"low": 1, "high": 10}, "style": STYLES}

@@ -6,10 +6,10 @@ from typing import Final
 
 from benchmarks.harness.figures import Values
 from benchmarks.harness.processes import Job
-from wsaios.components.executor.executor import Executor
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, HandlerSpec, LaneSpec, Shard, Task
+from wsaios.scheduler.components.executor.executor import Executor
 
 BATCH: Final = 16
 LANE: Final = "default"

@@ -11,7 +11,7 @@ from wsaios.cli.simulate.run import trace_of
 from wsaios.cli.tune.options import TuneOptions
 from wsaios.cli.tune.space import Objective, Space, explore, halves
 from wsaios.kernel.policy import Ordering
-from wsaios.search.standalone import Search
+from wsaios.scheduler.search.standalone import Search
 from wsaios.simulation.replay import ReplaySettings
 
 

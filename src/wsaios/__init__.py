@@ -3,7 +3,6 @@
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from wsaios.bootstrap.json_log import use_json_logs
     from wsaios.bootstrap.settings import Settings
     from wsaios.engines.invoke.context import Context
     from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
@@ -11,6 +10,7 @@ if TYPE_CHECKING:
     from wsaios.kernel import policy as policies
     from wsaios.kernel.limit import Learn, Limit, LimitView, Rate
     from wsaios.kernel.policy import FairShare
+    from wsaios.kernel.ports.model import ModelInput, ModelOutput
     from wsaios.kernel.stage import Stage
     from wsaios.kernel.state_value import StateChange, StateValue
     from wsaios.kernel.task import LaneSpec, Processes
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from wsaios.kernel.usage import Usage, UsageRow
     from wsaios.kernel.version import __version__
     from wsaios.kernel.views import BatchView, RunView, Status, StepView, Transition, Why
-    from wsaios.ports.model import ModelInput, ModelOutput
+    from wsaios.monitoring.json_log import use_json_logs
     from wsaios.scheduler.service.submit import Limits
     from wsaios.sdk.embedded.components import GoalQueue, ParamOptimizer, RelationStore, RuleEngine, StateStore
     from wsaios.sdk.embedded.scheduler import Scheduler
@@ -92,8 +92,8 @@ _EXPORTS = {
     "Limit": "wsaios.kernel.limit",
     "LimitView": "wsaios.kernel.limit",
     "Limits": "wsaios.scheduler.service.submit",
-    "ModelInput": "wsaios.ports.model",
-    "ModelOutput": "wsaios.ports.model",
+    "ModelInput": "wsaios.kernel.ports.model",
+    "ModelOutput": "wsaios.kernel.ports.model",
     "ParamOptimizer": "wsaios.sdk.embedded.components",
     "Processes": "wsaios.kernel.task",
     "Rate": "wsaios.kernel.limit",
@@ -120,7 +120,7 @@ _EXPORTS = {
     "Why": "wsaios.kernel.views",
     "Workflow": "wsaios.sdk.workflows",
     "submit_in": "wsaios.sdk.remote.transaction",
-    "use_json_logs": "wsaios.bootstrap.json_log",
+    "use_json_logs": "wsaios.monitoring.json_log",
 }
 
 _MODULES = {"errors": "wsaios.kernel.errors", "policies": "wsaios.kernel.policy"}

@@ -12,8 +12,8 @@ import psycopg
 import pytest
 
 from wsaios import AsyncClient, Client, Context, FairShare, Limit, Rate, Scheduler, errors, policies
-from wsaios.api.records import Records
 from wsaios.kernel.record import Record
+from wsaios.scheduler.api.records import Records
 
 LEDGERS = Path(__file__).parent / "ledgers"
 FAR_FUTURE = datetime(2080, 1, 1, tzinfo=UTC)

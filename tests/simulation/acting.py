@@ -9,8 +9,8 @@ from tests.simulation.swept import Swept
 from tests.simulation.world import World
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Act, Scope, Verb
 from wsaios.kernel.states import ENDED, State
-from wsaios.ports.events import Act, Scope, Verb
 
 VERBS: Final[tuple[Verb, ...]] = ("cancel", "pause", "resume", "replay")
 _MILD: Final = (1, 3, 6, 3)

@@ -11,9 +11,10 @@ import msgspec
 from tests.simulation.purpose import Purpose
 from tests.simulation.red import Check, require
 from tests.simulation.world import World
-from wsaios.expressions.cel import Cel
 from wsaios.kernel.errors import NotPossible, UnknownTrigger
 from wsaios.kernel.ids import decode
+from wsaios.kernel.ports.events import ActOnTrigger, Emit, Event, Publish, PutTrigger, Route
+from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.run import RunState, StoredDefinition
 from wsaios.kernel.task import Flag
 from wsaios.kernel.trigger import (
@@ -29,11 +30,10 @@ from wsaios.kernel.trigger import (
     TriggerSpec,
     TriggerState,
 )
-from wsaios.planning.triggers.cron import Cron, zone_of
-from wsaios.planning.triggers.due import due
-from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.ports.events import ActOnTrigger, Emit, Event, Publish, PutTrigger, Route
-from wsaios.ports.ledger import Commit
+from wsaios.scheduler.expressions.cel import Cel
+from wsaios.scheduler.planning.triggers.cron import Cron, zone_of
+from wsaios.scheduler.planning.triggers.due import due
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.sdk.workflows import Workflow
 from wsaios.simulation.ledger_store import Tables
 

@@ -13,8 +13,8 @@ from tests.simulation.scenario import way
 from tests.simulation.world import World
 from wsaios.kernel.errors import NotPossible, UnknownBatch
 from wsaios.kernel.ids import IdRange, walk
+from wsaios.kernel.ports.events import AbortBatch, OpenBatch, SealBatch, StageRows
 from wsaios.kernel.task import Batch, BatchState, NewTask
-from wsaios.ports.events import AbortBatch, OpenBatch, SealBatch, StageRows
 
 _HANDLERS: Final = ("vector", "vector", "sheet", "echo", "once", "late")
 

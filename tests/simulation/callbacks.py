@@ -6,7 +6,7 @@ import msgspec
 
 from tests.simulation.red import Check, require
 from wsaios.kernel.ids import encode
-from wsaios.ports.events import Effects
+from wsaios.kernel.ports.events import Effects
 
 URL = "https://example.org/ended"
 

@@ -14,9 +14,9 @@ from tests.simulation.limits import no_limits, some_limits
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import LANES, POLICIES, VARIANTS
 from wsaios.kernel.policy import FairShare, Ordering
+from wsaios.kernel.ports.events import HandlerRegistered, Hold, LaneRegistered, Reorder, RestrictToBatch, Scope
 from wsaios.kernel.states import State
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.events import HandlerRegistered, Hold, LaneRegistered, Reorder, RestrictToBatch, Scope
 
 PRUNE_AGE_US: Final = 5_000_000
 _TAKES: Final = 0.3

@@ -21,11 +21,19 @@ from tests.simulation.scenario import Scenario
 from tests.simulation.small import Known, small_core
 from tests.simulation.world import World
 from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerUnavailable, Unacknowledged
+from wsaios.kernel.ports.engine import Attempt, Ended, Receipt, Report, Verdict, Work, Yielded
+from wsaios.kernel.ports.events import (
+    Effects,
+    Event,
+    HandlerRegistered,
+    Hold,
+    LaneRegistered,
+    Reported,
+    RestrictToBatch,
+)
+from wsaios.kernel.ports.ledger import Commit, Committed, Ledger, Query, RecoveryState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, LaneSpec, effective
-from wsaios.ports.engine import Attempt, Ended, Receipt, Report, Verdict, Work, Yielded
-from wsaios.ports.events import Effects, Event, HandlerRegistered, Hold, LaneRegistered, Reported, RestrictToBatch
-from wsaios.ports.ledger import Commit, Committed, Ledger, Query, RecoveryState
 from wsaios.scheduler.core.core import Core
 from wsaios.simulation.clock import SimClock
 from wsaios.simulation.engine import SimEngine

@@ -8,11 +8,11 @@ import msgspec
 from tests.simulation.occupancy import Occupancy
 from tests.simulation.scenario import Scenario
 from tests.simulation.small import Known
+from wsaios.kernel.ports.engine import Work
+from wsaios.kernel.ports.events import Effects
+from wsaios.kernel.ports.ledger import Query
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, HandlerSpec, LaneSpec, Shard, Task
-from wsaios.ports.engine import Work
-from wsaios.ports.events import Effects
-from wsaios.ports.ledger import Query
 from wsaios.scheduler.core.core import Core
 from wsaios.simulation.engine import SimEngine
 from wsaios.simulation.ledger_store import Tables

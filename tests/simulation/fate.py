@@ -11,10 +11,10 @@ from tests.simulation.red import Check, require
 from tests.simulation.scenario import CALLER, HANDLERS, LANES, LATE_LANE, VARIANTS, Scenario
 from tests.simulation.small import Known
 from wsaios.kernel.errors import Fenced, LedgerUnavailable
+from wsaios.kernel.ports.engine import Report, WorkerLost
+from wsaios.kernel.ports.events import Effects, HandlerRegistered, LaneRegistered, Reported, RequeueRunning
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, HandlerSpec
-from wsaios.ports.engine import Report, WorkerLost
-from wsaios.ports.events import Effects, HandlerRegistered, LaneRegistered, Reported, RequeueRunning
 from wsaios.simulation.ledger import CommitFault, SimLedger
 from wsaios.simulation.ledger_store import Tables
 

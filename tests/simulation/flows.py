@@ -12,15 +12,15 @@ from tests.simulation.red import Check, require
 from tests.simulation.world import World
 from wsaios.kernel.errors import NotPossible, UnknownRun
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Act, Effects, Emit, Scope, Signal, StartRun, Verb
+from wsaios.kernel.ports.ledger import Commit, StepsOf
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.trigger import EmittedEvent
-from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.ports.events import Act, Effects, Emit, Scope, Signal, StartRun, Verb
-from wsaios.ports.ledger import Commit, StepsOf
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.triggers.events import EMITTED
 from wsaios.scheduler.core.workflows.recovery import state_of
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.sdk.workflows import Workflow
 from wsaios.simulation.ledger_answers import answer
 from wsaios.simulation.ledger_store import Tables

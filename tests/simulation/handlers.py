@@ -4,7 +4,7 @@ from random import Random
 
 import msgspec
 
-from wsaios.ports.engine import Attempt, Work
+from wsaios.kernel.ports.engine import Attempt, Work
 from wsaios.simulation.script import ScriptedOutcome
 
 

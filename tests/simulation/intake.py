@@ -9,8 +9,8 @@ from tests.simulation.red import Check, require
 from tests.simulation.scenario import HANDLERS
 from tests.simulation.world import World
 from wsaios.kernel.ids import SLOTS, IdMaker
+from wsaios.kernel.ports.events import AdmitTasks
 from wsaios.kernel.task import NewTask
-from wsaios.ports.events import AdmitTasks
 
 _REASON: Final = "as the dice said"
 

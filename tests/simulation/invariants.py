@@ -11,8 +11,8 @@ from tests.simulation.lives import Lives
 from tests.simulation.memory import RoomCheck, TimerCheck, check_batches, check_dependencies, check_memory, check_pauses
 from tests.simulation.order import OrderCheck
 from tests.simulation.world import World
-from wsaios.ports.events import Effects, Event
-from wsaios.ports.ledger import DueAfter, ExpiringAfter, ReadyAfter
+from wsaios.kernel.ports.events import Effects, Event
+from wsaios.kernel.ports.ledger import DueAfter, ExpiringAfter, ReadyAfter
 from wsaios.simulation.ledger_store import Tables
 
 _EVERYTHING: Final = 25

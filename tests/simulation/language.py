@@ -2,6 +2,6 @@
 
 from typing import Final
 
-from wsaios.expressions import Cel
+from wsaios.scheduler.expressions import Cel
 
 LANGUAGE: Final = Cel()

@@ -9,11 +9,11 @@ from tests.simulation.red import Check, require
 from tests.simulation.scenario import CALLER, HANDLERS
 from tests.simulation.world import Order
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.engine import Attempt, AttemptRef, Ended, ProgressReport, Returned, Verdict, Work
+from wsaios.kernel.ports.events import Closed, Effects, Event, Reported
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, HandlerSpec, Task, effective
-from wsaios.ports.engine import Attempt, AttemptRef, Ended, ProgressReport, Returned, Verdict, Work
-from wsaios.ports.events import Closed, Effects, Event, Reported
 from wsaios.simulation.ledger_store import Tables
 
 _SPECS: dict[str, HandlerSpec] = {spec.name: spec for spec in (*HANDLERS, CALLER)}

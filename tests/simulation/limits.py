@@ -10,10 +10,10 @@ import msgspec
 from tests.simulation.facts import After
 from tests.simulation.occupancy import Call, Occupancy, scopes
 from tests.simulation.red import Check, require
-from wsaios.components.executor.limits.limiters import Limiters
 from wsaios.kernel.limit import REQUESTS, TASKS, Learn, Limit, Rate, amounts, millionths
+from wsaios.kernel.ports.engine import AttemptRef, Report, Returned, Work
 from wsaios.kernel.task import NO_OPTIONS, Effective, HandlerSpec, Options, Shard, Task, effective
-from wsaios.ports.engine import AttemptRef, Report, Returned, Work
+from wsaios.scheduler.components.executor.limits.limiters import Limiters
 from wsaios.scheduler.core.dispatch.limits import LIMITS
 from wsaios.simulation.ledger_store import Tables
 

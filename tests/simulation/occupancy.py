@@ -7,11 +7,22 @@ import msgspec
 
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import limit_of
-from wsaios.components.executor.slots import Slots
 from wsaios.kernel.limit import Amounts
+from wsaios.kernel.ports.engine import (
+    AttemptRef,
+    Ended,
+    Freed,
+    Prefetch,
+    Report,
+    Resumed,
+    Returned,
+    Work,
+    WorkerLost,
+    Yielded,
+)
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, LaneSpec, Shard
-from wsaios.ports.engine import AttemptRef, Ended, Freed, Prefetch, Report, Resumed, Returned, Work, WorkerLost, Yielded
+from wsaios.scheduler.components.executor.slots import Slots
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 
 

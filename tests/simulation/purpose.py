@@ -8,15 +8,15 @@ import msgspec
 from tests.simulation.callbacks import body_of
 from tests.simulation.handlers import tag_of
 from tests.simulation.red import Check, require
-from wsaios.components.goals import GoalQueue
-from wsaios.components.optimizer import ParamOptimizer
-from wsaios.components.relations import RelationStore
-from wsaios.components.rules import RuleEngine
-from wsaios.components.state import StateStore
+from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
+from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.task import Flag
 from wsaios.kernel.trigger import TriggerParsers
-from wsaios.ports.components import Changes, CoreComponents, by_component, load
-from wsaios.ports.ledger import RecoveryState
+from wsaios.scheduler.components.goals import GoalQueue
+from wsaios.scheduler.components.optimizer import ParamOptimizer
+from wsaios.scheduler.components.relations import RelationStore
+from wsaios.scheduler.components.rules import RuleEngine
+from wsaios.scheduler.components.state import StateStore
 from wsaios.simulation.ledger_store import Tables
 
 CADENCE_US = 400_000

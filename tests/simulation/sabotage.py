@@ -11,26 +11,25 @@ from tests.simulation.driver import Flight
 from tests.simulation.fate import Fate
 from tests.simulation.mishaps import Mishap
 from tests.simulation.red import Check
-from wsaios.components.executor.executor import Executor
-from wsaios.components.executor.limits.arbiter import LimitArbiter
-from wsaios.components.executor.limits.limiter import Limiter
-from wsaios.components.executor.limits.sliding_window import SlidingWindow
-from wsaios.components.executor.limits.token_bucket import TokenBucket
-from wsaios.components.executor.limits.usage import Usage
-from wsaios.components.executor.ordering.lane_queue import LaneQueue
-from wsaios.components.executor.ordering.timers import TimerWindow
-from wsaios.components.executor.ordering.window import ShardWindow
-from wsaios.components.executor.prefetch import PrefetchAllowance
-from wsaios.components.executor.slots import Slots
-from wsaios.components.executor.values import Span
 from wsaios.kernel import policy
 from wsaios.kernel.policy import Plain, Priority
+from wsaios.kernel.ports.engine import Work
+from wsaios.kernel.ports.events import Reply
+from wsaios.kernel.ports.ledger import Commit, Committed
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, Outcome, Task, clamp_priority
-from wsaios.planning.triggers.due import Due, due
-from wsaios.ports.engine import Work
-from wsaios.ports.events import Reply
-from wsaios.ports.ledger import Commit, Committed
+from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.components.executor.limits.arbiter import LimitArbiter
+from wsaios.scheduler.components.executor.limits.limiter import Limiter
+from wsaios.scheduler.components.executor.limits.sliding_window import SlidingWindow
+from wsaios.scheduler.components.executor.limits.token_bucket import TokenBucket
+from wsaios.scheduler.components.executor.limits.usage import Usage
+from wsaios.scheduler.components.executor.ordering.lane_queue import LaneQueue
+from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.prefetch import PrefetchAllowance
+from wsaios.scheduler.components.executor.slots import Slots
+from wsaios.scheduler.components.executor.values import Span
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine
@@ -49,6 +48,7 @@ from wsaios.scheduler.core.workflows import runs
 from wsaios.scheduler.core.workflows.event_listener import RunEventListener
 from wsaios.scheduler.core.workflows.event_waits import EventWaits
 from wsaios.scheduler.core.workflows.runs import Runs
+from wsaios.scheduler.planning.triggers.due import Due, due
 from wsaios.simulation.ledger import SimLedger
 
 Broken = Callable[[], AbstractContextManager[object]]

@@ -9,19 +9,19 @@ import msgspec
 
 from tests.simulation.language import LANGUAGE
 from tests.simulation.scenario import US_PER_POINT, Scenario
-from wsaios.components.executor.executor import Executor
-from wsaios.components.executor.ordering import timers
 from wsaios.kernel.policy import Ordering, Priority
+from wsaios.kernel.ports.components import CoreComponents
+from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.planning.triggers import due
-from wsaios.ports.components import CoreComponents
-from wsaios.ports.ledger import RecoveryState
+from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.components.executor.ordering import timers
 from wsaios.scheduler.core import core
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch import reorder, shard_cleanup
 from wsaios.scheduler.core.state import task_table
 from wsaios.scheduler.core.tasks import batches, control, dependencies
 from wsaios.scheduler.core.workflows import runs, steps
+from wsaios.scheduler.planning.triggers import due
 
 
 class Known:

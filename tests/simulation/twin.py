@@ -6,10 +6,10 @@ from typing import TypeVar
 import msgspec
 
 from tests.simulation.red import Check, require
+from wsaios.kernel.ports.failpoints import FAMILIES
+from wsaios.kernel.ports.ledger import Commit, Committed, RecoveryState
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.ports.failpoints import FAMILIES
-from wsaios.ports.ledger import Commit, Committed, RecoveryState
 from wsaios.simulation.ledger import CommitFault, SimLedger
 from wsaios.simulation.ledger_store import Tables
 

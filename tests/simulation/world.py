@@ -14,9 +14,9 @@ from tests.simulation.red import Check, require
 from tests.simulation.scenario import HANDLERS, KEY_LIMITS, Scenario, limit_of, way
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, Unacknowledged
 from wsaios.kernel.limit import Limit
+from wsaios.kernel.ports.events import Barrier, Closed, Event, SetLimits, Submit
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask, Options
-from wsaios.ports.events import Barrier, Closed, Event, SetLimits, Submit
 from wsaios.simulation.clock import SimClock
 from wsaios.simulation.ledger_store import Tables
 

@@ -7,8 +7,8 @@ from typing import Final, get_args
 from wsaios.bootstrap.settings import MAX_LIMIT, Settings, callback_keys
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneKind, LaneSpec, Processes
-from wsaios.planning.calls import amounts_of, check_integer, seconds
-from wsaios.planning.limits import check_reserved_slots
+from wsaios.scheduler.planning.calls import amounts_of, check_integer, seconds
+from wsaios.scheduler.planning.limits import check_reserved_slots
 
 CALLBACK_LANE: Final = "callback"
 LANES: Final = (LaneSpec("default", 1000, "async"), LaneSpec("thread", 32, "thread"))

@@ -5,10 +5,10 @@ from typing import Any
 
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
+from wsaios.kernel.ports.ledger import Ledger, Reads, RecoveryState
 from wsaios.ledger.location import locate
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.ports.failpoints import Failpoint, nothing
-from wsaios.ports.ledger import Ledger, Reads, RecoveryState
 
 
 class TemporaryLedger(SqliteLedger):

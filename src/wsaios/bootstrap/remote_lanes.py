@@ -13,13 +13,13 @@ from wsaios.engines.remote.engine import Ownership, RemoteEngine
 from wsaios.engines.remote.router import Router
 from wsaios.engines.remote.supply import Supply
 from wsaios.engines.remote.transport import WorkerPool
+from wsaios.kernel.ports.engine import Engine, Work
+from wsaios.kernel.ports.events import HandlerRegistered, LaneRegistered
+from wsaios.kernel.ports.ledger import RecoveryState
+from wsaios.kernel.ports.log import Log
+from wsaios.kernel.ports.workers import WorkerList, WorkerView
 from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.ports.engine import Engine, Work
-from wsaios.ports.events import HandlerRegistered, LaneRegistered
-from wsaios.ports.ledger import RecoveryState
-from wsaios.ports.workers import WorkerList, WorkerView
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.runtime.loop import Loop
 
 _IDENTITY: Final = ("owner", "ledger")

@@ -11,9 +11,9 @@ from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import LaneSpec
 from wsaios.ledger.ownership import LEASE_S
-from wsaios.planning.calls import check_integer, seconds
-from wsaios.planning.limits import limits_of
-from wsaios.planning.ordering import ordering_of
+from wsaios.scheduler.planning.calls import check_integer, seconds
+from wsaios.scheduler.planning.limits import limits_of
+from wsaios.scheduler.planning.ordering import ordering_of
 from wsaios.scheduler.runtime.prune import MAX_RETENTION_S
 from wsaios.scheduler.service.submit import Limits
 

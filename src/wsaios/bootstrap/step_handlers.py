@@ -10,10 +10,10 @@ from wsaios.engines.local.slot_release import releasing_slot
 from wsaios.engines.program import run_program
 from wsaios.kernel.errors import CallerError, NotRunning, RunFailed, UnknownRun, UnknownWorkflow
 from wsaios.kernel.ids import decode
+from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.run import Published, Run
 from wsaios.kernel.task import COMMAND_HANDLER, DEFAULT_TENANT, WORKFLOW_HANDLER
-from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.ports.trace_context import continued
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.service.workflows import WorkflowService
 

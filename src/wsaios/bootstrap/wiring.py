@@ -15,38 +15,38 @@ from wsaios.bootstrap.ledgers import LazyReads, ledger_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings, callback_keys, check_settings
 from wsaios.bootstrap.step_handlers import StepHandlers
-from wsaios.components.goals import GoalQueue
-from wsaios.components.optimizer import ParamOptimizer
-from wsaios.components.relations import RelationStore
-from wsaios.components.rules import RuleEngine
-from wsaios.components.state import StateStore
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.process.function_ref import refuse_while_loading
-from wsaios.expressions import Cel
 from wsaios.kernel.policy import Ordering
+from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
+from wsaios.kernel.ports.events import HandlerRegistered
+from wsaios.kernel.ports.ledger import RecoveryState
+from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.kernel.trigger import TriggerParsers, TriggerSpec
 from wsaios.ledger.failpoint_exit import from_environment
-from wsaios.planning.ordering import ordering_of
-from wsaios.ports.components import Changes, CoreComponents, by_component, load
-from wsaios.ports.events import HandlerRegistered
-from wsaios.ports.ledger import RecoveryState
+from wsaios.scheduler.components.goals import GoalQueue
+from wsaios.scheduler.components.optimizer import ParamOptimizer
+from wsaios.scheduler.components.relations import RelationStore
+from wsaios.scheduler.components.rules import RuleEngine
+from wsaios.scheduler.components.state import StateStore
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.limits import unlike
 from wsaios.scheduler.core.dispatch.reorder import ORDER
+from wsaios.scheduler.expressions import Cel
+from wsaios.scheduler.planning.ordering import ordering_of
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
-from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
+from wsaios.scheduler.search.background import BackgroundSamplers
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.missing_handlers import MissingHandlerLog
 from wsaios.scheduler.service.service import Service
-from wsaios.search.background import BackgroundSamplers
 
 if TYPE_CHECKING:
     from wsaios.bootstrap.remote_lanes import RemoteLanes

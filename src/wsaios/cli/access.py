@@ -23,10 +23,10 @@ def create(
     ledger: LedgerOption = None,
 ) -> None:
     """Create a key and print it. Only its hash is stored, so it cannot be shown again."""
-    from wsaios.access.identity import role_of
-    from wsaios.access.keys import Keys
-    from wsaios.planning.calls import seconds
-    from wsaios.sdk.admin.access import local_user, on_ledger
+    from wsaios.scheduler.planning.calls import seconds
+    from wsaios.server.access.identity import role_of
+    from wsaios.server.access.keys import Keys
+    from wsaios.server.admin import local_user, on_ledger
 
     with reporting_errors():
         chosen, lifetime_s = role_of(role), None
@@ -41,8 +41,8 @@ def create(
 @key.command("list")
 def list_keys(tenant: TenantOption = None, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """List the keys, oldest first."""
-    from wsaios.access.keys import Keys
-    from wsaios.sdk.admin.access import on_ledger
+    from wsaios.server.access.keys import Keys
+    from wsaios.server.admin import on_ledger
 
     with reporting_errors(as_json=as_json):
         keys = [each for each in on_ledger(ledger, lambda each: Keys(each).list()) if tenant in {None, each.tenant}]
@@ -59,8 +59,8 @@ def revoke(
     ledger: LedgerOption = None,
 ) -> None:
     """Revoke a key. Once this command returns, no server accepts it."""
-    from wsaios.access.keys import Keys
-    from wsaios.sdk.admin.access import local_user, on_ledger
+    from wsaios.server.access.keys import Keys
+    from wsaios.server.admin import local_user, on_ledger
 
     with reporting_errors():
         revoked = on_ledger(ledger, lambda each: Keys(each).revoke(which, by=local_user()))
@@ -76,8 +76,8 @@ def audit(
     as_json: JsonOption = False,
 ) -> None:
     """Show the changes to keys, and those that operators and admins made through the service, newest first."""
-    from wsaios.access.audit import AuditLog
-    from wsaios.sdk.admin.access import on_ledger
+    from wsaios.server.access.audit import AuditLog
+    from wsaios.server.admin import on_ledger
 
     with reporting_errors(as_json=as_json):
         entries = on_ledger(ledger, lambda each: AuditLog(each).entries(tenant or "", before, limit))

@@ -31,7 +31,7 @@ class LogFormat(StrEnum):
 
 def _use_log_format(chosen: LogFormat) -> LogFormat:
     if chosen == LogFormat.JSON:
-        from wsaios.bootstrap.json_log import use_json_logs
+        from wsaios.monitoring.json_log import use_json_logs
 
         use_json_logs()
     return chosen

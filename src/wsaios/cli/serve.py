@@ -79,9 +79,9 @@ def serve(  # noqa: C901  # one argument for each option
     """
     with reporting_errors():
         from wsaios.cli.workflow.follow import run_loop
+        from wsaios.engines.invoke.handler_import import import_function
         from wsaios.ledger.location import locate
         from wsaios.sdk.embedded.listed_handlers import add_listed_handlers
-        from wsaios.sdk.handler_import import import_function
         from wsaios.server import run
         from wsaios.server.app import Server
         from wsaios.server.http import HttpListener, Tls
@@ -113,7 +113,7 @@ def serve(  # noqa: C901  # one argument for each option
                 listeners.append(GrpcListener(server, host, grpc_port, tls))
             configured = scheduler._models.config  # noqa: SLF001  # not part of the public API
             if configured.mqtt is not None:
-                from wsaios.server.mqtt import MqttListener
+                from wsaios.server.mqtt_listener import MqttListener
 
                 listeners.append(MqttListener(server, configured.mqtt, configured.folder))
             _advertise(scheduler, advertise, [listener.address for listener in listeners])
@@ -150,9 +150,9 @@ def _advertise(scheduler: "Scheduler", given: str | None, served: list[str]) -> 
 def _scheduler(origin: Path, app: str | None, ledger: str | None, config: str | None, *, standby: bool) -> "Scheduler":
     from wsaios.bootstrap.ledgers import ledger_url
     from wsaios.bootstrap.settings import Settings
+    from wsaios.engines.invoke.handler_import import import_object
     from wsaios.ledger.location import locate
     from wsaios.sdk.embedded.scheduler import Scheduler
-    from wsaios.sdk.handler_import import import_object
     from wsaios.sdk.working_dir import lanes_from
 
     if app is None:

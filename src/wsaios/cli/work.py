@@ -78,10 +78,10 @@ async def _work(
     metrics_host: str,
 ) -> None:
     from wsaios.bootstrap.settings import Settings
+    from wsaios.engines.invoke.handler_import import import_function
     from wsaios.ledger.location import locate
     from wsaios.sdk.embedded.listed_handlers import add_listed_handlers
     from wsaios.sdk.embedded.scheduler import Scheduler
-    from wsaios.sdk.handler_import import import_function
     from wsaios.sdk.working_dir import lanes_from
 
     origin = Path.cwd()

@@ -68,9 +68,9 @@ def start(
         import signal
 
         from wsaios.cli.workflow.follow import run_loop
+        from wsaios.engines.invoke.handler_import import import_object
         from wsaios.sdk.embedded.scheduler import Scheduler
         from wsaios.sdk.embedded.signals import Signals
-        from wsaios.sdk.handler_import import import_object
         from wsaios.sdk.worker import WorkerOptions, WorkerProgram
 
         origin = Path.cwd()

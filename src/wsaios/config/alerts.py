@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.kernel.errors import InvalidInput
-from wsaios.planning.callbacks import address
+from wsaios.scheduler.planning.callbacks import address
 
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=86_400)]
 _Threshold = Annotated[float, msgspec.Meta(ge=0, le=1e15)]

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
+from wsaios.kernel.codec.encodings import encoding_fault, encoding_of
 from wsaios.kernel.errors import InputError
-from wsaios.planning.encodings import encoding_fault, encoding_of
 
 
 def read_bounded(path: Path, source: str, max_bytes: int) -> bytes:

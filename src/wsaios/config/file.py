@@ -22,7 +22,7 @@ from wsaios.config.scheduling import PolicyConfig, limits_config, policy_config,
 from wsaios.config.traces import TracesConfig, traces_config
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.limit import Limit
-from wsaios.planning.calls import check_name
+from wsaios.scheduler.planning.calls import check_name
 
 FILE_NAME: Final = "wsaios.toml"
 

@@ -13,7 +13,7 @@ from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.ray_lane import RayLane, split_ray_lane
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneKind, LaneSpec
-from wsaios.planning.calls import check_name
+from wsaios.scheduler.planning.calls import check_name
 
 Balance = Literal["least_connections", "round_robin", "weighted", "consistent_hash", "load"]
 SECRET_VARIABLE: Final = "WSAIOS_WORKER_SECRET"  # noqa: S105  # the variable's name

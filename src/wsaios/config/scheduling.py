@@ -11,8 +11,8 @@ from wsaios.config.convert import check_table, convert, key_path
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS, TASKS, Learn, Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
-from wsaios.planning.limits import limit_of, rate_of
-from wsaios.planning.ordering import ordering_of
+from wsaios.scheduler.planning.limits import limit_of, rate_of
+from wsaios.scheduler.planning.ordering import ordering_of
 
 
 class PolicyConfig(msgspec.Struct, frozen=True):

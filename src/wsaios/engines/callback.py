@@ -11,7 +11,7 @@ from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.provider.retry_after import RETRY_AFTER_STATUSES
 from wsaios.kernel.errors import InvalidInput
-from wsaios.planning.callbacks import HOW_TO_SIGN
+from wsaios.scheduler.planning.callbacks import HOW_TO_SIGN
 
 TIMEOUT_S: Final = 15.0
 MAX_POSTPONE_S: Final = 3 * 86_400.0

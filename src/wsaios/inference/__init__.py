@@ -1,1 +1,1 @@
-"""Models that run in the scheduler's process, each as a batched handler."""
+"""Models, from the backends that run them to the handlers that serve them."""

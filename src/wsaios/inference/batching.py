@@ -7,8 +7,8 @@ urgent task waits only for a call that has already started.
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final
 
-from wsaios.planning.model_inputs import estimate_tokens
-from wsaios.ports.model import Model, ModelInput, ModelOutput
+from wsaios.kernel.ports.model import Model, ModelInput, ModelOutput
+from wsaios.scheduler.planning.model_inputs import estimate_tokens
 
 ENDPOINT_TOKENS: Final = 100_000
 """The default limit for one embeddings request. OpenAI accepts 300,000, and the count here is only an estimate."""

@@ -9,7 +9,7 @@ from typing import Any
 
 from wsaios.config.models import Api, ModelConfig
 from wsaios.kernel.errors import ModelUnavailable
-from wsaios.ports.model import ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 
 
 class CustomModel:

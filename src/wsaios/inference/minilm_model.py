@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.models import resolve
 from wsaios.inference.weights import MINILM
-from wsaios.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 if TYPE_CHECKING:
     from wsaios.inference.minilm import MiniLm

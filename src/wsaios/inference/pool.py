@@ -11,7 +11,7 @@ from wsaios.inference.memory_budget import MemoryBudget
 from wsaios.inference.openai.failover import Warn
 from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.errors import ModelUnavailable
-from wsaios.ports.model import Model, ModelInput, ModelOutput
+from wsaios.kernel.ports.model import Model, ModelInput, ModelOutput
 
 Create = Callable[[int], Awaitable[Model]]
 """Takes the index of an instance, and returns a model that is not loaded."""

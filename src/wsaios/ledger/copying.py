@@ -10,8 +10,8 @@ from typing import Final, Protocol
 import msgspec
 
 from wsaios.kernel.errors import LedgerBroken, NotPossible, WsaiosError
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.transfer import TABLES, CopyEndpoint, CopyProgress, Table, unfinished
-from wsaios.ports.failpoints import Failpoint, nothing
 
 WHO: Final = "wsaios ledger copy"
 _SESSION_PREFIX: Final = "copy-"

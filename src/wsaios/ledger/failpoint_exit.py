@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.ports.failpoints import FAILPOINTS, Failpoint, nothing
+from wsaios.kernel.ports.failpoints import FAILPOINTS, Failpoint, nothing
 
 TRACE: Final = "WSAIOS_FAILPOINT_TRACE"
 """The environment variable that names the trace file. Each failpoint is appended to it when first reached."""

@@ -9,9 +9,9 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.errors import LedgerBroken
+from wsaios.kernel.ports.failpoints import FAMILIES
+from wsaios.kernel.ports.ledger import Commit, Query
 from wsaios.kernel.record import RecordChange
-from wsaios.ports.failpoints import FAMILIES
-from wsaios.ports.ledger import Commit, Query
 
 STATEMENT_BYTES: Final = 64 << 20
 """The most bytes of arguments, results or checkpoints in one statement. Neither database accepts more than 1 GB."""

@@ -1,1 +1,1 @@
-"""The gRPC service `workflow.v1.WorkflowService`."""
+"""The generated gRPC code, which clients import. The service is in `wsaios.server.rpc`."""

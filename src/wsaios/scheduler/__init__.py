@@ -1,1 +1,1 @@
-"""The scheduler: a pure core, the runtime that drives it, and the service that callers use."""
+"""Scheduling: the components, a pure core, the runtime that drives it, and the requests that it answers."""

@@ -1,1 +1,1 @@
-"""The public Python API."""
+"""`Scheduler`, clients and their transports, file batches, workers and maintenance."""

@@ -8,17 +8,17 @@ from typing import Any, Protocol
 import msgspec
 
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
+from wsaios.inference.serving.registry import is_served
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler, WsaiosError
+from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import MODEL, HandlerSpec
-from wsaios.planning.workflow.definition import handler_of
-from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.scheduler.runtime.log import Log
+from wsaios.scheduler.planning.workflow.definition import handler_of
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.triggers import TriggerService
 from wsaios.scheduler.service.workflows import WorkflowService
-from wsaios.sdk.handler_import import import_function
-from wsaios.sdk.models.registry import is_served
 from wsaios.sdk.workflows import Workflow, plan_in, read_plan
 
 Definition = str | Path | Workflow | WorkflowPlan | Mapping[str, Any]

@@ -7,7 +7,7 @@ from typing import Any, Protocol
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
-from wsaios.ports.events import Scope
+from wsaios.kernel.ports.events import Scope
 
 Rows = Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]]
 

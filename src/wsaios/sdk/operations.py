@@ -9,8 +9,6 @@ from typing import Any
 
 import msgspec
 
-from wsaios.api import requests
-from wsaios.api.requests import A, Request, TimedWait
 from wsaios.kernel.alert import AlertList
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
@@ -18,15 +16,17 @@ from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
+from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.ports.workers import WorkerList, WorkerView
 from wsaios.kernel.rollout import Rollout, RolloutOptions
 from wsaios.kernel.run import Published
 from wsaios.kernel.state_value import StateChange, parts_of
 from wsaios.kernel.states import state_by_name
 from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, Transition, Why
-from wsaios.planning.calls import check_name
-from wsaios.ports.events import Scope
-from wsaios.ports.workers import WorkerList, WorkerView
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.requests import A, Request, TimedWait
+from wsaios.scheduler.planning.calls import check_name
 from wsaios.sdk.definitions import Definition, plan_from
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
 from wsaios.sdk.locks import LEASE_S, HeldLock, LockHolder

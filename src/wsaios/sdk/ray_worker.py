@@ -6,12 +6,12 @@ from pathlib import Path
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.file import read_config
 from wsaios.config.ray_lane import LOCAL
+from wsaios.engines.invoke.handler_import import import_object
 from wsaios.engines.ray.pipe import Setup
 from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.transport import WorkerTransport
 from wsaios.kernel.errors import InvalidInput
 from wsaios.sdk.embedded.scheduler import Scheduler
-from wsaios.sdk.handler_import import import_object
 from wsaios.sdk.worker import WorkerOptions, WorkerProgram, lane_of
 
 

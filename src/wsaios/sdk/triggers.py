@@ -7,16 +7,16 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final, Protocol, TypeVar
 
-from wsaios.api import requests
 from wsaios.bootstrap.wiring import TRIGGER_PARSERS
 from wsaios.kernel.errors import InvalidInput, NotRunning, Unacknowledged
 from wsaios.kernel.trigger import OnCron, OnTime, TriggerSpec, TriggerVerb, TriggerView
 from wsaios.kernel.views import moment
-from wsaios.planning.calls import check_integer
-from wsaios.planning.triggers import declare
-from wsaios.planning.triggers.cron import Cron, zone_of
-from wsaios.planning.triggers.declare import Arguments
-from wsaios.planning.triggers.validate import compile_trigger
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.planning.calls import check_integer
+from wsaios.scheduler.planning.triggers import declare
+from wsaios.scheduler.planning.triggers.cron import Cron, zone_of
+from wsaios.scheduler.planning.triggers.declare import Arguments
+from wsaios.scheduler.planning.triggers.validate import compile_trigger
 
 F = TypeVar("F", bound=Callable[..., Any])
 MAX_TIMES: Final = 1000

@@ -18,6 +18,7 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import RemoteLane, remote_lanes
+from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.engines.remote.capacity import GPU
@@ -25,12 +26,11 @@ from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.transport import WorkerTransport
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.errors import InvalidInput, MissingExtra, UnknownHandler
+from wsaios.kernel.ports.telemetry import LaneLoad
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
-from wsaios.planning.calls import amounts_of, check_integer, seconds
-from wsaios.ports.telemetry import LaneLoad
+from wsaios.scheduler.planning.calls import amounts_of, check_integer, seconds
 from wsaios.sdk.definitions import register_handlers
 from wsaios.sdk.embedded.scheduler import Scheduler
-from wsaios.sdk.handler_import import import_function
 from wsaios.sdk.observed_engine import ObservedEngine
 from wsaios.sdk.reload.follower import Follower
 
@@ -149,7 +149,7 @@ class WorkerProgram:
 
     def serving_metrics(self, host: str, port: int) -> AbstractAsyncContextManager[str]:
         """Serve Prometheus metrics during the block, and yield their URL."""
-        from wsaios.telemetry import endpoint, exposition  # noqa: PLC0415  # needs an extra
+        from wsaios.monitoring.metrics import endpoint, exposition  # noqa: PLC0415  # needs an extra
 
         async def scrape() -> bytes:
             load = LaneLoad(self.slots, len(self.worker._engine.running()))

@@ -1,1 +1,1 @@
-"""Samplers that search the settings of strategies: a genetic algorithm, TPE, a Thompson bandit and random search."""
+"""The public location of `Search`. The samplers are in `wsaios.scheduler.search`."""

@@ -1,1 +1,1 @@
-"""Composes a scheduler with its network protocols."""
+"""Everything that answers the network: REST, gRPC, MQTT, the dashboard and access control."""

@@ -7,29 +7,29 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
 
-from wsaios.access.gate import Access
-from wsaios.api.online import OnlineCalls
 from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
-from wsaios.rest.input_ids import InputIds
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.reload.follower import checked_setting
+from wsaios.server.access.gate import Access
 from wsaios.server.models import model_api, online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
+from wsaios.server.rest.input_ids import InputIds
+from wsaios.server.rest.online_calls import OnlineCalls
 from wsaios.server.tables import UploadedRows, write_table
 
 try:
-    from wsaios.api.catalog import Catalog, HandlerView
-    from wsaios.dashboard.files import dashboard_routes
-    from wsaios.rest import client_protocol
-    from wsaios.rest.app import ROUTES, build_app
-    from wsaios.rest.gateway import Gateway
-    from wsaios.rest.openai_jobs.runner import BatchRunner
+    from wsaios.server.access.catalog import Catalog, HandlerView
+    from wsaios.server.dashboard.files import dashboard_routes
     from wsaios.server.metrics import metrics_routes
+    from wsaios.server.rest import client_protocol
+    from wsaios.server.rest.app import ROUTES, build_app
+    from wsaios.server.rest.gateway import Gateway
+    from wsaios.server.rest.openai_jobs.runner import BatchRunner
 except ModuleNotFoundError as error:
     raise MissingExtra(f"{error.name}, which the server needs,", "server") from error
 

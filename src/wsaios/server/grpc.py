@@ -13,8 +13,8 @@ from wsaios.server.http import Tls
 try:
     import grpc
 
-    from wsaios.rpc.calls import Backend
-    from wsaios.rpc.service import RpcServer
+    from wsaios.server.rpc.calls import Backend
+    from wsaios.server.rpc.service import RpcServer
 except ModuleNotFoundError as error:
     raise MissingExtra(f"{error.name}, which --grpc-port needs,", "grpc") from error
 

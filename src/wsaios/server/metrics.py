@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable
 
 from starlette.responses import Response
 
-from wsaios.access.identity import Role
-from wsaios.rest.routing import Call, Routes
-from wsaios.telemetry.exposition import MEDIA_TYPE
+from wsaios.monitoring.metrics.exposition import MEDIA_TYPE
+from wsaios.server.access.identity import Role
+from wsaios.server.rest.routing import Call, Routes
 
 
 def metrics_routes(scrape: Callable[[], Awaitable[bytes]]) -> Routes:

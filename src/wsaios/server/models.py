@@ -7,12 +7,12 @@ from typing import Final
 from wsaios.config.models import OPENAI, ModelConfig
 from wsaios.inference.minilm_model import MiniLmModel
 from wsaios.inference.models import downloaded
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.registry import BATCH_SIZE
 from wsaios.inference.weights import MINILM
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MODEL
 from wsaios.sdk.embedded.scheduler import Scheduler
-from wsaios.sdk.models.handler import ServedModel
-from wsaios.sdk.models.registry import BATCH_SIZE
 
 _CALLS_PER_RESERVED: Final = 8
 

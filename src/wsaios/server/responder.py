@@ -10,7 +10,9 @@ from uuid import uuid4
 
 import msgspec
 
-from wsaios.api.requests import (
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import Batch as BatchRow
+from wsaios.scheduler.api.requests import (
     A,
     BatchAbort,
     BatchFind,
@@ -25,12 +27,10 @@ from wsaios.api.requests import (
     SubmitOne,
     TriggerAct,
 )
-from wsaios.api.streams import CompletionStream
-from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import Batch as BatchRow
+from wsaios.scheduler.api.streams import CompletionStream
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.handles import Batch
-from wsaios.transport.connect import OpenUpload, open_upload
+from wsaios.sdk.transport.connect import OpenUpload, open_upload
 
 _ADMISSION_POLLS: Final = 500
 _MAX_FOLLOWED: Final = 100_000_000

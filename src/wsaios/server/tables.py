@@ -9,19 +9,19 @@ from typing import IO, Any, Final
 
 from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handlers
+from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
 from wsaios.kernel.task import MODEL
-from wsaios.planning.inputs.mapping import ColumnMapping
-from wsaios.planning.inputs.prompts import Prompts
-from wsaios.planning.inputs.reader import RowSelection, check, entries, text_column, wanted_columns
-from wsaios.planning.inputs.typed_cells import TypedCells
-from wsaios.rest.input_ids import MAX_ID_LENGTH
-from wsaios.sdk.batch.output import table as output
-from wsaios.sdk.batch.output.formats import writer_for
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
-from wsaios.sdk.models.handler import ServedModel
+from wsaios.sdk.batch.rows.prompts import Prompts
+from wsaios.sdk.batch.rows.reader import RowSelection, check, entries, text_column, wanted_columns
+from wsaios.sdk.batch.rows.typed_cells import TypedCells
+from wsaios.server.rest.input_ids import MAX_ID_LENGTH
 from wsaios.tables.content import Content
+from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
+from wsaios.tables.output import table as output
+from wsaios.tables.output.formats import writer_for
 from wsaios.tables.table import Table
 
 MAX_ROWS: Final = 1_000_000

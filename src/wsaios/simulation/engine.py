@@ -14,8 +14,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.task import Failure, LaneKind, LaneSpec
-from wsaios.ports.engine import (
+from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
     Ended,
@@ -31,6 +30,7 @@ from wsaios.ports.engine import (
     WorkerLost,
     Yielded,
 )
+from wsaios.kernel.task import Failure, LaneKind, LaneSpec
 from wsaios.simulation.faults import Fault, FaultInjector, FaultPlan
 from wsaios.simulation.pipe import FaultyChannel
 from wsaios.simulation.script import Script, ScriptedOutcome, fenced_result, together

@@ -11,10 +11,8 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.states import State
-from wsaios.kernel.task import Outcome, Shard, Task
-from wsaios.ports.engine import Attempt, AttemptRef, Ended, Report, Resumed, Verdict, Work, Yielded
-from wsaios.ports.ledger import (
+from wsaios.kernel.ports.engine import Attempt, AttemptRef, Ended, Report, Resumed, Verdict, Work, Yielded
+from wsaios.kernel.ports.ledger import (
     Answer,
     ById,
     Commit,
@@ -27,6 +25,8 @@ from wsaios.ports.ledger import (
     ReadyAfter,
     RecoveryState,
 )
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Outcome, Shard, Task
 from wsaios.simulation.trace import S
 
 _READY: Final = int(State.READY)

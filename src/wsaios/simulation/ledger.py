@@ -10,10 +10,10 @@ from weakref import WeakSet
 import msgspec
 
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
+from wsaios.kernel.ports.failpoints import FAMILIES
+from wsaios.kernel.ports.ledger import Commit, Committed, Reads, ReadyAfter, RecoveryState
 from wsaios.kernel.run import RunState
 from wsaios.kernel.states import State
-from wsaios.ports.failpoints import FAMILIES
-from wsaios.ports.ledger import Commit, Committed, Reads, ReadyAfter, RecoveryState
 from wsaios.simulation.ledger_answers import SimReads, answer
 from wsaios.simulation.ledger_store import CommitApplier, Tables, clone, forget_shards, frozen, prune
 

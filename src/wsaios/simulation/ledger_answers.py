@@ -7,12 +7,8 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from wsaios.kernel.errors import NotRunning
-from wsaios.kernel.record import Record
-from wsaios.kernel.run import Run, RunState
-from wsaios.kernel.states import WAITING, State
-from wsaios.kernel.task import Batch, BatchState, Outcome, Task
-from wsaios.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
-from wsaios.ports.ledger import (
+from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
+from wsaios.kernel.ports.ledger import (
     Answer,
     BatchById,
     ById,
@@ -40,6 +36,10 @@ from wsaios.ports.ledger import (
     TaskView,
     Totals,
 )
+from wsaios.kernel.record import Record
+from wsaios.kernel.run import Run, RunState
+from wsaios.kernel.states import WAITING, State
+from wsaios.kernel.task import Batch, BatchState, Outcome, Task
 from wsaios.simulation.ledger_store import Tables, clone, counted
 
 R = TypeVar("R", Task, Outcome, Batch, Run)

@@ -7,11 +7,11 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from wsaios.kernel.errors import LedgerBroken
+from wsaios.kernel.ports.ledger import Commit, IdempotencyRow, Payload, StageAdvance
 from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Outcome, Shard, Task
-from wsaios.ports.ledger import Commit, IdempotencyRow, Payload, StageAdvance
 
 FACT_LOG_KEPT: Final = 64
 _SLOT: Final = 1023 << 12

@@ -4,7 +4,7 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import Final
 
-from wsaios.ports.engine import Ended, Report, Returned, Verdict, WorkerLost
+from wsaios.kernel.ports.engine import Ended, Report, Returned, Verdict, WorkerLost
 from wsaios.simulation.faults import Fault, FaultInjector
 
 STALE_RESULT: Final = b'"stale"'

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Literal
 
-from wsaios.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
+from wsaios.kernel.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
 from wsaios.simulation.clock import SimClock
 from wsaios.simulation.engine import SimEngine
 

@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from wsaios.kernel.ports.engine import Attempt, Ended, ProgressReport, Verdict, Work
 from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Attempt, Ended, ProgressReport, Verdict, Work
 
 
 class ScriptedOutcome(msgspec.Struct, frozen=True):

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.planning.inputs.chunks import as_text
 from wsaios.simulation.trace import Trace, TraceOptions
 from wsaios.simulation.trace_tables import COLUMNS, table_trace
 from wsaios.simulation.trace_times import DATE_STYLES
 from wsaios.simulation.wfformat import read_workflow
+from wsaios.tables.formats.chunks import as_text
 from wsaios.tables.options import DETECT, TableOptions
 from wsaios.tables.table import Table
 

@@ -7,9 +7,9 @@ import msgspec
 
 from wsaios.kernel.limit import EACH, SCOPES, Limit
 from wsaios.kernel.policy import Mlfq, Ordering
+from wsaios.kernel.ports.ledger import FactOf, Reads, TaskView
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Entry
-from wsaios.ports.ledger import FactOf, Reads, TaskView
 from wsaios.scheduler.core.dispatch.limits import LIMITS
 from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.core.state.task_table import PASSED_ON

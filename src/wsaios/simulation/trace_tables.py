@@ -7,11 +7,11 @@ from typing import Final
 
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.task import DEFAULT_TENANT, PRIORITY_MAX, PRIORITY_MIN
-from wsaios.planning.inputs.mapping import listed
-from wsaios.planning.inputs.numbers import plain_number
-from wsaios.planning.inputs.rows import Row
 from wsaios.simulation.trace import Trace, TraceJob, TraceOptions, span_us
 from wsaios.simulation.trace_times import TraceTimes, is_dated
+from wsaios.tables.formats.mapping import listed
+from wsaios.tables.formats.numbers import plain_number
+from wsaios.tables.formats.rows import Row
 from wsaios.tables.table import Table
 
 _AZURE: Final = ("TIMESTAMP", "ContextTokens", "GeneratedTokens")

@@ -5,9 +5,9 @@ from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from typing import Final
 
-from wsaios.planning.inputs.dates import date_parts, parse_datetime
-from wsaios.planning.inputs.rows import Findings
 from wsaios.simulation.clock import START_US
+from wsaios.tables.formats.dates import date_parts, parse_datetime
+from wsaios.tables.formats.rows import Findings
 
 DATE_STYLES: Final = ("day-first", "month-first", "excel", "seconds")
 _LATEST_S: Final = 1e10

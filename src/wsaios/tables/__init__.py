@@ -1,1 +1,1 @@
-"""Read tables from files and streams in the formats and encodings in which people save them."""
+"""Read and write files of rows, in the formats and encodings in which people save them."""

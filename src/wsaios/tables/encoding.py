@@ -7,7 +7,7 @@ from itertools import chain
 from typing import Final
 
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.rows import Findings
+from wsaios.tables.formats.rows import Findings
 
 _SAMPLE_BYTES: Final = 1 << 16
 _MARKS: Final = (

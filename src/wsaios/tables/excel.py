@@ -12,9 +12,9 @@ from typing import IO, Any, Final
 import openpyxl
 
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.header import SAMPLE_ROWS, Header, Record, find_header, matches, note_header
-from wsaios.planning.inputs.mapping import listed
-from wsaios.planning.inputs.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings, Row
+from wsaios.tables.formats.header import SAMPLE_ROWS, Header, Record, find_header, matches, note_header
+from wsaios.tables.formats.mapping import listed
+from wsaios.tables.formats.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings, Row
 from wsaios.tables.options import TableOptions
 
 MAX_UNPACKED_BYTES: Final = 512 << 20

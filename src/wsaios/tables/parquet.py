@@ -9,8 +9,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.json_values import decode_row
-from wsaios.planning.inputs.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings, Row
+from wsaios.tables.formats.json_values import decode_row
+from wsaios.tables.formats.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings, Row
 
 _BATCH_ROWS: Final = 1024
 _BUFFER_BYTES: Final = 1 << 20

@@ -6,18 +6,18 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path, PurePath
 from typing import IO, Final
 
+from wsaios.kernel.codec.json_errors import DECODE_ERRORS
 from wsaios.kernel.errors import InputError, InvalidInput, MissingExtra
-from wsaios.planning.inputs.csv_layout import CsvLayout, detect_layout
-from wsaios.planning.inputs.csv_rows import csv_rows, text_rows
-from wsaios.planning.inputs.header import with_wanted_keys
-from wsaios.planning.inputs.json_document import document_rows
-from wsaios.planning.inputs.json_rows import json_rows
-from wsaios.planning.inputs.json_values import decode_row
-from wsaios.planning.inputs.jsonl_rows import jsonl_rows
-from wsaios.planning.inputs.rows import MAX_ROW_BYTES, Findings, Kind, Row
-from wsaios.planning.json_errors import DECODE_ERRORS
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.encoding import as_utf8, detect_encoding
+from wsaios.tables.formats.csv_layout import CsvLayout, detect_layout
+from wsaios.tables.formats.csv_rows import csv_rows, text_rows
+from wsaios.tables.formats.header import with_wanted_keys
+from wsaios.tables.formats.json_document import document_rows
+from wsaios.tables.formats.json_rows import json_rows
+from wsaios.tables.formats.json_values import decode_row
+from wsaios.tables.formats.jsonl_rows import jsonl_rows
+from wsaios.tables.formats.rows import MAX_ROW_BYTES, Findings, Kind, Row
 from wsaios.tables.options import DETECT, FORMATS, TableOptions
 
 MAX_DOCUMENT_BYTES: Final = 256 << 20

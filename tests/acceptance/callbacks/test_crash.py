@@ -15,7 +15,7 @@ from tests.integration.callbacks.receiver import SECRET, Receiver, Told
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.ids import decode
-from wsaios.ports.ledger import ById
+from wsaios.kernel.ports.ledger import ById
 
 pytestmark = pytest.mark.slow
 

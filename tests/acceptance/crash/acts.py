@@ -10,8 +10,8 @@ from typing import Final
 from tests.acceptance.crash.client import Broken, Client, Row
 from tests.acceptance.crash.work import Work
 from wsaios import Batch, Task
-from wsaios.api.records import Records
 from wsaios.kernel.errors import NotPossible, TaskFailed
+from wsaios.scheduler.api.records import Records
 
 Act = Callable[[Client, Work, Random], Awaitable[None]]
 

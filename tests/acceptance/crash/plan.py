@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final, Literal
 
-from wsaios.ports.failpoints import CLOSING, FAILPOINTS, FAMILIES, OPENING, PRUNING
+from wsaios.kernel.ports.failpoints import CLOSING, FAILPOINTS, FAMILIES, OPENING, PRUNING
 
 Kind = Literal["failpoint", "random", "submit", "execution"]
 Acknowledge = Literal["journal", "pipe"]

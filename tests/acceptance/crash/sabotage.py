@@ -11,13 +11,13 @@ import msgspec
 
 from tests.acceptance.crash.work import Answer, Work
 from wsaios import Context
-from wsaios.components.executor.executor import Executor
+from wsaios.kernel.ports.events import Effects
+from wsaios.kernel.ports.ledger import Commit, Committed
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Effective, Task
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.ports.events import Effects
-from wsaios.ports.ledger import Commit, Committed
+from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.tasks.reports import Reports
 

@@ -1,6 +1,6 @@
 from tests.acceptance.batch.test_crash import PLACES
 from tests.acceptance.crash.plan import OF_A_WORKER, OF_BATCH_RUN, OF_THE_INTAKE, SELDOM, plan
-from wsaios.ports.failpoints import FAILPOINTS
+from wsaios.kernel.ports.failpoints import FAILPOINTS
 
 
 def test_the_first_turn_reaches_every_failpoint_at_its_first_hit() -> None:

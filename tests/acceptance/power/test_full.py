@@ -9,8 +9,8 @@ import pytest
 
 from tests.conformance.ledger.desk import Desk, shard, task
 from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.kernel.ports.ledger import LiveAfter
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.ports.ledger import LiveAfter
 
 
 class FullVfs(apsw.VFS):

@@ -15,8 +15,8 @@ from tests.acceptance.workflows.program import ITEMS, flow
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.kernel.ports.ledger import RunsBefore, StepsOf
 from wsaios.kernel.run import WHOLE
-from wsaios.ports.ledger import RunsBefore, StepsOf
 
 pytestmark = pytest.mark.slow
 

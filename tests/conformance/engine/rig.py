@@ -12,8 +12,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import (
+from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
     Delayed,
@@ -32,6 +31,7 @@ from wsaios.ports.engine import (
     WorkerLost,
     Yielded,
 )
+from wsaios.kernel.task import LaneSpec
 
 PATIENCE_S: Final = 60.0
 NOW_US: Final = 1_767_225_600_000_000

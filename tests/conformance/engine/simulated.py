@@ -8,8 +8,8 @@ from typing import Any
 import msgspec
 
 from tests.conformance.engine.rig import LANES, MAX_RESULT_BYTES, NOW_US, Rig
+from wsaios.kernel.ports.engine import Attempt, Verdict, Work
 from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Attempt, Verdict, Work
 from wsaios.simulation.clock import SimClock
 from wsaios.simulation.engine import SimEngine
 from wsaios.simulation.faults import FaultPlan

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from tests.conformance.engine.rig import MAX_RESULT_BYTES, Rig
-from wsaios.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.engine import Ended, Verdict
 
 
 async def one(rig: Rig, name: str, lane: str, value: object = None) -> Ended:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.conformance.engine.rig import Rig
-from wsaios.ports.engine import Verdict
+from wsaios.kernel.ports.engine import Verdict
 
 GOOD, BAD = Verdict.SUCCEEDED, Verdict.FAILED
 

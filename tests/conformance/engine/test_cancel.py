@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.conformance.engine.rig import LANES, Rig, refs
-from wsaios.ports.engine import AttemptRef, Verdict
+from wsaios.kernel.ports.engine import AttemptRef, Verdict
 
 
 async def test_what_has_not_begun_never_begins(exact: Rig, lane: str) -> None:

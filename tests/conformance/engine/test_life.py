@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from tests.conformance.engine.rig import Rig, refs
-from wsaios.ports.engine import AttemptRef, Receipt, Verdict
+from wsaios.kernel.ports.engine import AttemptRef, Receipt, Verdict
 
 
 async def test_a_probe_tells_what_runs(exact: Rig, lane: str) -> None:

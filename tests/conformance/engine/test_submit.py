@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.conformance.engine.rig import NOW_US, Rig, refs
-from wsaios.ports.engine import Prefetch, Receipt, Verdict, Work
+from wsaios.kernel.ports.engine import Prefetch, Receipt, Verdict, Work
 
 ACCEPTED, REJECTED = Receipt.ACCEPTED, Receipt.REJECTED
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.conformance.engine.rig import Rig
-from wsaios.ports.engine import Ended, Freed, Verdict
+from wsaios.kernel.ports.engine import Ended, Freed, Verdict
 
 SHORT_S = 0.02
 

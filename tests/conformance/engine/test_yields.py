@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from tests.conformance.engine.rig import LANES, PATIENCE_S, Rig
-from wsaios.ports.engine import AttemptRef, Ended, Resumed, Returned, Verdict, Yielded
+from wsaios.kernel.ports.engine import AttemptRef, Ended, Resumed, Returned, Verdict, Yielded
 
 SLOTS = LANES["default"].slots
 

@@ -5,9 +5,9 @@ from typing import Any, Protocol
 
 from msgspec.structs import replace
 
+from wsaios.kernel.ports.ledger import Answer, Commit, Committed, Ledger, Payload, Query, RecoveryState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Body, Failure, Outcome, Shard, Task
-from wsaios.ports.ledger import Answer, Commit, Committed, Ledger, Payload, Query, RecoveryState
 
 NOW_US = 1_767_225_600_000_000
 

@@ -6,9 +6,7 @@ import pytest
 
 from tests.conformance.ledger.desk import Desk, arguments, batch, body, ids, kept, outcome, shard, stored, task
 from wsaios.kernel.errors import Fenced, LedgerBroken
-from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Options
-from wsaios.ports.ledger import (
+from wsaios.kernel.ports.ledger import (
     ById,
     Commit,
     DependentsOf,
@@ -18,6 +16,8 @@ from wsaios.ports.ledger import (
     Payload,
     StageAdvance,
 )
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Body, Options
 
 ALL = LiveAfter(0, (1 << 63) - 1, 1000)
 STRANGE = '\0client \N{SNOWMAN} \U0001f600 "quote" back\\slash\n\x7f\u2028'

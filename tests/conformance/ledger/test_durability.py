@@ -14,8 +14,8 @@ import pytest
 from tests.conformance.ledger.desk import NOW_US, Desk
 from tests.conformance.ledger.victim import age, before, fatal, ledger_at, prune
 from tests.servers.postgres import PostgresServer
-from wsaios.ports.failpoints import CLOSING, FAILPOINTS, OPENING, PRUNING
-from wsaios.ports.ledger import Commit, DependentsOf, IdempotencyOf
+from wsaios.kernel.ports.failpoints import CLOSING, FAILPOINTS, OPENING, PRUNING
+from wsaios.kernel.ports.ledger import Commit, DependentsOf, IdempotencyOf
 
 ROOT = Path(__file__).parents[3]
 PLACES = [place for place in FAILPOINTS if place.startswith("ledger.")]

@@ -21,11 +21,7 @@ from tests.conformance.ledger.desk import (
     task,
 )
 from wsaios.kernel.errors import LedgerBroken
-from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Outcome, Task
-from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.ports.ledger import (
+from wsaios.kernel.ports.ledger import (
     ById,
     DependentsOf,
     DueAfter,
@@ -38,6 +34,10 @@ from wsaios.ports.ledger import (
     ReadyAfter,
     StageAdvance,
 )
+from wsaios.kernel.states import ENDED, State
+from wsaios.kernel.task import Outcome, Task
+from wsaios.ledger.postgres.ledger import PostgresLedger
+from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.simulation.ledger import SimLedger
 
 pytestmark = pytest.mark.slow

@@ -5,8 +5,8 @@ import pytest
 from tests.conformance.ledger.desk import NOW_US, Another, Desk, arguments, batch, outcome, shard, stored, task
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ids import SLOTS
+from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.states import State
-from wsaios.ports.ledger import Commit
 
 
 def test_a_new_ledger_has_nothing(another: Another) -> None:

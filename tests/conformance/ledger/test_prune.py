@@ -4,8 +4,8 @@ import pytest
 
 from tests.conformance.ledger.desk import NOW_US, Desk, batch, outcome, shard, task
 from wsaios.kernel.errors import Fenced
+from wsaios.kernel.ports.ledger import ById, Commit, DependentsOf, IdempotencyOf, IdempotencyRow, Payload
 from wsaios.kernel.states import State
-from wsaios.ports.ledger import ById, Commit, DependentsOf, IdempotencyOf, IdempotencyRow, Payload
 
 LATER_US = NOW_US + 1_000_000
 

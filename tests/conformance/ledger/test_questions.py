@@ -3,8 +3,7 @@
 import pytest
 
 from tests.conformance.ledger.desk import Desk, batch, ids, outcome, shard, stored, task
-from wsaios.kernel.states import State
-from wsaios.ports.ledger import (
+from wsaios.kernel.ports.ledger import (
     BatchById,
     ById,
     Commit,
@@ -19,6 +18,7 @@ from wsaios.ports.ledger import (
     Query,
     ReadyAfter,
 )
+from wsaios.kernel.states import State
 
 EVERY_STATE = [State.PENDING, State.READY, State.RUNNING, State.RETRYING, State.PAUSED]
 LOWEST = -(1 << 63)

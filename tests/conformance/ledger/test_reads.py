@@ -4,8 +4,8 @@ import pytest
 
 from tests.conformance.ledger.desk import Another, Desk, arguments, batch, kept, outcome, shard, stored, task
 from wsaios.kernel.errors import NotRunning
+from wsaios.kernel.ports.ledger import PausedKeys, Payload, TaskView
 from wsaios.kernel.states import State
-from wsaios.ports.ledger import PausedKeys, Payload, TaskView
 
 FIRST = (1 << 22) + 5
 

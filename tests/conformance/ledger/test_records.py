@@ -1,8 +1,8 @@
 """Records: written by commits, read by key or range, and pruned when they expire."""
 
 from tests.conformance.ledger.desk import NOW_US
+from wsaios.kernel.ports.ledger import RecordsBetween, RecordsByKey
 from wsaios.kernel.record import Record, RecordChange
-from wsaios.ports.ledger import RecordsBetween, RecordsByKey
 
 
 def found(desk, query):

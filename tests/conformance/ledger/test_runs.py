@@ -5,10 +5,20 @@ from msgspec.structs import replace
 
 from tests.conformance.ledger.desk import NOW_US, Another, Desk, ids, outcome, task
 from wsaios.kernel.errors import NotRunning, WsaiosError
+from wsaios.kernel.ports.ledger import (
+    ById,
+    DefinitionOf,
+    FactOf,
+    FactsOf,
+    Payload,
+    ResultsOf,
+    RunsBefore,
+    RunsById,
+    StepsOf,
+)
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
-from wsaios.ports.ledger import ById, DefinitionOf, FactOf, FactsOf, Payload, ResultsOf, RunsBefore, RunsById, StepsOf
 
 VERSION = "a" * 64
 DEFINITION = StoredDefinition(VERSION, "reports", NOW_US, b'{"name":"reports","steps":[]}\x00\xff')

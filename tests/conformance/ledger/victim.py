@@ -10,6 +10,8 @@ import msgspec
 
 from tests.conformance.ledger.desk import NOW_US, Desk, arguments, batch, outcome, shard, task
 from wsaios.kernel.intake import IntakeKind, IntakeTask
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
+from wsaios.kernel.ports.ledger import IdempotencyRow, Payload, StageAdvance
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
@@ -20,8 +22,6 @@ from wsaios.ledger.postgres.driver.address import is_postgres
 from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.ports.failpoints import Failpoint, nothing
-from wsaios.ports.ledger import IdempotencyRow, Payload, StageAdvance
 
 
 def before(desk: Desk) -> None:

@@ -7,14 +7,14 @@ from pathlib import Path
 import msgspec
 
 from wsaios import Scheduler
-from wsaios.access.gate import Access
-from wsaios.access.identity import Identity, role_of
-from wsaios.api import requests
 from wsaios.config.file import read_config
 from wsaios.kernel.ids import decode, encode
+from wsaios.scheduler.api import requests
 from wsaios.sdk.embedded.responder import SchedulerResponder
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.triggers import Triggers
+from wsaios.server.access.gate import Access
+from wsaios.server.access.identity import Identity, role_of
 
 
 class User(Operations):

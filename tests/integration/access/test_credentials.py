@@ -8,9 +8,9 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.integration.access.service import started
-from wsaios.access.identity import Identity, Role
 from wsaios.cli.root import app
 from wsaios.kernel.errors import InvalidInput, Unauthenticated
+from wsaios.server.access.identity import Identity, Role
 
 ADMIN = Identity("test", "default", Role.ADMIN)
 SECRET = "s" * 64
@@ -127,7 +127,7 @@ async def test_signing_keys_come_from_the_jwks_url_and_can_be_rotated(monkeypatc
         return _token(keys[signer or name], "ES256", {"kid": name})
 
     monkeypatch.setenv("no_proxy", "127.0.0.1")
-    monkeypatch.setattr("wsaios.access.jwt_verifier._FETCH_INTERVAL_S", 3600)
+    monkeypatch.setattr("wsaios.server.access.jwt_verifier._FETCH_INTERVAL_S", 3600)
     async with await asyncio.start_server(answer, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/"
         async with started("sqlite:///work.db", JWT + f'algorithm = "ES256"\njwks_url = "{url}"') as service:
@@ -138,7 +138,7 @@ async def test_signing_keys_come_from_the_jwks_url_and_can_be_rotated(monkeypatc
                     await authenticate(wrong)
             assert len(downloads) == 1
             served[:] = ["new"]
-            monkeypatch.setattr("wsaios.access.jwt_verifier._FETCH_INTERVAL_S", 0)
+            monkeypatch.setattr("wsaios.server.access.jwt_verifier._FETCH_INTERVAL_S", 0)
             assert (await authenticate(token("new"))).tenant == "a"
             served.clear()
             with pytest.raises(Unauthenticated, match="cannot be downloaded"):

@@ -6,8 +6,8 @@ import pytest
 
 from tests.integration.access.service import Service, started, until
 from wsaios import ModelOutput, Scheduler
-from wsaios.api import requests
 from wsaios.kernel.errors import Forbidden, QuotaExceeded
+from wsaios.scheduler.api import requests
 from wsaios.server.app import Server
 
 URL = "sqlite:///work.db"

@@ -8,14 +8,14 @@ import pytest
 from tests.integration.access.service import flow, hold, started, until
 from tests.servers.redis import MISSING, RedisServer
 from wsaios import ModelOutput, Rate
-from wsaios.access.gate import Access
-from wsaios.access.identity import Identity, Role
-from wsaios.access.quotas import period_of
-from wsaios.access.request_limit import LocalWindows
-from wsaios.api import requests
 from wsaios.config.access import AccessConfig
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import Forbidden, InputError, InvalidInput, QuotaExceeded, RateLimited
+from wsaios.scheduler.api import requests
+from wsaios.server.access.gate import Access
+from wsaios.server.access.identity import Identity, Role
+from wsaios.server.access.quotas import period_of
+from wsaios.server.access.request_limit import LocalWindows
 
 URL = "sqlite:///work.db"
 
@@ -135,7 +135,7 @@ async def test_each_credential_has_its_own_request_limit():
 async def test_servers_share_the_request_limit_through_redis_and_outlive_it(service, tmp_path, monkeypatch):
     if shutil.which("redis-server") is None:
         (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(MISSING)
-    monkeypatch.setattr("wsaios.access.request_limit._REDIS_TIMEOUT_S", 60)
+    monkeypatch.setattr("wsaios.server.access.request_limit._REDIS_TIMEOUT_S", 60)
     redis = RedisServer(tmp_path)
     redis.start()
     try:

@@ -4,12 +4,12 @@ import pytest
 
 from tests.integration.access.service import flow
 from wsaios import FairShare, Limit
-from wsaios.access.rules import RULES
-from wsaios.api import requests
-from wsaios.api.records import Records
 from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownTask
 from wsaios.kernel.ids import decode, encode
-from wsaios.ports.events import Scope
+from wsaios.kernel.ports.events import Scope
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.records import Records
+from wsaios.server.access.rules import RULES
 
 
 def test_every_request_has_a_rule():

@@ -4,9 +4,9 @@ import pytest
 
 from tests.integration.access.service import echo, flow, started, until
 from wsaios import FairShare, Limit
-from wsaios.api import requests
 from wsaios.kernel import errors
 from wsaios.kernel.ids import IdRange, decode, encode
+from wsaios.scheduler.api import requests
 
 
 async def _refusal(call):

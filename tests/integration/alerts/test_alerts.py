@@ -14,13 +14,13 @@ from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.config.alerts import alerts_config
 from wsaios.kernel.errors import InvalidInput
-from wsaios.monitor.source import Condition, Source
+from wsaios.monitoring.alerts.source import Condition, Source
 
 
 @pytest.fixture
 def receiver(monkeypatch):
     monkeypatch.setenv("WSAIOS_ALERT_SECRET", SECRET)
-    monkeypatch.setattr("wsaios.sdk.monitoring.webhook.FIRST_RETRY_S", 0.01)
+    monkeypatch.setattr("wsaios.monitoring.runner.webhook.FIRST_RETRY_S", 0.01)
     with Receiver() as server:
         yield server
 

@@ -13,9 +13,9 @@ from tests.servers.etcd import served_etcd
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client, Scheduler
 from wsaios.cli.root import app
-from wsaios.cluster.members import Member, leader_of, successor_of
-from wsaios.cluster.status import cluster_status
 from wsaios.config.file import read_config
+from wsaios.sdk.cluster.members import Member, leader_of, successor_of
+from wsaios.sdk.cluster.status import cluster_status
 
 DOUBLE = "tests.integration.coordination.jobs:double"
 PATIENCE_S = 90

@@ -13,11 +13,11 @@ from tests.servers.certificates import server_context
 from tests.servers.etcd import served_etcd
 from wsaios import Scheduler
 from wsaios.cli.root import app
-from wsaios.cluster.credentials import read_credentials
-from wsaios.cluster.etcd import Etcd
-from wsaios.cluster.members import checks_of
-from wsaios.cluster.status import service_addresses
 from wsaios.kernel.errors import ClusterUnavailable, InvalidInput
+from wsaios.sdk.cluster.credentials import read_credentials
+from wsaios.sdk.cluster.etcd import Etcd
+from wsaios.sdk.cluster.members import checks_of
+from wsaios.sdk.cluster.status import service_addresses
 
 
 @pytest.mark.slow

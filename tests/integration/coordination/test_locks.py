@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from wsaios import AsyncClient, Client, Scheduler
-from wsaios.api.requests import LockAct
 from wsaios.kernel.errors import InvalidInput, LockLost
+from wsaios.scheduler.api.requests import LockAct
 from wsaios.sdk import locks
 from wsaios.sdk.embedded.responder import SchedulerResponder
 

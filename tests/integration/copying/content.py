@@ -10,11 +10,11 @@ import msgspec
 from tests.conformance.ledger.desk import NOW_US, Desk, batch, body, outcome, shard, task
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
+from wsaios.kernel.ports.ledger import IdempotencyRow, Payload
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Task
-from wsaios.ports.ledger import IdempotencyRow, Payload
 
 FIRST: Final = 1 << 40
 TABLES: Final = (

@@ -11,9 +11,9 @@ import pytest
 from tests.integration.embedded.conftest import Gate
 from wsaios import Scheduler, errors
 from wsaios.bootstrap.settings import Settings
+from wsaios.kernel.ports.events import OpenBatch, SealBatch, StageRows, Submit
+from wsaios.kernel.ports.ledger import Commit, Committed
 from wsaios.kernel.task import Batch, NewTask
-from wsaios.ports.events import OpenBatch, SealBatch, StageRows, Submit
-from wsaios.ports.ledger import Commit, Committed
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.submit import CHUNK_ROWS, Limits
 

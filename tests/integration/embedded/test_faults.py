@@ -8,8 +8,8 @@ import pytest
 
 from tests.integration.embedded.conftest import Gate
 from wsaios import Context, Scheduler, errors
+from wsaios.kernel.ports.ledger import Commit, Committed, RecoveryState
 from wsaios.kernel.task import Delivery
-from wsaios.ports.ledger import Commit, Committed, RecoveryState
 
 
 class Faults:

@@ -12,8 +12,8 @@ from tests.integration.embedded.conftest import Gate, time_stands_still
 from tests.integration.embedded.test_faults import Faults
 from wsaios import Context, Limit, Rate, Scheduler, errors
 from wsaios.kernel.errors import NotRunning
+from wsaios.kernel.ports.ledger import Commit, Committed
 from wsaios.kernel.states import State
-from wsaios.ports.ledger import Commit, Committed
 from wsaios.scheduler.runtime.loop import Loop
 
 

@@ -8,9 +8,9 @@ from contextlib import closing
 import pytest
 
 from wsaios import Scheduler, Settings, errors
-from wsaios.api.requests import SubmitOne
 from wsaios.kernel.ids import encode
 from wsaios.ledger.sqlite import SqliteLedger
+from wsaios.scheduler.api.requests import SubmitOne
 from wsaios.sdk.embedded.responder import SchedulerResponder
 
 LIMIT_S = 30

@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-import wsaios.search
+import wsaios.scheduler.search
 from tests.integration.goals.goal_helpers import FAST, after_cycles, in_state, until
 from wsaios import Context, Scheduler, errors
 
@@ -129,8 +129,8 @@ async def test_a_goal_starts_when_its_action_is_registered(scheduler):
 
 
 async def test_a_missing_extra_is_named(scheduler, monkeypatch):
-    monkeypatch.setitem(sys.modules, "wsaios.search.optuna_samplers", None)
-    monkeypatch.delattr(wsaios.search, "optuna_samplers", raising=False)
+    monkeypatch.setitem(sys.modules, "wsaios.scheduler.search.optuna_samplers", None)
+    monkeypatch.delattr(wsaios.scheduler.search, "optuna_samplers", raising=False)
     goal = scheduler.goals.add("More", metric="total", strategies=[{"actions": ["add"], "params": {"amount": [1, 2]}}])
     assert "[optimize]" in (await until(scheduler, goal, lambda each: each["reason"]))["reason"]
 

@@ -17,10 +17,10 @@ from tests.integration.transport import test_verbs as local
 from tests.servers.certificates import server_context
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import AsyncClient, Client, Limit, Rate, Scheduler
-from wsaios.api import http_frames, requests
-from wsaios.api.records import Records
 from wsaios.cli.root import app
 from wsaios.kernel import errors
+from wsaios.scheduler.api import http_frames, requests
+from wsaios.scheduler.api.records import Records
 
 APP = ("--app", "tests.integration.http_client.app:scheduler")
 WORKFLOW = {

@@ -9,8 +9,6 @@ import pytest
 from tests.acceptance.postgres.owners import ask
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.requests import ActOn
 from wsaios.kernel.errors import (
     IdempotencyConflict,
     InvalidInput,
@@ -22,14 +20,16 @@ from wsaios.kernel.errors import (
     WrongVersion,
 )
 from wsaios.kernel.intake import IntakeRecord
+from wsaios.kernel.ports.events import AdmitTasks
 from wsaios.ledger.postgres.connection import SharedConnection
-from wsaios.ports.events import AdmitTasks
+from wsaios.scheduler.api.dispatcher import Dispatcher
+from wsaios.scheduler.api.requests import ActOn
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.sdk.remote import encoding
-from wsaios.transport.postgres import client as mail
-from wsaios.transport.postgres import intake_reader
-from wsaios.transport.postgres.intake_reader import IntakeReader
+from wsaios.sdk.transport.postgres import client as mail
+from wsaios.sdk.transport.postgres import intake_reader
+from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
 
 
 @pytest.fixture

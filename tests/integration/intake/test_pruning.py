@@ -12,11 +12,11 @@ import pytest
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, GiveUp, Scheduler, Settings, submit_in
 from wsaios.kernel.errors import InvalidInput, TaskFailed, UnknownTask
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.postgres.partitions import DAY_US
-from wsaios.ports.failpoints import Failpoint, nothing
 from wsaios.sdk.admin.maintenance import prune
-from wsaios.transport.postgres import intake_writer
+from wsaios.sdk.transport.postgres import intake_writer
 
 
 def _bad() -> None:

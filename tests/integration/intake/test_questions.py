@@ -13,13 +13,13 @@ from tests.acceptance.postgres.owners import ask
 from tests.integration.transport.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.requests import ActOn, EmitEvent
 from wsaios.kernel.errors import Fenced, InvalidInput, LedgerUnavailable, Unacknowledged
+from wsaios.kernel.ports.events import Scope
 from wsaios.ledger.postgres.connection import SharedConnection
-from wsaios.ports.events import Scope
-from wsaios.transport.postgres.completions import CompletionListener
-from wsaios.transport.postgres.server import IntakeServer
+from wsaios.scheduler.api.dispatcher import Dispatcher
+from wsaios.scheduler.api.requests import ActOn, EmitEvent
+from wsaios.sdk.transport.postgres.completions import CompletionListener
+from wsaios.sdk.transport.postgres.server import IntakeServer
 
 
 @pytest.fixture

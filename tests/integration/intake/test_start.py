@@ -9,13 +9,13 @@ from tests.acceptance.postgres.owners import ask
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning, Unacknowledged
-from wsaios.ports.events import Submit
+from wsaios.kernel.ports.events import Submit
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.handles import Task
-from wsaios.transport.postgres import intake_reader, server
-from wsaios.transport.postgres.intake_reader import IntakeReader
+from wsaios.sdk.transport.postgres import intake_reader, server
+from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
 
 
 class Door:

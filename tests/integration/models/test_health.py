@@ -14,11 +14,11 @@ from wsaios import Scheduler
 from wsaios.config.cluster import cluster_config
 from wsaios.config.health import HealthConfig
 from wsaios.config.models import model_config
+from wsaios.engines.health.checker import Checker
+from wsaios.engines.health.probe import Target, problem_of
 from wsaios.engines.provider.classify import cause_of
-from wsaios.health.checker import Checker
-from wsaios.health.probe import Target, problem_of
 from wsaios.kernel.errors import InvalidInput
-from wsaios.ports.engine import Cause
+from wsaios.kernel.ports.engine import Cause
 
 PATIENT = {"timeout_ms": 60_000}
 QUICK = {"interval_s": 0.01, "failures": 1, **PATIENT}

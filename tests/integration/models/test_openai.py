@@ -12,7 +12,7 @@ from tests.integration.models.backend import ask, loaded, question, refusing_url
 from tests.servers.certificates import server_context
 from wsaios import ModelOutput
 from wsaios.kernel.errors import ModelUnavailable
-from wsaios.ports.model import UnusableAnswer
+from wsaios.kernel.ports.model import UnusableAnswer
 
 
 async def test_chat_passes_unknown_parameters_and_reports_tokens(service):

@@ -20,9 +20,9 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.config.file import Config
 from wsaios.inference import models
 from wsaios.inference.errors import InvalidRequest
+from wsaios.inference.serving.registry import Models
 from wsaios.inference.worker import model as worker
 from wsaios.kernel.errors import ModelUnavailable, TaskFailed
-from wsaios.sdk.models.registry import Models
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 on_shared_loop = pytest.mark.asyncio(loop_scope="module")

@@ -9,9 +9,9 @@ from tests.acceptance.model_service import KEY, Reply, chat
 from tests.integration.models.backend import refusing_url
 from wsaios import ModelOutput, Scheduler
 from wsaios.inference.errors import InvalidRequest
+from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS
+from wsaios.inference.formats.responses import error_response
 from wsaios.kernel.errors import TaskFailed
-from wsaios.planning.openai.requests import CHAT, COMPLETIONS, EMBEDDINGS
-from wsaios.planning.openai.responses import error_response
 
 MESSAGES = [{"role": "user", "content": "tea"}]
 

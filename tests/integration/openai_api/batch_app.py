@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 from wsaios import ModelOutput, Scheduler
-from wsaios.ports.model import UnusableAnswer
+from wsaios.kernel.ports.model import UnusableAnswer
 
 scheduler = Scheduler(grace_s=0.1, standby=True)
 

@@ -5,7 +5,7 @@ import signal
 from itertools import count
 
 from tests.integration.openai_api.batch_app import scheduler
-from wsaios.rest.openai_jobs import file_store, lease, runner
+from wsaios.server.rest.openai_jobs import file_store, lease, runner
 
 __all__ = ["scheduler"]
 

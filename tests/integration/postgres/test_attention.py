@@ -13,11 +13,11 @@ from tests.conformance.ledger.desk import Desk, shard, task
 from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.postgres import PostgresServer
 from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.kernel.ports.ledger import Payload
 from wsaios.ledger.postgres.driver import watchdog
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ports.ledger import Payload
 
 END_S = 30.0
 ENOUGH = 2_000_000

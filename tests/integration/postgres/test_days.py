@@ -10,13 +10,13 @@ import pytest
 from tests.conformance.ledger.desk import Desk, batch, outcome, shard, task
 from tests.integration.copying.victim import Deaf
 from tests.servers.postgres import PostgresServer
+from wsaios.kernel.ports.ledger import ById, Commit, EndedAfter, Payload
 from wsaios.kernel.states import ENDED, State
 from wsaios.ledger.postgres import partitions
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.session import Session, named
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.postgres.partitions import DAY_US, day_of, first_id, start_us
-from wsaios.ports.ledger import ById, Commit, EndedAfter, Payload
 from wsaios.sdk.admin.copy import copy
 
 NOW_US = time.time_ns() // 1000

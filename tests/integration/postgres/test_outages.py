@@ -18,11 +18,11 @@ from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings, Workflow
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
+from wsaios.kernel.ports.ledger import Answer, Query
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.postgres.reads import PostgresReads
-from wsaios.ports.ledger import Answer, Query
 
 LIMIT_S = 60.0
 GAP_S = 2.1

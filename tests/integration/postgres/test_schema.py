@@ -16,11 +16,11 @@ from tests.servers.postgres import PostgresServer
 from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
+from wsaios.kernel.ports.ledger import Commit
 from wsaios.ledger.postgres.driver.session import Session, named
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite.ledger import SqliteLedger
 from wsaios.ledger.statements import migrations
-from wsaios.ports.ledger import Commit
 from wsaios.sdk.admin.health import examine
 
 KNOWN = len(migrations("postgres"))

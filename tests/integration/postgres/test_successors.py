@@ -9,11 +9,11 @@ import pytest
 
 from tests.conformance.ledger.desk import Desk
 from tests.servers.postgres import PostgresServer
+from wsaios.kernel.ports.ledger import Payload
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.postgres.lookups import PostgresLookups
-from wsaios.ports.ledger import Payload
 
 
 def test_a_successor_that_has_not_written_its_name_yet_is_left_alone(

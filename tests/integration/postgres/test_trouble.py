@@ -12,12 +12,12 @@ from tests.conformance.ledger.desk import NOW_US, Desk, shard, task
 from tests.servers.postgres import GUARDED, PostgresServer
 from wsaios import AsyncClient, Scheduler
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable
+from wsaios.kernel.ports.ledger import IdempotencyRow, LiveAfter
 from wsaios.ledger.postgres.copy import PostgresCopyEndpoint
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.errors import translated
 from wsaios.ledger.postgres.driver.session import Session, named
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ports.ledger import IdempotencyRow, LiveAfter
 
 ALL = LiveAfter(0, 1 << 62, 99)
 

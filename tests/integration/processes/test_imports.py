@@ -16,8 +16,8 @@ from tests.integration.processes.modules import Modules
 from tests.integration.processes.test_workers import appeared, ended, gone, lane
 from tests.unit.engines.local.running import Running, running
 from wsaios import LaneSpec, Processes, Scheduler, errors
+from wsaios.kernel.ports.engine import Delayed, Ended, Verdict, WorkerLost
 from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Delayed, Ended, Verdict, WorkerLost
 
 LIMIT_S = 60.0
 FOR_EVER = "import threading\nthreading.Event().wait()"

@@ -11,7 +11,7 @@ import pytest
 
 import wsaios
 from tests.integration.processes.test_workers import lost, workers
-from wsaios.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.engine import Ended, Verdict
 
 ELSEWHERE = """
 import asyncio, sys

@@ -17,8 +17,8 @@ import pytest
 from tests.integration.processes import handlers
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local.process.lane import ProcessLane
+from wsaios.kernel.ports.engine import AttemptRef, Ended, Prefetch, Returned, Verdict, WorkerLost
 from wsaios.kernel.task import Failure, LaneSpec, Processes
-from wsaios.ports.engine import AttemptRef, Ended, Prefetch, Returned, Verdict, WorkerLost
 
 PATIENCE_S = 60.0
 LOOK_S = 0.005

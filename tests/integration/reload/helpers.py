@@ -7,8 +7,8 @@ from pathlib import Path
 from typer.testing import CliRunner
 
 import wsaios
-from wsaios.api.requests import ListConfigVersions
 from wsaios.cli.root import app
+from wsaios.scheduler.api.requests import ListConfigVersions
 
 LEDGER = "work.db"
 

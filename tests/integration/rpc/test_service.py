@@ -204,8 +204,8 @@ def test_a_wait_gives_no_result_once_its_key_is_revoked(served, channel, admin):
 
 
 def test_every_method_declares_a_role():
-    from wsaios.access.identity import Role  # noqa: PLC0415  # slow to import
-    from wsaios.rpc import service  # noqa: PLC0415  # slow to import
+    from wsaios.server.access.identity import Role  # noqa: PLC0415  # slow to import
+    from wsaios.server.rpc import service  # noqa: PLC0415  # slow to import
 
     assert {name for name, method in service.METHODS.items() if isinstance(method.role, Role)} == set(METHODS)
 

@@ -37,9 +37,9 @@ def operations(served):
 
 def test_every_route_declares_a_role_or_is_known_to_be_public():
     from wsaios import Scheduler  # noqa: PLC0415  # slow to import
-    from wsaios.access.identity import Role  # noqa: PLC0415  # slow to import
-    from wsaios.rest.routing import Endpoint  # noqa: PLC0415  # slow to import
+    from wsaios.server.access.identity import Role  # noqa: PLC0415  # slow to import
     from wsaios.server.app import Server  # noqa: PLC0415  # slow to import
+    from wsaios.server.rest.routing import Endpoint  # noqa: PLC0415  # slow to import
 
     routes = Server(Scheduler("sqlite:///:memory:")).app.routes
     guarded = [route for route in routes if isinstance(getattr(route, "endpoint", None), Endpoint)]

@@ -9,8 +9,8 @@ import pytest
 from tests.integration.service.helpers import APP, ok
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client, errors
-from wsaios.access.spiffe import identity_of
 from wsaios.config.access import Workload, access_config
+from wsaios.server.access.spiffe import identity_of
 
 CONFIG = """
 [access.spiffe]

@@ -10,7 +10,7 @@ from tests.integration.cluster.helpers import until
 from tests.integration.telemetry.scraping import scrape
 from wsaios import Context, Scheduler
 from wsaios.kernel.errors import InvalidInput, NotRunning
-from wsaios.telemetry.counts import MAX_HANDLERS
+from wsaios.monitoring.metrics.counts import MAX_HANDLERS
 
 
 async def noop():

@@ -12,7 +12,7 @@ import pytest
 import wsaios
 from tests.servers.otlp import collecting, tree
 from wsaios import Context, Scheduler
-from wsaios.telemetry.traces import export
+from wsaios.monitoring.traces import export
 
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 PARENT = f"00-{TRACE}-b7ad6b7169203331-01"

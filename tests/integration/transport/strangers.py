@@ -9,9 +9,9 @@ from typing import Any, Self
 import msgspec
 
 from wsaios import __version__
-from wsaios.api.messages import PROTOCOL, Hello
-from wsaios.transport.unix.address import identity
-from wsaios.transport.unix.frames import FrameReader, framed
+from wsaios.scheduler.api.messages import PROTOCOL, Hello
+from wsaios.sdk.transport.unix.address import identity
+from wsaios.sdk.transport.unix.frames import FrameReader, framed
 
 
 def hello(ledger: Path, *, protocol: int = PROTOCOL, version: str = __version__, session: str = "stranger") -> Hello:

@@ -85,8 +85,8 @@ async def test_an_owner_that_stands_still_is_named_and_goes_on_later(
     await client.submit("echo")
     owner.process.send_signal(signal.SIGSTOP)
     with monkeypatch.context() as impatient:
-        impatient.setattr("wsaios.transport.unix.connection._LATE_S", 0.1)
-        impatient.setattr("wsaios.transport.unix.connection._HELLO_S", 0.1)
+        impatient.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.1)
+        impatient.setattr("wsaios.sdk.transport.unix.connection._HELLO_S", 0.1)
         with pytest.raises(Unacknowledged, match="check whether its process is stopped"):
             await client.submit("echo", {"value": 1})
         with pytest.raises(LedgerUnavailable, match="check whether its process is stopped"):
@@ -108,8 +108,8 @@ async def test_waits_go_on_when_another_question_finds_that_the_owner_stands_sti
     await client.status(held.id)
     owner.process.send_signal(signal.SIGSTOP)
     with monkeypatch.context() as impatient:
-        impatient.setattr("wsaios.transport.unix.connection._LATE_S", 0.1)
-        impatient.setattr("wsaios.transport.unix.connection._HELLO_S", 0.1)
+        impatient.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.1)
+        impatient.setattr("wsaios.sdk.transport.unix.connection._HELLO_S", 0.1)
         for _ in range(3):
             with pytest.raises(LedgerUnavailable, match="check whether its process is stopped"):
                 await client.status(held.id)

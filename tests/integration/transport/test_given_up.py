@@ -23,7 +23,7 @@ async def _follow(client: AsyncClient, batch: Batch) -> bool:
 async def test_whoever_gives_up_at_whatever_moment_keeps_no_place(
     url: str, call: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("wsaios.api.dispatcher.OPEN_AT_ONCE", 1)
+    monkeypatch.setattr("wsaios.scheduler.api.dispatcher.OPEN_AT_ONCE", 1)
     scheduler = Scheduler(url)
 
     @scheduler.handler("echo")

@@ -13,14 +13,14 @@ from hypothesis import strategies as st
 from tests.integration.transport.owners import Owner
 from tests.integration.transport.strangers import Stranger, hello
 from wsaios import AsyncClient, Client, Scheduler
-from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.messages import PROTOCOL, Hello, Welcome
-from wsaios.api.requests import A, AnyRequest, Request
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
+from wsaios.scheduler.api.dispatcher import Dispatcher
+from wsaios.scheduler.api.messages import PROTOCOL, Hello, Welcome
+from wsaios.scheduler.api.requests import A, AnyRequest, Request
 from wsaios.scheduler.service.service import Service
-from wsaios.transport.unix.frames import MAX_FRAME_BYTES, framed
-from wsaios.transport.unix.server import SocketServer
-from wsaios.transport.unix.session import SessionLimits
+from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES, framed
+from wsaios.sdk.transport.unix.server import SocketServer
+from wsaios.sdk.transport.unix.session import SessionLimits
 
 WELCOME, REFUSED, CLOSING, DONE, FAILED = 6, 7, 5, 3, 4
 TAGS = [kind.__struct_config__.tag for kind in get_args(AnyRequest)]
@@ -290,7 +290,7 @@ class GatedDesk(Dispatcher):
 async def test_an_answer_may_be_late_while_the_scheduler_greets_others(
     ledger: Path, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("wsaios.transport.unix.connection._LATE_S", 0.01)
+    monkeypatch.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.01)
     served, gate, greeted = Served(ledger, SessionLimits()), Gate(1), asyncio.Semaphore(0)
     admit = served.door._host.admit  # noqa: SLF001  # as below
 

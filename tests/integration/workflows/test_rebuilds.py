@@ -10,7 +10,7 @@ from tests.integration.embedded.conftest import Gate
 from tests.integration.embedded.test_faults import Faults
 from wsaios import Limit, Scheduler, Workflow, errors
 from wsaios.kernel.policy import Fcfs
-from wsaios.ports.ledger import Commit
+from wsaios.kernel.ports.ledger import Commit
 
 
 def after_the_run() -> Callable[[Commit], bool]:

@@ -8,7 +8,7 @@ import pytest
 from tests.integration.workflows.conftest import Site, until
 from wsaios import AsyncClient, Workflow
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownWorkflow
-from wsaios.ports.ledger import DefinitionOf
+from wsaios.kernel.ports.ledger import DefinitionOf
 from wsaios.scheduler.service.versions import VersionService
 
 SOON = 20.0

@@ -12,9 +12,9 @@ from tests.simulation.remote.nodes import LANE, SPECS, SchedulerNode, WorkerNode
 from tests.simulation.remote.virtual_time import VirtualLoop
 from tests.simulation.run import Result
 from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.ports.events import Act, Scope, Submit
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask
-from wsaios.ports.events import Act, Scope, Submit
 from wsaios.simulation.ledger import CommitFault
 from wsaios.simulation.ledger_store import Tables
 

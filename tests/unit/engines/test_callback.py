@@ -15,7 +15,7 @@ from wsaios.engines.invoke.verdicts import RetryAfter
 from wsaios.engines.provider.classify import classify
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
-from wsaios.ports.engine import Attempt
+from wsaios.kernel.ports.engine import Attempt
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"  # noqa: S105  # of these tests alone
 OTHER = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD"

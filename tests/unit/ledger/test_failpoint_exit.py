@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.failpoints import FAILPOINTS, FAMILIES, nothing
+from wsaios.kernel.ports.ledger import Commit
 from wsaios.ledger.failpoint_exit import TRACE, from_environment
-from wsaios.ports.failpoints import FAILPOINTS, FAMILIES, nothing
-from wsaios.ports.ledger import Commit
 
 ROOT = Path(__file__).parents[3]
 

@@ -5,10 +5,10 @@ from random import Random
 from typing import Any, NamedTuple
 
 from wsaios.kernel.policy import Ordering
+from wsaios.kernel.ports.engine import AttemptRef, Ended, Report, Resumed, Verdict, Work
+from wsaios.kernel.ports.events import Effects, Event, Reported, Submit
+from wsaios.kernel.ports.ledger import Committed
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
-from wsaios.ports.engine import AttemptRef, Ended, Report, Resumed, Verdict, Work
-from wsaios.ports.events import Effects, Event, Reported, Submit
-from wsaios.ports.ledger import Committed
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.core import Core
 from wsaios.simulation.ledger import SimLedger

@@ -8,7 +8,7 @@ import pytest
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import HandlerSpec
-from wsaios.planning.workflow.plan import WorkflowPlan
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.workflows import WorkflowService
 from wsaios.sdk import definitions
 from wsaios.sdk.definitions import HandlerResolver, restore_run_handlers

@@ -10,8 +10,7 @@ from random import Random
 import msgspec
 import pytest
 
-from wsaios.kernel.task import Failure, LaneSpec
-from wsaios.ports.engine import (
+from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
     Ended,
@@ -26,6 +25,7 @@ from wsaios.ports.engine import (
     Work,
     WorkerLost,
 )
+from wsaios.kernel.task import Failure, LaneSpec
 from wsaios.simulation.engine import SimEngine
 from wsaios.simulation.faults import WILD, Fault, FaultPlan
 from wsaios.simulation.pipe import STALE_RESULT

@@ -4,7 +4,7 @@ import pytest
 
 from tests.conformance.ledger.desk import NOW_US, Desk, shard, task
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
-from wsaios.ports.ledger import Commit, LiveAfter
+from wsaios.kernel.ports.ledger import Commit, LiveAfter
 from wsaios.simulation.ledger import CommitFault, SimLedger
 
 ALL = LiveAfter(0, 99, 99)

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from wsaios.components.executor.ordering.timers import HIGH_WATER
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import PROFILES, AnyPolicy, Facts, FairShare, Fcfs, Ordering, Priority
-from wsaios.ports.events import Effects
+from wsaios.kernel.ports.events import Effects
+from wsaios.scheduler.components.executor.ordering.timers import HIGH_WATER
 from wsaios.scheduler.core.core import Core
 from wsaios.simulation import lean
 from wsaios.simulation.clock import START_US

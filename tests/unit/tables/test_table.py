@@ -10,9 +10,9 @@ from decimal import Decimal
 import pytest
 
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.planning.inputs.numbers import plain_number
-from wsaios.planning.inputs.rows import MAX_ROW_BYTES
 from wsaios.tables.content import CHUNK_BYTES
+from wsaios.tables.formats.numbers import plain_number
+from wsaios.tables.formats.rows import MAX_ROW_BYTES
 from wsaios.tables.options import TableOptions
 from wsaios.tables.table import Table
 

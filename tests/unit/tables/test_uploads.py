@@ -7,8 +7,8 @@ import pytest
 
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.mapping import ColumnMapping
 from wsaios.server.tables import UploadedRows
+from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
 
 

@@ -18,8 +18,8 @@ from wsaios.config.anomalies import ForecastConfig
 from wsaios.config.cluster import check_url
 from wsaios.config.convert import convert
 from wsaios.kernel.errors import InvalidInput
-from wsaios.monitor.anomalies.readers import read_prometheus, read_table
-from wsaios.monitor.anomalies.series import Findings, Series, default_train_steps, find_anomalies
+from wsaios.monitoring.anomalies.readers import read_prometheus, read_table
+from wsaios.monitoring.anomalies.series import Findings, Series, default_train_steps, find_anomalies
 
 
 def anomalies(options: AnomalyOptions) -> None:

@@ -17,12 +17,12 @@ from wsaios.cli.terminal.output import print_json, print_lines, printable, table
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.config.cluster import check_url
 from wsaios.kernel.errors import InvalidInput, Unauthenticated
-from wsaios.loadtest.chart import chart, step_name
-from wsaios.loadtest.results import Report, Step
-from wsaios.loadtest.run import LoadTest, run
-from wsaios.loadtest.target import ChatRequest, TaskRequest
+from wsaios.monitoring.loadtest.chart import chart, step_name
+from wsaios.monitoring.loadtest.results import Report, Step
+from wsaios.monitoring.loadtest.run import LoadTest, run
+from wsaios.monitoring.loadtest.target import ChatRequest, TaskRequest
 from wsaios.sdk.event_loop import loop_factory
-from wsaios.transport.http.connection import checked_key
+from wsaios.sdk.transport.http.connection import checked_key
 
 _USERS: Final = "1000,2000,5000,10000"
 _MAX_LOAD: Final = 100_000

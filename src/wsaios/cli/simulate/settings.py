@@ -9,12 +9,12 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, TASKS, Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import MAX_BATCH_SIZE
-from wsaios.planning.inputs.mapping import listed
-from wsaios.planning.limits import check_reserved_slots, given
-from wsaios.planning.ordering import given as given_policy
-from wsaios.planning.ordering import ordering_of, shares
+from wsaios.scheduler.planning.limits import check_reserved_slots, given
+from wsaios.scheduler.planning.ordering import given as given_policy
+from wsaios.scheduler.planning.ordering import ordering_of, shares
 from wsaios.simulation.replay import LANE, ReplaySettings
 from wsaios.simulation.trace import Trace, TraceOptions
+from wsaios.tables.formats.mapping import listed
 
 RECORDED: Final = "recorded"
 """The policy name that selects the ordering stored in the ledger."""

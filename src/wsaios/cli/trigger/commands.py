@@ -121,7 +121,7 @@ def next_times(
     from wsaios.cli.trigger.views import time_lines
     from wsaios.kernel.errors import InvalidInput
     from wsaios.kernel.trigger import OnCron
-    from wsaios.planning.triggers.cron import zone_of
+    from wsaios.scheduler.planning.triggers.cron import zone_of
     from wsaios.sdk.triggers import next_of, next_times
 
     with reporting_errors(as_json=as_json):

@@ -11,9 +11,9 @@ from wsaios.cli.trigger.options import TriggerOptions
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.trigger import OnTime, Start, StartBatch, StartWorkflow, TriggerSpec, TriggerView
 from wsaios.kernel.views import moment
-from wsaios.planning.triggers import declare
-from wsaios.planning.triggers.targets import given_of
-from wsaios.planning.triggers.validate import describe_when
+from wsaios.scheduler.planning.triggers import declare
+from wsaios.scheduler.planning.triggers.targets import given_of
+from wsaios.scheduler.planning.triggers.validate import describe_when
 
 
 def spec_of(given: TriggerOptions) -> TriggerSpec:

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.policy import Ordering
-from wsaios.planning.ordering import given
-from wsaios.search.standalone import Search
+from wsaios.scheduler.planning.ordering import given
+from wsaios.scheduler.search.standalone import Search
 from wsaios.simulation.figures import ALL, Figures, result
 from wsaios.simulation.replay import Replay, ReplaySettings
 from wsaios.simulation.trace import S, Trace

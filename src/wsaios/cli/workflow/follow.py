@@ -25,8 +25,8 @@ from wsaios.sdk.identifiers import number_of
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.owner_lookup import live_owner
+from wsaios.sdk.transport.retry import RETRY_S
 from wsaios.sdk.working_dir import lanes_from, ledger_from
-from wsaios.transport.retry import RETRY_S
 
 T = TypeVar("T")
 _FRAME_S: Final = 0.25

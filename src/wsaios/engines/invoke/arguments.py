@@ -12,10 +12,10 @@ from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.task import Codec
-from wsaios.ports.component_calls import ComponentCall
-from wsaios.ports.engine import Attempt
 
 _JSON: Final = int(Codec.JSON)
 _from_json: Final = msgspec.json.Decoder(dict[str, Any]).decode

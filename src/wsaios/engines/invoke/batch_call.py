@@ -14,7 +14,7 @@ from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InvalidInput
-from wsaios.ports.engine import Attempt, Cause, Ended, Verdict
+from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Verdict
 
 MISMATCH: Final = "WrongResults"
 

@@ -13,10 +13,10 @@ from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MAX_AMOUNT, REQUESTS
+from wsaios.kernel.ports.component_calls import ComponentCall, StateAccess
+from wsaios.kernel.ports.engine import Attempt, Chunk, ProgressReport
 from wsaios.kernel.task import Failure
 from wsaios.kernel.usage import INPUT_TOKENS, OUTPUT_TOKENS, TOKENS
-from wsaios.ports.component_calls import ComponentCall, StateAccess
-from wsaios.ports.engine import Attempt, Chunk, ProgressReport
 
 MAX_NOTE_CHARS: Final = 500
 

@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.usage import UsedByRows
-from wsaios.ports.engine import Attempt, Ended, Work
+from wsaios.kernel.ports.engine import Attempt, Ended, Work
 
 Key = tuple[int, int]
 """(task, fence) as a plain tuple, which equals the `AttemptRef` and is faster to create."""

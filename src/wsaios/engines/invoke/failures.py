@@ -9,8 +9,8 @@ import msgspec
 
 from wsaios.engines.provider.response import read_body
 from wsaios.kernel.codec.text import storable
+from wsaios.kernel.ports.model import RESPONSE_LABEL, ErrorResponse
 from wsaios.kernel.task import Failure
-from wsaios.ports.model import RESPONSE_LABEL, ErrorResponse
 
 MAX_MESSAGE_CHARS: Final = 2_000
 MAX_TRACEBACK_CHARS: Final = 4_000

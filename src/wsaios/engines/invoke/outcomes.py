@@ -10,8 +10,8 @@ from wsaios.engines.invoke.usage import Metered
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.provider.classify import ProviderError, classify
 from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Verdict
 from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Attempt, Cause, Ended, Verdict
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
 _VERDICTS: Final = {Cause.RATE_LIMIT: Verdict.REFUSED, Cause.OVERLOAD: Verdict.REFUSED, Cause.REQUEST: Verdict.GIVEN_UP}

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
+from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.usage import NOTHING, Spend, shares
-from wsaios.ports.engine import Ended
 
 UsedByRows = dict[tuple[int, ...], Mapping[str, float]]
 """The latest amounts from `Context.used`, by the task ids of the call. A split micro-batch makes several calls."""

@@ -14,9 +14,9 @@ from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.timed import Timed
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.ports.engine import Ended, Yielded
+from wsaios.kernel.ports.trace_context import enter_attempts
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import Ended, Yielded
-from wsaios.ports.trace_context import enter_attempts
 
 
 class CoroutineLane:

@@ -16,9 +16,9 @@ from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.thread_lane import ThreadLane
 from wsaios.engines.local.tracker import Tracker, Warn, silent
 from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.component_calls import ComponentCall
-from wsaios.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
 
 MAX_RESULT_BYTES: Final = 1 << 20
 

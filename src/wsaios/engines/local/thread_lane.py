@@ -17,9 +17,9 @@ from wsaios.engines.local.returned_coroutine import run_on_loop
 from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.ports.engine import Ended, Replaced
+from wsaios.kernel.ports.trace_context import enter_attempts
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import Ended, Replaced
-from wsaios.ports.trace_context import enter_attempts
 
 _WAKE_S = 0.001
 _NO_PROGRESS_S = 0.1

@@ -14,9 +14,8 @@ from wsaios.engines.invoke.outcomes import stopped
 from wsaios.engines.invoke.usage import add_used
 from wsaios.engines.local.deadlines import Deadlines
 from wsaios.kernel.errors import NotPossible, NotRunning
-from wsaios.kernel.usage import UNITS
-from wsaios.ports.component_calls import ComponentCall
-from wsaios.ports.engine import (
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
     Ended,
@@ -29,6 +28,7 @@ from wsaios.ports.engine import (
     Work,
     WorkerLost,
 )
+from wsaios.kernel.usage import UNITS
 
 T = TypeVar("T")
 

@@ -15,7 +15,7 @@ from wsaios.engines.provider.retry_after import (
     parse_retry_after,
     parse_retry_after_ms,
 )
-from wsaios.ports.engine import Cause
+from wsaios.kernel.ports.engine import Cause
 
 
 def _any_of(*patterns: str) -> re.Pattern[str]:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from wsaios.config.lanes import Balance
 from wsaios.engines.remote.capacity import Capacity
-from wsaios.ports.engine import Work
+from wsaios.kernel.ports.engine import Work
 
 
 class Balancer:

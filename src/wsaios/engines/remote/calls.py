@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from wsaios.engines.local.tracker import REMEMBERED
 from wsaios.engines.remote.roster import Member
 from wsaios.kernel.limit import Amounts
-from wsaios.ports.engine import (
+from wsaios.kernel.ports.engine import (
     AttemptRef,
     Ended,
     Freed,

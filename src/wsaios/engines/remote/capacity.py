@@ -5,7 +5,7 @@ from typing import Final
 
 from wsaios.engines.remote.messages import Load, Registration
 from wsaios.kernel.limit import MILLION, TASKS, amounts
-from wsaios.ports.engine import Work
+from wsaios.kernel.ports.engine import Work
 
 GPU: Final = "gpu"
 

@@ -17,8 +17,7 @@ from wsaios.engines.remote.roster import Member, Roster
 from wsaios.engines.remote.supply import Supply, supply_of
 from wsaios.engines.remote.transport import SchedulerTransport
 from wsaios.kernel.limit import shown
-from wsaios.kernel.task import Failure
-from wsaios.ports.engine import (
+from wsaios.kernel.ports.engine import (
     AttemptRef,
     Capabilities,
     Ended,
@@ -31,7 +30,8 @@ from wsaios.ports.engine import (
     Verdict,
     Work,
 )
-from wsaios.ports.workers import WorkerView
+from wsaios.kernel.ports.workers import WorkerView
+from wsaios.kernel.task import Failure
 
 
 class Ownership(NamedTuple):

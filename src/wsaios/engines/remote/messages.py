@@ -10,9 +10,9 @@ import msgspec
 from wsaios.engines.local.tracker import Warn
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.limit import MAX_AMOUNT
+from wsaios.kernel.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Returned, Work, WorkerLost
+from wsaios.kernel.ports.workers import WorkerState
 from wsaios.kernel.task import HandlerSpec
-from wsaios.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Returned, Work, WorkerLost
-from wsaios.ports.workers import WorkerState
 
 Session = tuple[int, int]
 """The ledger's epoch, and a number that grows with each connection of its owner. A worker obeys the highest."""

@@ -27,8 +27,8 @@ from wsaios.engines.remote.messages import (
     unpack,
 )
 from wsaios.engines.remote.transport import SchedulerTransport
-from wsaios.ports.engine import Report, Work
-from wsaios.ports.workers import WorkerView
+from wsaios.kernel.ports.engine import Report, Work
+from wsaios.kernel.ports.workers import WorkerView
 
 
 class Member:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Literal
 
-from wsaios.ports.engine import AttemptRef, Engine, OutcomeSink, Receipt, Resumed, Work
+from wsaios.kernel.ports.engine import AttemptRef, Engine, OutcomeSink, Receipt, Resumed, Work
 
 
 class Router:

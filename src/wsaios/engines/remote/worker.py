@@ -28,8 +28,7 @@ from wsaios.engines.remote.messages import (
     pack,
 )
 from wsaios.engines.remote.transport import WorkerTransport
-from wsaios.kernel.task import Failure
-from wsaios.ports.engine import (
+from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
     Ended,
@@ -42,7 +41,8 @@ from wsaios.ports.engine import (
     Work,
     WorkerLost,
 )
-from wsaios.ports.workers import WorkerState
+from wsaios.kernel.ports.workers import WorkerState
+from wsaios.kernel.task import Failure
 
 _RESTORE_PATIENCE: Final = 10
 """How many times `missed_heartbeats` a worker keeps its calls for a newer owner before it serves an older epoch."""

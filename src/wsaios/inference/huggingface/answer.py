@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Sequence
 
-from wsaios.ports.model import ModelOutput
+from wsaios.kernel.ports.model import ModelOutput
 
 
 class Answer:

@@ -10,8 +10,8 @@ from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.huggingface.device import default_dtype, max_padding, set_up, size_mib
 from wsaios.inference.huggingface.params import EmbeddingParams, parse
 from wsaios.inference.worker.child import Call
-from wsaios.planning.model_inputs import estimate_tokens
-from wsaios.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.scheduler.planning.model_inputs import estimate_tokens
 
 _DECIMALS: Final = 8
 

@@ -14,7 +14,7 @@ from wsaios.inference.huggingface.params import GenerationParams, ResponseFormat
 from wsaios.inference.huggingface.prefix import shared_prefix
 from wsaios.inference.huggingface.sampler import Sampler
 from wsaios.inference.worker.child import Call
-from wsaios.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 MAX_TOKENS: Final = 512
 """The default limit on an answer. Without one, a row that never ends would hold its whole batch."""

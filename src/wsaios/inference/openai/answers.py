@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from wsaios.ports.model import ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
 
 T = TypeVar("T")
 

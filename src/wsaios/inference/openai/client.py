@@ -20,9 +20,9 @@ from wsaios.inference.openai.errors import (
     ResponseTimeout,
 )
 from wsaios.inference.openai.server import Server
+from wsaios.kernel.ports.model import UnusableAnswer
+from wsaios.kernel.ports.trace_context import current_trace
 from wsaios.kernel.version import __version__
-from wsaios.ports.model import UnusableAnswer
-from wsaios.ports.trace_context import current_trace
 
 _CONNECT_S: Final = 10.0
 _KEEP_ALIVE_S: Final = 4.0

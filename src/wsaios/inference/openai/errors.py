@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from wsaios.ports.model import ErrorResponse
+from wsaios.kernel.ports.model import ErrorResponse
 
 
 class ApiError(ErrorResponse):

@@ -6,12 +6,12 @@ from http import HTTPStatus
 from typing import Final, TypeVar
 
 from wsaios.config.health import HealthConfig
-from wsaios.health.checker import Checker
-from wsaios.health.probe import Target
+from wsaios.engines.health.checker import Checker
+from wsaios.engines.health.probe import Target
 from wsaios.inference.openai.balancer import Balancer
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.openai.server import Server
-from wsaios.ports.engine import Cause
+from wsaios.kernel.ports.engine import Cause
 
 T = TypeVar("T")
 Warn = Callable[..., None]

@@ -16,7 +16,7 @@ from wsaios.inference.openai.errors import ConnectionDropped
 from wsaios.inference.openai.failover import CauseOf, Failover, Warn
 from wsaios.inference.openai.relay import OnChunk, relay
 from wsaios.inference.openai.server import Server, endpoints_of, server_of
-from wsaios.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
 
 if TYPE_CHECKING:
     from wsaios.inference.openai.client import HttpClient

@@ -7,7 +7,7 @@ from typing import Any
 from wsaios.inference.openai.answers import summary_of
 from wsaios.inference.openai.errors import ConnectionDropped
 from wsaios.inference.openai.server import Server
-from wsaios.ports.model import ModelOutput
+from wsaios.kernel.ports.model import ModelOutput
 
 OnChunk = Callable[[dict[str, Any]], None]
 

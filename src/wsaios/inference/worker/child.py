@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, Protocol
 import msgspec
 
 from wsaios.inference.worker.wire import HEADER_BYTES, Cancel, Failure, Load, Method, Output, Reply, Run, framed
-from wsaios.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 _PARENT_POLL_S: Final = 0.5
 

@@ -8,7 +8,7 @@ from typing import Any
 from wsaios.config.models import ModelConfig
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.worker.child import Call
-from wsaios.ports.model import ModelOutput
+from wsaios.kernel.ports.model import ModelOutput
 
 
 class CustomRunner:

@@ -17,7 +17,7 @@ import msgspec
 from wsaios.inference.errors import ModelCrashed, ModelError
 from wsaios.inference.worker.wire import HEADER_BYTES, Cancel, Failure, Load, Method, Reply, Run, framed
 from wsaios.kernel.errors import ModelUnavailable
-from wsaios.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 CANCEL_GRACE_S: Final = 30.0
 """How long a cancelled call may go on before its worker is killed."""

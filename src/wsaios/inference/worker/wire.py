@@ -5,7 +5,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from wsaios.inference.errors import InvalidRequest, ModelError
-from wsaios.ports.model import ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 
 HEADER_BYTES: Final = 8
 Method = Literal["generate", "stream", "embed"]

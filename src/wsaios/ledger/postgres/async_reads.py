@@ -5,6 +5,19 @@ from typing import Any, Final, TypeVar
 
 from msgspec.structs import asdict
 
+from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
+from wsaios.kernel.ports.ledger import (
+    Answer,
+    ById,
+    EndedAfter,
+    Ends,
+    LiveAfter,
+    PausedKeys,
+    Payload,
+    Query,
+    TaskView,
+    Totals,
+)
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
 from wsaios.ledger.postgres import intake, records
@@ -12,8 +25,6 @@ from wsaios.ledger.postgres.commit import rollback
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.lookups import PostgresLookups
-from wsaios.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
-from wsaios.ports.ledger import Answer, ById, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Query, TaskView, Totals
 
 T = TypeVar("T")
 

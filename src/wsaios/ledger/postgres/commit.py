@@ -5,11 +5,11 @@ from contextlib import suppress
 from typing import Any
 
 from wsaios.kernel.errors import Fenced
+from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.rows import growth
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCommit, Write, check_row_count
-from wsaios.ports.failpoints import Failpoint
 
 
 async def check_epoch(session: Session, ledger: str, owner: Mapping[str, int], lease_us: int) -> None:

@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.errors import Fenced, LedgerUnavailable
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.ownership import current_holder
 from wsaios.ledger.postgres.commit import check_epoch, rollback
 from wsaios.ledger.postgres.driver.address import address_of
@@ -20,7 +21,6 @@ from wsaios.ledger.postgres.ownership import LockAcquirer
 from wsaios.ledger.postgres.partitions import BY_DAY, make_for
 from wsaios.ledger.postgres.schema import require, upgrade, version_of
 from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, CopyProgress, HighWaterMarks, Row, Table, size_of
-from wsaios.ports.failpoints import Failpoint, nothing
 
 T = TypeVar("T")
 _WAIT_S: Final = 5.0

@@ -8,11 +8,11 @@ import msgspec
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.intake import NOT_ADMITTED, IntakeBatch, IntakeKind, IntakeRecord, IntakeRows, IntakeTask
+from wsaios.kernel.ports.ledger import Payload, TaskView
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Body, NewTask, Shard, Task, grade_of
 from wsaios.ledger.postgres.driver.session import Session
-from wsaios.ports.ledger import Payload, TaskView
 
 _CALLS: Final = msgspec.msgpack.Decoder(list[IntakeTask])
 _HEAD: Final = msgspec.msgpack.Decoder(IntakeBatch)

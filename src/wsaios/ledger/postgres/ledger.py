@@ -12,6 +12,8 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
+from wsaios.kernel.ports.ledger import Commit, Committed, Reads, RecoveryState
 from wsaios.ledger.ownership import LEASE_S, Holder, current_holder
 from wsaios.ledger.postgres import records
 from wsaios.ledger.postgres.commit import CommitWriter, check_epoch, rollback
@@ -28,8 +30,6 @@ from wsaios.ledger.postgres.reads import PostgresReads
 from wsaios.ledger.postgres.rows import MAKERS
 from wsaios.ledger.postgres.schema import reject_unfinished_copy, require, upgrade
 from wsaios.ledger.prepared import PreparedCommit, prepare
-from wsaios.ports.failpoints import Failpoint, nothing
-from wsaios.ports.ledger import Commit, Committed, Reads, RecoveryState
 
 T = TypeVar("T")
 

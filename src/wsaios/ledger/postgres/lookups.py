@@ -8,13 +8,7 @@ import asyncpg
 import msgspec
 from msgspec.structs import asdict
 
-from wsaios.kernel.record import Record
-from wsaios.kernel.run import StoredDefinition
-from wsaios.kernel.states import State
-from wsaios.kernel.task import Shard, Task
-from wsaios.ledger.postgres import records
-from wsaios.ledger.postgres.driver.session import Session
-from wsaios.ports.ledger import (
+from wsaios.kernel.ports.ledger import (
     Answer,
     BatchById,
     ById,
@@ -40,6 +34,12 @@ from wsaios.ports.ledger import (
     RunsById,
     StepsOf,
 )
+from wsaios.kernel.record import Record
+from wsaios.kernel.run import StoredDefinition
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Shard, Task
+from wsaios.ledger.postgres import records
+from wsaios.ledger.postgres.driver.session import Session
 
 
 class PostgresLookups:

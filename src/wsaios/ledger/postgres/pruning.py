@@ -5,12 +5,12 @@ from typing import Any
 
 import asyncpg
 
+from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.ledger.postgres.commit import check_epoch, rollback
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.partitions import Partitions
 from wsaios.ledger.postgres.rows import growth
 from wsaios.ledger.prepared import CHECKS, OF_ENDED_TASKS
-from wsaios.ports.failpoints import Failpoint
 
 
 class Pruner:

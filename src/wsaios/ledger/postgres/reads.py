@@ -5,6 +5,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TypeVar
 
 from wsaios.kernel.errors import NotRunning
+from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
+from wsaios.kernel.ports.ledger import Answer, Ends, Query, TaskView, Totals
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.ledger.postgres import async_reads
 from wsaios.ledger.postgres.driver.address import PostgresAddress
@@ -12,8 +14,6 @@ from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.driver.errors import LOST, translated
 from wsaios.ledger.postgres.driver.session import Session, Statement
 from wsaios.ledger.postgres.schema import reject_unfinished_copy, require
-from wsaios.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
-from wsaios.ports.ledger import Answer, Ends, Query, TaskView, Totals
 
 T = TypeVar("T")
 

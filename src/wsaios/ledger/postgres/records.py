@@ -5,9 +5,9 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.ports.ledger import IdempotencyRow, Payload
 from wsaios.kernel.run import Run, StepRow
 from wsaios.kernel.task import Batch, Body, Failure, Outcome, Shard, Task
-from wsaios.ports.ledger import IdempotencyRow, Payload
 
 _BODIES: Final = msgspec.json.Decoder(list[Body])
 _FAILURES: Final = msgspec.json.Decoder(list[Failure | None])

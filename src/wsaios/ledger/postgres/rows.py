@@ -6,9 +6,9 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.ports.ledger import Commit, Payload, StageAdvance
 from wsaios.kernel.task import Batch, BatchState, Failure, Task
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, record_changes
-from wsaios.ports.ledger import Commit, Payload, StageAdvance
 
 
 def growth(shards: Iterable[int], step: int) -> dict[str, list[int]]:

@@ -7,11 +7,11 @@ from typing import Final
 import asyncpg
 
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.postgres.commit import rollback
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.statements import migrations, oldest_usable
 from wsaios.ledger.transfer import unfinished
-from wsaios.ports.failpoints import Failpoint, nothing
 
 _MIGRATION_TIMEOUT_S: Final = 20.0
 _PAUSE_S: Final = 0.5

@@ -8,8 +8,8 @@ import apsw
 import msgspec
 
 from wsaios.kernel.errors import Fenced
+from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCommit, Write, as_json, check_row_count
-from wsaios.ports.failpoints import Failpoint
 
 _PAIRS: Final = msgspec.json.Decoder(list[tuple[int, int]])
 

@@ -11,6 +11,7 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.errors import Fenced, LedgerUnavailable
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.location import Location
 from wsaios.ledger.ownership import OwnerLock, current_holder
 from wsaios.ledger.sqlite import SqliteLedger
@@ -18,7 +19,6 @@ from wsaios.ledger.sqlite.connection import connect, translated, write_ahead
 from wsaios.ledger.sqlite.schema import require, upgrade, version_of
 from wsaios.ledger.statements import statements
 from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, CopyProgress, HighWaterMarks, Row, Table, size_of
-from wsaios.ports.failpoints import Failpoint, nothing
 
 _WAIT_S: Final = 5.0
 _KEY_PARAMETERS: Final = ("first", "second", "third")

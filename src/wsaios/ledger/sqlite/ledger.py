@@ -15,6 +15,8 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.errors import LedgerBroken, LedgerOwned, LedgerUnavailable
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
+from wsaios.kernel.ports.ledger import Commit, Committed, Reads, RecoveryState
 from wsaios.kernel.run import Run
 from wsaios.kernel.task import Batch, Shard, Task
 from wsaios.ledger.location import locate
@@ -35,8 +37,6 @@ from wsaios.ledger.sqlite.reads import SqliteReads
 from wsaios.ledger.sqlite.rows import MAKERS
 from wsaios.ledger.sqlite.schema import reject_unfinished_copy, require, upgrade
 from wsaios.ledger.statements import statements
-from wsaios.ports.failpoints import Failpoint, nothing
-from wsaios.ports.ledger import Commit, Committed, Reads, RecoveryState
 
 _SHARDS: Final = msgspec.json.Decoder(list[Shard])
 _BATCHES: Final = msgspec.json.Decoder(list[Batch])

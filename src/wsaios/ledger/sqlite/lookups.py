@@ -8,12 +8,7 @@ import apsw
 import msgspec
 from msgspec.structs import asdict
 
-from wsaios.kernel.record import Record
-from wsaios.kernel.run import Run, StepRow, StoredDefinition
-from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Outcome, Shard, Task
-from wsaios.ledger.prepared import as_json
-from wsaios.ports.ledger import (
+from wsaios.kernel.ports.ledger import (
     Answer,
     BatchById,
     ById,
@@ -40,6 +35,11 @@ from wsaios.ports.ledger import (
     RunsById,
     StepsOf,
 )
+from wsaios.kernel.record import Record
+from wsaios.kernel.run import Run, StepRow, StoredDefinition
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, Outcome, Shard, Task
+from wsaios.ledger.prepared import as_json
 
 _TASKS: Final = msgspec.json.Decoder(list[Task])
 _OUTCOMES: Final = msgspec.json.Decoder(list[Outcome])

@@ -7,9 +7,9 @@ from typing import Any, Final
 import apsw
 import msgspec
 
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.prepared import CHECKS, OF_ENDED_TASKS, as_json
 from wsaios.ledger.sqlite.commit import check_epoch
-from wsaios.ports.failpoints import Failpoint, nothing
 
 _CHOSEN: Final = msgspec.json.Decoder(list[tuple[int, int, int]])
 _CHECKS: Final = {**CHECKS, "check_json": "tasks have a record that cannot be read"}

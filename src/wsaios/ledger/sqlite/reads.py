@@ -11,13 +11,24 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.errors import NotRunning
+from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
+from wsaios.kernel.ports.ledger import (
+    Answer,
+    ById,
+    EndedAfter,
+    Ends,
+    LiveAfter,
+    PausedKeys,
+    Payload,
+    Query,
+    TaskView,
+    Totals,
+)
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
 from wsaios.ledger.prepared import as_json
 from wsaios.ledger.sqlite.connection import translated
 from wsaios.ledger.sqlite.lookups import SqliteLookups, in_parts
-from wsaios.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
-from wsaios.ports.ledger import Answer, ById, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Query, TaskView, Totals
 
 _BATCHES: Final = msgspec.json.Decoder(list[Batch])
 _OUTCOME: Final = msgspec.json.Decoder(Outcome)

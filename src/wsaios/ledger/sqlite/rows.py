@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
+from wsaios.kernel.ports.ledger import Commit, Payload, StageAdvance
 from wsaios.kernel.task import Outcome
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, record_changes
-from wsaios.ports.ledger import Commit, Payload, StageAdvance
 
 
 def _rows(name: str, rows: Sequence[object], matched: str = "") -> list[Write]:

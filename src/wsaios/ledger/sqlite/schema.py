@@ -5,9 +5,9 @@ from typing import Final
 import apsw
 
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.statements import migrations, oldest_usable, statements
 from wsaios.ledger.transfer import unfinished
-from wsaios.ports.failpoints import Failpoint, nothing
 
 APPLICATION_ID: Final = 0x57534149
 """The value in the SQLite header that marks the file as a ledger: "WSAI" in ASCII."""

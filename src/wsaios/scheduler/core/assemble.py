@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable
 
-from wsaios.components.executor.executor import Executor
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.policy import Ordering
+from wsaios.kernel.ports.components import CoreComponents
+from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.ports.components import CoreComponents
-from wsaios.ports.ledger import RecoveryState
+from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.core import Core
 
 

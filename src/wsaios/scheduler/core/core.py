@@ -5,20 +5,20 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final
 
-from wsaios.components.executor.executor import Executor
-from wsaios.components.executor.ordering.timers import TimerWindow
-from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
+from wsaios.kernel.ports import events as ev
+from wsaios.kernel.ports.components import CoreComponents
+from wsaios.kernel.ports.engine import AttemptRef, Report, Work
+from wsaios.kernel.ports.ledger import Answer, Committed, DueAfter, ExpiringAfter, ReadyAfter, RecoveryState
 from wsaios.kernel.retry import POISON_DEATHS, POISON_LOSSES, SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import WORKFLOW_HANDLER, BatchState, Failure, Flag, Task
 from wsaios.kernel.trigger import TriggerSpec
-from wsaios.ports import events as ev
-from wsaios.ports.components import CoreComponents
-from wsaios.ports.engine import AttemptRef, Report, Work
-from wsaios.ports.ledger import Answer, Committed, DueAfter, ExpiringAfter, ReadyAfter, RecoveryState
+from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.degraded_mode import DegradedMode
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.limits import LimitSettings

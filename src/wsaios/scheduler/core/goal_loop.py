@@ -9,11 +9,11 @@ import msgspec
 
 from wsaios.kernel.goals.cycle import CYCLES, WINDOW, Cycle, cycle_key
 from wsaios.kernel.goals.goal import Goal, Progress
+from wsaios.kernel.ports.components import PROGRESS, CoreComponents
+from wsaios.kernel.ports.events import Emit
+from wsaios.kernel.ports.ledger import Answer, RecordsBetween
+from wsaios.kernel.ports.search import Suggestion
 from wsaios.kernel.states import State
-from wsaios.ports.components import PROGRESS, CoreComponents
-from wsaios.ports.events import Emit
-from wsaios.ports.ledger import Answer, RecordsBetween
-from wsaios.ports.search import Suggestion
 from wsaios.scheduler.core.goals.decisions import Decisions
 from wsaios.scheduler.core.goals.metric import Metric
 from wsaios.scheduler.core.goals.plans import GoalPlan, Plans

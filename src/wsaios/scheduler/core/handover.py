@@ -2,14 +2,14 @@
 
 from collections.abc import Iterable, Sequence
 
-from wsaios.components.executor.executor import Executor
-from wsaios.components.executor.preemption import Preemption
-from wsaios.components.executor.values import SUSPENDED
-from wsaios.components.executor.yields import Yields
+from wsaios.kernel.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Returned, Work, WorkerLost
+from wsaios.kernel.ports.events import Effects
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task, keyed
-from wsaios.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Returned, Work, WorkerLost
-from wsaios.ports.events import Effects
+from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.components.executor.preemption import Preemption
+from wsaios.scheduler.components.executor.values import SUSPENDED
+from wsaios.scheduler.components.executor.yields import Yields
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 Ref = tuple[int, int]

@@ -2,9 +2,9 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from wsaios.ports.engine import ProgressReport
-from wsaios.ports.events import Event, Reported
-from wsaios.ports.ledger import Commit
+from wsaios.kernel.ports.engine import ProgressReport
+from wsaios.kernel.ports.events import Event, Reported
+from wsaios.kernel.ports.ledger import Commit
 
 Wake = Callable[[], None]
 

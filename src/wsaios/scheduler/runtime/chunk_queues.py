@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
-from wsaios.ports.engine import Chunk, Report
+from wsaios.kernel.ports.engine import Chunk, Report
 
 MAX_BYTES: Final = 4 << 20
 

@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.ports.engine import Report
-from wsaios.ports.events import Effects, Event, Reported
-from wsaios.ports.ledger import Commit, Committed
+from wsaios.kernel.ports.engine import Report
+from wsaios.kernel.ports.events import Effects, Event, Reported
+from wsaios.kernel.ports.ledger import Commit, Committed
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.state_watchers import Call
 

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable
 from itertools import takewhile
 from typing import Final
 
-from wsaios.ports.engine import Ended, Report
-from wsaios.ports.events import AdmitTasks, Event, Reported, Submit
+from wsaios.kernel.ports.engine import Ended, Report
+from wsaios.kernel.ports.events import AdmitTasks, Event, Reported, Submit
 from wsaios.scheduler.runtime.commit_pipeline import PendingCommit, reports_in
 
 _SPLIT_MIN_REPORTS: Final = 64

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from wsaios.kernel.errors import WsaiosError
-from wsaios.ports.ledger import Ledger
+from wsaios.kernel.ports.ledger import Ledger
 
 _RENEW_FRACTION: Final = 0.3
 MAX_STALL_LEASES: Final = 12

@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from wsaios.ports.engine import Engine
-from wsaios.ports.events import Barrier, Event, Hold, RequeueRunning
-from wsaios.ports.ledger import RecoveryState
+from wsaios.kernel.ports.engine import Engine
+from wsaios.kernel.ports.events import Barrier, Event, Hold, RequeueRunning
+from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning

@@ -7,17 +7,18 @@ from typing import Any, Final, TypeVar
 
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotRunning, Unacknowledged, WsaiosError
-from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Ended, Engine, Receipt, Report, Verdict, Work, Yielded
-from wsaios.ports.events import (
+from wsaios.kernel.ports.engine import Ended, Engine, Receipt, Report, Verdict, Work, Yielded
+from wsaios.kernel.ports.events import (
     Barrier,
     Effects,
     Event,
     Reported,
     Token,
 )
-from wsaios.ports.failpoints import Failpoint, nothing
-from wsaios.ports.ledger import Committed, Ledger, RecoveryState
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
+from wsaios.kernel.ports.ledger import Committed, Ledger, RecoveryState
+from wsaios.kernel.ports.log import Log
+from wsaios.kernel.task import Failure
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
@@ -26,7 +27,6 @@ from wsaios.scheduler.runtime.inbox import Inbox
 from wsaios.scheduler.runtime.lease import Lease
 from wsaios.scheduler.runtime.ledger_jobs import LedgerJobs
 from wsaios.scheduler.runtime.linger import Linger
-from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.runtime.recorders import Recorders
 from wsaios.scheduler.runtime.recovery import (
     CoreFactory,

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import WsaiosError
-from wsaios.ports.ledger import Ledger
-from wsaios.scheduler.runtime.log import Log
+from wsaios.kernel.ports.ledger import Ledger
+from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.runtime.loop import Loop
 
 Fact = tuple[str, str, Any]

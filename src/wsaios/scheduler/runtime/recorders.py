@@ -1,9 +1,9 @@
 """Passes each commit to the recorders, and keeps their failures from the scheduler."""
 
-from wsaios.ports.engine import Work
-from wsaios.ports.events import Effects
-from wsaios.ports.telemetry import DispatchRecorder, Recorder
-from wsaios.scheduler.runtime.log import Log
+from wsaios.kernel.ports.engine import Work
+from wsaios.kernel.ports.events import Effects
+from wsaios.kernel.ports.log import Log
+from wsaios.kernel.ports.telemetry import DispatchRecorder, Recorder
 
 
 class Recorders:

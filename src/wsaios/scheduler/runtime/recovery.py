@@ -7,17 +7,17 @@ from typing import Final, Protocol
 
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.ports.events import (
+from wsaios.kernel.ports.events import (
     Event,
     HandlerRegistered,
     Hold,
     LaneRegistered,
     RestrictToBatch,
 )
-from wsaios.ports.ledger import Ledger, RecoveryState
+from wsaios.kernel.ports.ledger import Ledger, RecoveryState
+from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.call_thread import CallThread
-from wsaios.scheduler.runtime.log import Log
 
 _REBUILD_WAITS_S: Final = (0.0, 0.1, 0.5, 1.0, 2.0, 5.0)
 _LONGEST_WAIT_S: Final = 0.5

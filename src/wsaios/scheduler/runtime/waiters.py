@@ -3,9 +3,9 @@
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 
+from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.run import Run
 from wsaios.kernel.task import Batch
-from wsaios.ports.events import Closed
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
 
 BatchOrRun = Batch | Run

@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
-from wsaios.ports.events import Closed
+from wsaios.kernel.ports.events import Closed
 from wsaios.scheduler.service.id_set import IdSet
 
 _BACKLOG: Final = 100_000

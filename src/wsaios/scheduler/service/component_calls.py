@@ -6,12 +6,12 @@ from typing import Any
 
 from wsaios.kernel.codec.json_value import same
 from wsaios.kernel.errors import Unacknowledged, WsaiosError
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.components import ComponentSet
+from wsaios.kernel.ports.events import Barrier
+from wsaios.kernel.ports.ledger import FactLog, Reads
 from wsaios.kernel.state_value import STATE, StateChange, StoredValue, parts_of
 from wsaios.kernel.views import moment
-from wsaios.ports.component_calls import ComponentCall
-from wsaios.ports.components import ComponentSet
-from wsaios.ports.events import Barrier
-from wsaios.ports.ledger import FactLog, Reads
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.posting import post

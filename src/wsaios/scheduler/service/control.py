@@ -6,16 +6,16 @@ from collections.abc import (
 )
 from functools import partial
 
-from wsaios.kernel.run import RunState
-from wsaios.kernel.states import State
-from wsaios.planning.calls import reason_of
-from wsaios.ports.events import (
+from wsaios.kernel.ports.events import (
     Act,
     Barrier,
     ReleaseBatch,
     Scope,
     Verb,
 )
+from wsaios.kernel.run import RunState
+from wsaios.kernel.states import State
+from wsaios.scheduler.planning.calls import reason_of
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.workflows import WorkflowService

@@ -8,16 +8,16 @@ from operator import attrgetter
 from statistics import fmean
 from typing import Final, NamedTuple
 
-from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import TOO_MUCH, LimitBlock
+from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
-from wsaios.planning.callbacks import HOW_TO_SIGN
-from wsaios.ports.ledger import TaskView
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
+from wsaios.scheduler.planning.callbacks import HOW_TO_SIGN
 
 SortKey = tuple[int, int]
 NO_WORKER: Final = "no worker has this handler"

@@ -6,9 +6,9 @@ from collections import defaultdict
 from typing import Final
 
 from wsaios.kernel.errors import WsaiosError
-from wsaios.ports.filters import ID_MAX
-from wsaios.ports.ledger import Reads
-from wsaios.ports.telemetry import Gauges, LaneLoad
+from wsaios.kernel.ports.filters import ID_MAX
+from wsaios.kernel.ports.ledger import Reads
+from wsaios.kernel.ports.telemetry import Gauges, LaneLoad
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspect import Read

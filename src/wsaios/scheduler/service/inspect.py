@@ -6,19 +6,19 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import UnknownBatch, UnknownTask
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.intake import NOT_ADMITTED
+from wsaios.kernel.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFilter
+from wsaios.kernel.ports.ledger import PausedKeys, Reads, Rows, TaskView, Totals
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.run import RunState
 from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Entry, Outcome, Task
 from wsaios.kernel.views import UNOWNED, BatchView, Overview, Status, Transition, Why, amount, moment, moment_or_none
-from wsaios.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFilter
-from wsaios.ports.ledger import PausedKeys, Reads, Rows, TaskView, Totals
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.service import explain

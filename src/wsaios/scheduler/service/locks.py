@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.record import RecordChange
-from wsaios.planning.calls import check_name, seconds
+from wsaios.scheduler.planning.calls import check_name, seconds
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.records import RecordService
 

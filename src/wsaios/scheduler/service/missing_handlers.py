@@ -3,7 +3,7 @@
 import asyncio
 from typing import Final
 
-from wsaios.scheduler.runtime.log import Log
+from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.explain import NO_WORKER, missing_handlers_and_lanes
 

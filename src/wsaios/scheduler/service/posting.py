@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from wsaios.ports.events import Event
+from wsaios.kernel.ports.events import Event
 from wsaios.scheduler.runtime.loop import Loop
 
 

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from wsaios.kernel.errors import UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.ports.events import Closed
-from wsaios.ports.ledger import Reads
+from wsaios.kernel.ports.events import Closed
+from wsaios.kernel.ports.ledger import Reads
 
 _MAX_IDS_PER_QUERY: Final = 2000
 

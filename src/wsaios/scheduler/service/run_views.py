@@ -11,8 +11,8 @@ from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Outcome, Task
 from wsaios.kernel.views import RunView, StepView, moment
-from wsaios.planning.workflow.definition import Step, work_of
 from wsaios.scheduler.core.workflows.recovery import state_of
+from wsaios.scheduler.planning.workflow.definition import Step, work_of
 
 _ENDED: Final = int(StepState.SUCCEEDED)
 

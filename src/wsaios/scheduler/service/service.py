@@ -11,9 +11,9 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.ledger import Reads, Totals
 from wsaios.kernel.task import Batch, HandlerSpec
 from wsaios.kernel.trigger import TriggerParsers
-from wsaios.ports.ledger import Reads, Totals
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.component_calls import ComponentCallService
 from wsaios.scheduler.service.control import ControlService

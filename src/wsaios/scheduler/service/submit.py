@@ -26,17 +26,17 @@ from wsaios.kernel.errors import (
     UnknownLane,
     WsaiosError,
 )
-from wsaios.kernel.task import Batch, HandlerSpec, NewTask
-from wsaios.planning.callbacks import move_callback_to_batch, refuse_unsigned
-from wsaios.planning.calls import TaskBuilder, with_defaults
-from wsaios.planning.lanes import check_kind
-from wsaios.ports.events import (
+from wsaios.kernel.ports.events import (
     AbortBatch,
     OpenBatch,
     SealBatch,
     StageRows,
     Submit,
 )
+from wsaios.kernel.task import Batch, HandlerSpec, NewTask
+from wsaios.scheduler.planning.callbacks import move_callback_to_batch, refuse_unsigned
+from wsaios.scheduler.planning.calls import TaskBuilder, with_defaults
+from wsaios.scheduler.planning.lanes import check_kind
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.workflows import FROM_HERE, ClientToken

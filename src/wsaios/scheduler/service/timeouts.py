@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Final, TypeVar
 
 from wsaios.kernel.errors import NotRunning, OperatorError
-from wsaios.planning.calls import check_timeout
+from wsaios.scheduler.planning.calls import check_timeout
 
 T = TypeVar("T")
 _CHECK_TIMEOUT_S: Final = 1.0

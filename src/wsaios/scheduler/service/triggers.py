@@ -8,12 +8,12 @@ import msgspec
 
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.events import ActOnTrigger, Emit, Event, PutTrigger, QueryTriggers
 from wsaios.kernel.task import HandlerSpec
 from wsaios.kernel.trigger import StartWorkflow, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView
-from wsaios.planning.calls import check_name
-from wsaios.planning.triggers.targets import check_call
-from wsaios.planning.triggers.validate import compile_trigger
-from wsaios.ports.events import ActOnTrigger, Emit, Event, PutTrigger, QueryTriggers
+from wsaios.scheduler.planning.calls import check_name
+from wsaios.scheduler.planning.triggers.targets import check_call
+from wsaios.scheduler.planning.triggers.validate import compile_trigger
 
 Post = Callable[[Callable[[Any], Event]], "asyncio.Future[Any]"]
 Check = Callable[[TriggerSpec], Awaitable[None]]

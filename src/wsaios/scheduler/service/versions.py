@@ -9,16 +9,16 @@ import msgspec
 
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
+from wsaios.kernel.ports.events import Event, Publish, Route
+from wsaios.kernel.ports.ledger import FactOf, FactsOf, IdempotencyOf, Reads, RunsById
 from wsaios.kernel.run import NewRun, Published, StoredDefinition
 from wsaios.kernel.trigger import StartWorkflow, TriggerSpec
-from wsaios.planning.calls import check_integer
-from wsaios.planning.triggers.targets import known_of
-from wsaios.planning.workflow.inputs import check_given, with_run_options
-from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.ports.events import Event, Publish, Route
-from wsaios.ports.ledger import FactOf, FactsOf, IdempotencyOf, Reads, RunsById
 from wsaios.scheduler.core.tasks.admission import CLIENT, RUN
 from wsaios.scheduler.core.workflows.catalog import ALL, WORKFLOW
+from wsaios.scheduler.planning.calls import check_integer
+from wsaios.scheduler.planning.triggers.targets import known_of
+from wsaios.scheduler.planning.workflow.inputs import check_given, with_run_options
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 
 Read = Callable[..., Awaitable[Any]]
 

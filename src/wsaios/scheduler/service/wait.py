@@ -17,13 +17,13 @@ from wsaios.kernel.errors import (
     UnknownTask,
 )
 from wsaios.kernel.ids import IdRange, encode
+from wsaios.kernel.ports.events import (
+    Closed,
+)
+from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.kernel.views import BatchView
-from wsaios.ports.events import (
-    Closed,
-)
-from wsaios.ports.ledger import Reads
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.waiters import BatchOrRun
 from wsaios.scheduler.service.completion_buffer import CompletionBuffer

@@ -1,7 +1,7 @@
 """Listing and draining the workers of remote lanes."""
 
 from wsaios.kernel.errors import UnknownWorker
-from wsaios.ports.workers import WorkerList, Workers, WorkerView
+from wsaios.kernel.ports.workers import WorkerList, Workers, WorkerView
 
 
 class WorkerService:

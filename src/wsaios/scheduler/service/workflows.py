@@ -17,17 +17,17 @@ from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerUnavailable, RunFailed, UnknownRun
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Signal, StartRun
+from wsaios.kernel.ports.ledger import ById, DefinitionOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.task import Failure, Outcome, Task
 from wsaios.kernel.views import RunView, StepView
-from wsaios.planning.callbacks import refuse_unsigned
-from wsaios.planning.calls import check_name
-from wsaios.planning.workflow.check import check_text
-from wsaios.planning.workflow.inputs import bind_input, with_run_options
-from wsaios.planning.workflow.plan import WorkflowPlan, plan_of
-from wsaios.ports.events import Signal, StartRun
-from wsaios.ports.ledger import ById, DefinitionOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
 from wsaios.scheduler.core.workflows.steps import NoLanguage
+from wsaios.scheduler.planning.callbacks import refuse_unsigned
+from wsaios.scheduler.planning.calls import check_name
+from wsaios.scheduler.planning.workflow.check import check_text
+from wsaios.scheduler.planning.workflow.inputs import bind_input, with_run_options
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.read_retry import read_with_retry

@@ -2,13 +2,13 @@
 
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.copying import WHO, Copied, CopyListener
 from wsaios.ledger.copying import copy as copied
 from wsaios.ledger.location import files_of, locate
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.sqlite.copy import SqliteCopyEndpoint
 from wsaios.ledger.transfer import CopyEndpoint
-from wsaios.ports.failpoints import Failpoint, nothing
 
 
 def copy(source: str, target: str, listener: CopyListener, failpoint: Failpoint = nothing) -> Copied:

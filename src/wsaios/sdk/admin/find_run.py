@@ -5,12 +5,12 @@ from contextlib import suppress
 from typing import Final
 
 from wsaios.inference.models import resolve
+from wsaios.inference.serving.registry import is_served
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, UnknownRun
 from wsaios.kernel.task import DEFAULT_TENANT, MODEL
-from wsaios.planning.workflow.definition import handler_of
-from wsaios.planning.workflow.inputs import bind_input
-from wsaios.planning.workflow.plan import WorkflowPlan, plan_of
-from wsaios.sdk.models.registry import is_served
+from wsaios.scheduler.planning.workflow.definition import handler_of
+from wsaios.scheduler.planning.workflow.inputs import bind_input
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import live_owner
 

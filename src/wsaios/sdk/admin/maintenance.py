@@ -10,12 +10,12 @@ from wsaios.bootstrap.clock import SystemClock
 from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, NotPossible
+from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.views import amount
 from wsaios.ledger.location import Location, locate
 from wsaios.ledger.postgres.driver.address import dump_command
 from wsaios.ledger.sqlite.backup import backup as copy_of_file
-from wsaios.planning.calls import seconds
-from wsaios.ports.ledger import Reads
+from wsaios.scheduler.planning.calls import seconds
 from wsaios.scheduler.runtime.prune import retention_of
 
 MAX_DAYS: Final = 36_500.0

@@ -7,10 +7,10 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import IdRange, decode, encode
 from wsaios.kernel.limit import EACH, Limit
+from wsaios.kernel.ports.filters import TaskFilter
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import format_rate
-from wsaios.ports.filters import TaskFilter
 from wsaios.scheduler.service.explain import NO_WORKER
 from wsaios.sdk.batch.plan import BatchPlan
 

@@ -7,11 +7,11 @@ import msgspec
 
 from wsaios.config.models import Price
 from wsaios.engines.invoke.handlers import Handler
+from wsaios.inference.serving.registry import Models
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.usage import BILLION, Cap, Spend, format_cost
 from wsaios.kernel.views import amount
-from wsaios.planning.calls import check_integer, seconds
-from wsaios.sdk.models.registry import Models
+from wsaios.scheduler.planning.calls import check_integer, seconds
 
 _MAX_RATE: Final = 1e10
 

@@ -6,10 +6,10 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.ids import IdRange
+from wsaios.kernel.ports.ledger import EndedAfter, Ledger, Reads, RecordsBetween
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.kernel.usage import BY_BATCH, NOTHING, Spend, Subtotal
-from wsaios.ports.ledger import EndedAfter, Ledger, Reads, RecordsBetween
 from wsaios.sdk.batch.error_counts import ErrorCount, top_errors
 
 _UNSUCCESSFUL: Final = tuple(int(state) for state in (State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST))

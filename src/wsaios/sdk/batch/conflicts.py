@@ -6,6 +6,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from wsaios.inference.serving.identity import changes
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
@@ -14,7 +15,6 @@ from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import files_of
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
-from wsaios.sdk.models.identity import changes
 
 _SEALED: Final = "sealed"
 _META_LABELS: Final = (

@@ -10,8 +10,8 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.rows import Row
 from wsaios.tables.content import Content
+from wsaios.tables.formats.rows import Row
 from wsaios.tables.options import TableOptions
 from wsaios.tables.table import Table
 

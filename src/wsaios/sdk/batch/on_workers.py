@@ -7,10 +7,10 @@ from typing import Any
 from msgspec.structs import replace
 
 from wsaios.config.lanes import RemoteLane
+from wsaios.engines.invoke.handler_import import import_function
 from wsaios.inference.custom import CustomModel
+from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import UnknownHandler
-from wsaios.sdk.handler_import import import_function
-from wsaios.sdk.models.handler import ServedModel
 
 
 def _any_columns(*_: object, **__: object) -> None:

@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from wsaios.inference.formats.batch_lines import is_batch_line, parse_line
 from wsaios.kernel.errors import InputError, InvalidInput, InvalidLine
-from wsaios.planning.inputs.prompts import RequestLines
-from wsaios.planning.inputs.rows import Row
-from wsaios.planning.openai.batch_lines import is_batch_line, parse_line
 from wsaios.sdk.batch.input_file import InputFile
-from wsaios.sdk.batch.output.formats import writer_for
+from wsaios.sdk.batch.rows.prompts import RequestLines
+from wsaios.tables.formats.rows import Row
 from wsaios.tables.options import TableOptions
+from wsaios.tables.output.formats import writer_for
 from wsaios.tables.table import Table
 
 _PROMPT_COLUMNS: Final = ("prompt", "messages", "text")

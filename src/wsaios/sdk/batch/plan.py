@@ -14,33 +14,33 @@ from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes, routes_of
 from wsaios.config.models import check_base_url
 from wsaios.engines.invoke.annotations import arguments_taken, row_type
+from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
+from wsaios.inference.formats.batch_lines import ID_FIELD
 from wsaios.inference.models import resolve
 from wsaios.inference.openai.model import OpenAiModel
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, source_revision
+from wsaios.inference.serving.registry import Models
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS, Limit
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
-from wsaios.planning.calls import check_integer, check_name, retries, stages_of
-from wsaios.planning.inputs.batch_key import batch_key
-from wsaios.planning.inputs.mapping import ColumnMapping, row_id
-from wsaios.planning.inputs.prompts import Prompts, RequestLines
-from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
-from wsaios.planning.inputs.typed_cells import TypedCells
-from wsaios.planning.limits import of_handler, rate_of
-from wsaios.planning.openai.batch_lines import ID_FIELD
+from wsaios.scheduler.planning.calls import check_integer, check_name, retries, stages_of
+from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.sdk.batch.budget import Budget
 from wsaios.sdk.batch.input_file import InputFile, InputTable
+from wsaios.sdk.batch.kept_columns import KeptColumns
 from wsaios.sdk.batch.on_workers import allow_missing_class, function_or_stand_in, with_own_actors
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
-from wsaios.sdk.batch.output.kept_columns import KeptColumns
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
 from wsaios.sdk.batch.result_files import Paths, RowId
-from wsaios.sdk.handler_import import import_function
-from wsaios.sdk.models.handler import ServedModel
-from wsaios.sdk.models.identity import fingerprint, model_identity, model_revision, source_revision
-from wsaios.sdk.models.registry import Models
+from wsaios.sdk.batch.rows.batch_key import batch_key
+from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines
+from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
+from wsaios.sdk.batch.rows.typed_cells import TypedCells
 from wsaios.tables.content import OnBytes
+from wsaios.tables.formats.mapping import ColumnMapping, row_id
 from wsaios.tables.options import TableOptions
 
 MAX_WAIT_S = 0.01

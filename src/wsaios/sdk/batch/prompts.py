@@ -8,14 +8,14 @@ import msgspec
 
 from wsaios.config.documents import read_document
 from wsaios.config.schema_file import read_schema
+from wsaios.inference.formats.requests import outputs_of
+from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.usage import BILLION
-from wsaios.planning.inputs.prompts import Prompts, RequestLines
-from wsaios.planning.inputs.template import Template
-from wsaios.planning.model_inputs import estimate_tokens, model_input, parse_params
-from wsaios.planning.openai.requests import outputs_of
+from wsaios.scheduler.planning.model_inputs import estimate_tokens, model_input, parse_params
 from wsaios.sdk.batch.input_file import is_text
-from wsaios.sdk.models.handler import ServedModel
+from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines
+from wsaios.sdk.batch.rows.template import Template
 
 _SHOWN_ROWS: Final = 3
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.ports.engine import Cause
+from wsaios.kernel.ports.engine import Cause
 from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.summary import Stop

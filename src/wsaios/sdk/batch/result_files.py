@@ -11,16 +11,16 @@ from typing import IO, Final, TypeVar
 
 import msgspec
 
+from wsaios.inference.formats.batch_lines import error_line, output_line
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Outcome
-from wsaios.planning.openai.batch_lines import error_line, output_line
-from wsaios.ports.failpoints import Failpoint
 from wsaios.sdk.batch.input_file import is_text
-from wsaios.sdk.batch.output.formats import check_extension, writer_for
-from wsaios.sdk.batch.output.jsonl_file import write_jsonl
-from wsaios.sdk.batch.output.kept_columns import KeptColumns
-from wsaios.sdk.batch.output.table import RESULT_COLUMNS, TRUNCATED, Table
+from wsaios.sdk.batch.kept_columns import KeptColumns
+from wsaios.tables.output.formats import check_extension, writer_for
+from wsaios.tables.output.jsonl_file import write_jsonl
+from wsaios.tables.output.table import RESULT_COLUMNS, TRUNCATED, Table
 
 _BUFFER_BYTES: Final = 1 << 20
 _ERROR_COLUMNS: Final = ("id", "row", "type", "message")

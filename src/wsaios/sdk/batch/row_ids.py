@@ -6,10 +6,10 @@ from typing import Any
 import msgspec
 
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.mapping import row_id
-from wsaios.planning.inputs.reader import text_column
 from wsaios.sdk.batch.input_file import STANDARD_INPUT, InputFile, InputTable
 from wsaios.sdk.batch.result_files import RowId
+from wsaios.sdk.batch.rows.reader import text_column
+from wsaios.tables.formats.mapping import row_id
 from wsaios.tables.options import TableOptions
 
 

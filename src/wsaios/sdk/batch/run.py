@@ -8,20 +8,21 @@ from typing import Final, Literal, Protocol
 
 from msgspec.structs import replace
 
-from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.records import Records
 from wsaios.bootstrap.interpreter import TUNING
 from wsaios.bootstrap.settings import GRACE_S, Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.lanes import local_lanes
+from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
 from wsaios.kernel.ids import IdRange, decode, encode, walk
+from wsaios.kernel.ports.events import Hold, RestrictToBatch, Scope
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.usage import NOTHING, Usage
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import locate
-from wsaios.ports.events import Hold, RestrictToBatch, Scope
+from wsaios.scheduler.api.dispatcher import Dispatcher
+from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.scheduler.service.usage import batch_spend
 from wsaios.sdk.batch.blockers import describe_limits, explain_stall, refuse_paused
@@ -40,7 +41,6 @@ from wsaios.sdk.batch.provider_watch import ProviderWatch
 from wsaios.sdk.batch.result_files import result_files
 from wsaios.sdk.batch.summary import Stop, Summary, summary_of
 from wsaios.sdk.batch.usage_watch import UsageWatch
-from wsaios.sdk.models.cache import ANSWERS
 from wsaios.sdk.working_dir import lanes_from, ledger_from
 
 Phase = Literal["check", "accept", "run", "write"]

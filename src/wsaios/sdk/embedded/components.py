@@ -1,11 +1,11 @@
 """The components that programs can use without a scheduler."""
 
-from wsaios.components import rules
-from wsaios.components.goals import GoalQueue
-from wsaios.components.optimizer import ParamOptimizer
-from wsaios.components.relations import RelationStore
-from wsaios.components.state import StateStore
-from wsaios.expressions import Cel
+from wsaios.scheduler.components import rules
+from wsaios.scheduler.components.goals import GoalQueue
+from wsaios.scheduler.components.optimizer import ParamOptimizer
+from wsaios.scheduler.components.relations import RelationStore
+from wsaios.scheduler.components.state import StateStore
+from wsaios.scheduler.expressions import Cel
 
 __all__ = ["GoalQueue", "ParamOptimizer", "RelationStore", "RuleEngine", "StateStore"]
 

@@ -17,9 +17,9 @@ from wsaios.kernel.errors import (
     UnknownWorkflow,
     WsaiosError,
 )
+from wsaios.kernel.ports.log import Log
 from wsaios.kernel.run import Published
-from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.scheduler.runtime.log import Log
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.sdk.definitions import SUFFIXES
 from wsaios.sdk.identifiers import user
 from wsaios.sdk.workflows import read_plan

@@ -6,7 +6,7 @@ from typing import Any
 from wsaios.bootstrap.lanes import MAX_SLOTS
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneSpec
-from wsaios.planning.calls import check_integer, check_name
+from wsaios.scheduler.planning.calls import check_integer, check_name
 
 
 def lanes_of(given: Mapping[str, int | LaneSpec]) -> tuple[LaneSpec, ...]:

@@ -4,8 +4,8 @@
 
 from pathlib import Path
 
+from wsaios.engines.invoke.handler_import import import_function
 from wsaios.sdk.embedded.scheduler import Scheduler
-from wsaios.sdk.handler_import import import_function
 
 
 def add_listed_handlers(scheduler: Scheduler, folder: Path) -> None:

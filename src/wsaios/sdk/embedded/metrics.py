@@ -7,11 +7,11 @@ from typing import Any
 from msgspec.structs import replace
 
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.ports.telemetry import HookCounts
+from wsaios.kernel.ports.telemetry import HookCounts
+from wsaios.monitoring.metrics.counts import Counts
+from wsaios.monitoring.metrics.exposition import scheduler_text
 from wsaios.scheduler.service.gauges import GaugeReader
 from wsaios.sdk.embedded.loop_binding import LoopBinding, on_scheduler_loop
-from wsaios.telemetry.counts import Counts
-from wsaios.telemetry.exposition import scheduler_text
 
 
 class Metrics:
@@ -38,6 +38,6 @@ class Metrics:
 
     async def serve(self, host: str, port: int) -> str:
         """Serve the metrics until `ports` is closed, and return their URL."""
-        from wsaios.telemetry.endpoint import serving  # noqa: PLC0415  # aiohttp's server is slow to import
+        from wsaios.monitoring.metrics.endpoint import serving  # noqa: PLC0415  # aiohttp's server is slow to import
 
         return await self.ports.enter_async_context(serving(self.scrape, host, port))

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config
+from wsaios.engines.invoke.handler_import import import_function
 from wsaios.kernel.alert import Alert
 from wsaios.kernel.errors import InvalidInput
-from wsaios.ports.telemetry import HookCounts
-from wsaios.sdk.handler_import import import_function
+from wsaios.kernel.ports.telemetry import HookCounts
 
 if TYPE_CHECKING:
-    from wsaios.plugins.hooks import Hooks
+    from wsaios.sdk.plugins.hooks import Hooks
 
 
 class Plugins:
@@ -31,7 +31,7 @@ class Plugins:
         self._hooks: Hooks | None = None
         if config.plugins is None:
             return
-        from wsaios.plugins import discovery, hooks  # noqa: PLC0415  # needs an extra
+        from wsaios.sdk.plugins import discovery, hooks  # noqa: PLC0415  # needs an extra
 
         plugins = discovery.enabled_plugins(config.plugins, config.folder)
         for plugin in filter(lambda each: each.register, plugins):

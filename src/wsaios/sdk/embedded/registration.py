@@ -10,10 +10,12 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.lanes import RemoteLane
 from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.handlers import Handlers
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.registry import Models, declaration
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
-from wsaios.planning.calls import (
+from wsaios.scheduler.planning.calls import (
     ATTEMPT_OPTIONS,
     CALL_DEFAULTS,
     USAGE_OPTIONS,
@@ -22,14 +24,12 @@ from wsaios.planning.calls import (
     retries,
     seconds,
 )
-from wsaios.planning.limits import of_handler
+from wsaios.scheduler.planning.limits import of_handler
 from wsaios.scheduler.service.service import Service
 from wsaios.sdk.embedded.loop_binding import LoopBinding
-from wsaios.sdk.models.handler import ServedModel
-from wsaios.sdk.models.registry import Models, declaration
 
 if TYPE_CHECKING:
-    from wsaios.telemetry.traces.export import Exporter
+    from wsaios.monitoring.traces.export import Exporter
 
 F = TypeVar("F", bound=Callable[..., Any])
 _OWN_OPTIONS: Final = ("preemptible", "running", "rates", "learn", "schema")

@@ -9,40 +9,43 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
-from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.records import Records
-from wsaios.api.requests import A, Request, TimedWait, TriggerAct
 from wsaios.bootstrap.celery_apps import celery_handlers
 from wsaios.bootstrap.http_handler import HttpHandler
 from wsaios.bootstrap.lanes import CALLBACK_LANE
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.bootstrap.settings import GRACE_S, Settings, allows_private, check_settings
-from wsaios.bootstrap.traces import trace_exporter, trace_loop
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.components.goals import GoalQueue
-from wsaios.components.optimizer import ParamOptimizer
-from wsaios.components.relations import RelationStore
-from wsaios.components.rules import RuleEngine
-from wsaios.components.state import StateStore
 from wsaios.config.file import read_config
 from wsaios.config.lanes import local_lanes, remote_lanes, routes_of
 from wsaios.engines.callback import CALLBACK_OPTIONS, Callback
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.slot_release import releasing_slot
+from wsaios.inference.serving.cache import ANSWERS
+from wsaios.inference.serving.registry import Models
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare
+from wsaios.kernel.ports.events import Closed
+from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.states import State
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, HandlerSpec, LaneSpec
 from wsaios.ledger.location import locate
-from wsaios.planning.calls import (
+from wsaios.monitoring.runner.monitor import Monitor
+from wsaios.monitoring.traces.setup import trace_exporter, trace_loop
+from wsaios.scheduler.api.dispatcher import Dispatcher
+from wsaios.scheduler.api.records import Records
+from wsaios.scheduler.api.requests import A, Request, TimedWait, TriggerAct
+from wsaios.scheduler.components.goals import GoalQueue
+from wsaios.scheduler.components.optimizer import ParamOptimizer
+from wsaios.scheduler.components.relations import RelationStore
+from wsaios.scheduler.components.rules import RuleEngine
+from wsaios.scheduler.components.state import StateStore
+from wsaios.scheduler.planning.calls import (
     seconds,
 )
-from wsaios.planning.limits import limits_of
-from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.ports.events import Closed
-from wsaios.ports.trace_context import continued
+from wsaios.scheduler.planning.limits import limits_of
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.definitions import (
     Definition,
@@ -68,9 +71,6 @@ from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
-from wsaios.sdk.models.cache import ANSWERS
-from wsaios.sdk.models.registry import Models
-from wsaios.sdk.monitoring.monitor import Monitor
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.sdk.reload.models import ModelChanges
@@ -79,8 +79,8 @@ from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
 
 if TYPE_CHECKING:
-    from wsaios.cluster.members import Health, Role
-    from wsaios.cluster.membership import Membership
+    from wsaios.sdk.cluster.members import Health, Role
+    from wsaios.sdk.cluster.membership import Membership
     from wsaios.sdk.embedded.metrics import Metrics
 
 _HANDLER_WAIT_S: Final = 1.0
@@ -192,7 +192,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             self._ownership.prerequisites += [self._config, self._service.rollouts]
         self._membership: Membership | None = None
         if configured.cluster is not None and chosen.serves:
-            from wsaios.cluster import membership  # noqa: PLC0415  # httpx is slow to import
+            from wsaios.sdk.cluster import membership  # noqa: PLC0415  # httpx is slow to import
 
             self._membership = membership.Membership(configured.cluster, self._describe, self._wiring.log)
         self._rule_folders: list[RuleFolder] = []

@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, 
 import msgspec
 
 from wsaios.kernel.errors import Fenced, InvalidInput, LedgerOwned, LedgerUnavailable, NotRunning, WsaiosError
+from wsaios.kernel.ports.log import Log
 from wsaios.ledger.location import Location, locate
 from wsaios.ledger.sqlite.standby import SqliteWatch
-from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.handles import Batch, Task, ranges_of
 from wsaios.sdk.remote.client import AsyncClient
 
 if TYPE_CHECKING:
-    from wsaios.cluster.membership import Membership
+    from wsaios.sdk.cluster.membership import Membership
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -7,8 +7,8 @@ from typing import Any, overload
 
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.trigger import When
-from wsaios.planning.triggers import declare
-from wsaios.planning.triggers.declare import Arguments
+from wsaios.scheduler.planning.triggers import declare
+from wsaios.scheduler.planning.triggers.declare import Arguments
 from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.triggers import Declarations, F
 

@@ -3,12 +3,12 @@
 from pathlib import Path
 
 from wsaios.bootstrap.wiring import CEL_STEPS
-from wsaios.components.rules import RuleEngine
 from wsaios.config.changes import Document
 from wsaios.config.file import read_config
-from wsaios.expressions import Cel
+from wsaios.inference.serving.registry import completed
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.sdk.models.registry import completed
+from wsaios.scheduler.components.rules import RuleEngine
+from wsaios.scheduler.expressions import Cel
 from wsaios.sdk.reload.scheduler import load_rules
 
 

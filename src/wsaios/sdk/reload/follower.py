@@ -11,8 +11,8 @@ from wsaios.config.file import Config, parse_config
 from wsaios.config.redaction import redacted, restored
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.errors import InputError, InvalidInput, WsaiosError
+from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
-from wsaios.scheduler.runtime.log import Log
 from wsaios.sdk.reload.sources import Change, ConfigFile, ConfigKey
 
 T = TypeVar("T")

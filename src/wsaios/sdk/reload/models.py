@@ -11,12 +11,12 @@ from wsaios.config.file import Config
 from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.verdicts import RetryAfter
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.registry import Models, completed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import TASKS, Limit
 from wsaios.kernel.task import MODEL, HandlerSpec
-from wsaios.planning.calls import check_name
-from wsaios.sdk.models.handler import ServedModel
-from wsaios.sdk.models.registry import Models, completed
+from wsaios.scheduler.planning.calls import check_name
 
 _RETRY_S: Final = 5.0
 

@@ -8,10 +8,8 @@ from typing import Final
 
 import msgspec
 
-from wsaios.api.requests import ListConfigVersions
 from wsaios.bootstrap.settings import Settings
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.components.rules import RuleEngine
 from wsaios.config.changes import Document, changed_keys, digest, split
 from wsaios.config.convert import key_path
 from wsaios.config.file import FILE_NAME, Config, parse_config
@@ -21,7 +19,9 @@ from wsaios.kernel.errors import InputError, InvalidInput, WsaiosError
 from wsaios.kernel.limit import EACH, Limit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.views import moment
-from wsaios.planning.limits import limits_of
+from wsaios.scheduler.api.requests import ListConfigVersions
+from wsaios.scheduler.components.rules import RuleEngine
+from wsaios.scheduler.planning.limits import limits_of
 from wsaios.sdk.reload.follower import Follower
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.sources import Change

@@ -16,7 +16,7 @@ from wsaios.kernel.config_version import Source
 from wsaios.kernel.errors import InputError
 
 if TYPE_CHECKING:
-    from wsaios.cluster.etcd import Etcd
+    from wsaios.sdk.cluster.etcd import Etcd
 
 SETTLE_S: Final = 1.0
 """How long the file must stay the same before it is used."""
@@ -130,7 +130,7 @@ class ConfigKey:
         return Change(document, "unknown")
 
     def _client(self) -> "Etcd":
-        from wsaios.cluster import etcd  # noqa: PLC0415  # httpx is slow to import
+        from wsaios.sdk.cluster import etcd  # noqa: PLC0415  # httpx is slow to import
 
         self._etcd = self._etcd or etcd.Etcd(self._urls)
         return self._etcd

@@ -9,8 +9,8 @@ from contextlib import suppress
 from functools import wraps
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
-from wsaios.api.component_clients import RelationsClient
 from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.api.component_clients import RelationsClient
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.handles import Batch, Run, Task
 from wsaios.sdk.triggers import Triggers

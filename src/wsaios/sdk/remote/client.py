@@ -19,15 +19,15 @@ from typing import Any, Final, Self, cast
 
 import msgspec
 
-from wsaios.api import requests
-from wsaios.api.component_clients import RelationsClient, StateClient
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, LockLost, NotPossible
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.component_calls import StateAccess
 from wsaios.kernel.views import UNOWNED, Why
 from wsaios.ledger.location import is_service
-from wsaios.planning.calls import TaskBuilder, check_name
-from wsaios.ports.component_calls import StateAccess
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.component_clients import RelationsClient, StateClient
+from wsaios.scheduler.planning.calls import TaskBuilder, check_name
 from wsaios.scheduler.service.timeouts import wait_with_timeout
 from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
@@ -46,10 +46,10 @@ from wsaios.sdk.remote.blocking import (
 from wsaios.sdk.remote.encoding import chunked, chunked_async, plain
 from wsaios.sdk.remote.goals import BlockingGoals, RemoteGoals
 from wsaios.sdk.remote.owner_lookup import live_owner
+from wsaios.sdk.transport.connect import OpenUpload, Transport, open_upload, transport_for
+from wsaios.sdk.transport.retry import RETRY_S
+from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES
 from wsaios.sdk.triggers import Triggers
-from wsaios.transport.connect import OpenUpload, Transport, open_upload, transport_for
-from wsaios.transport.retry import RETRY_S
-from wsaios.transport.unix.frames import MAX_FRAME_BYTES
 
 _MARGIN_BYTES: Final = 1 << 16
 

@@ -4,8 +4,8 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Ma
 from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.planning.calls import instant_us
-from wsaios.ports.trace_context import continued
+from wsaios.kernel.ports.trace_context import continued
+from wsaios.scheduler.planning.calls import instant_us
 
 CHUNK_ROWS: Final = 500
 CHUNK_BYTES: Final = 1 << 18

@@ -4,11 +4,11 @@ from collections.abc import Awaitable, Callable
 from datetime import datetime
 from typing import Any
 
-from wsaios.api import requests
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import UnknownGoal
 from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalView
 from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.scheduler.api import requests
 from wsaios.sdk.remote.blocking import Blocking, blocking
 
 

@@ -12,8 +12,8 @@ from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerTooNew
 from wsaios.kernel.ids import encode
 from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
 from wsaios.ledger.statements import migrations, oldest_usable
-from wsaios.planning.calls import TaskBuilder, check_name
-from wsaios.planning.intake import intake_task
+from wsaios.scheduler.planning.calls import TaskBuilder, check_name
+from wsaios.scheduler.planning.intake import intake_task
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.remote.encoding import plain
 

@@ -16,8 +16,8 @@ from tests.acceptance.chaos.cluster.jobs import HANDLER
 from tests.acceptance.chaos.cluster.network import ETCD, HOSTS, SCHEDULERS, WORKERS, address
 from tests.acceptance.crash.postgres_rows import fetch
 from tests.servers import postgres
-from wsaios.cluster.status import cluster_status
 from wsaios.config.cluster import ClusterConfig
+from wsaios.sdk.cluster.status import cluster_status
 
 PATIENCE_S = 120
 SILENCE_S = 10

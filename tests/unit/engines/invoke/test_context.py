@@ -13,7 +13,7 @@ from tests.unit.engines.local.running import running
 from wsaios.engines.local import Context
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
-from wsaios.ports.engine import Ended, ProgressReport, Verdict
+from wsaios.kernel.ports.engine import Ended, ProgressReport, Verdict
 
 
 async def test_it_tells_what_the_attempt_is() -> None:

@@ -14,8 +14,8 @@ from wsaios.engines.invoke.failures import MAX_FRAMES, MAX_MESSAGE_CHARS, MAX_TR
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.local import GiveUp, RetryAfter
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.engine import Attempt, Verdict
 from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Attempt, Verdict
 
 ANY = Handler("any", dict, "thread", coroutine=False)
 

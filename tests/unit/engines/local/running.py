@@ -11,8 +11,18 @@ from typing import Any, TypeVar
 import msgspec
 
 from wsaios.engines.local import Handlers, LocalEngine
+from wsaios.kernel.ports.engine import (
+    Attempt,
+    AttemptRef,
+    Ended,
+    Prefetch,
+    ProgressReport,
+    Receipt,
+    Report,
+    Work,
+    WorkerLost,
+)
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import Attempt, AttemptRef, Ended, Prefetch, ProgressReport, Receipt, Report, Work, WorkerLost
 
 R = TypeVar("R", bound=Report)
 LANES = {"default": LaneSpec("default", 4), "thread": LaneSpec("thread", 2, "thread")}

@@ -10,7 +10,7 @@ import pytest
 
 from tests.unit.engines.local.running import running
 from wsaios.engines.local.slot_release import releasing_slot
-from wsaios.ports.engine import SlotReleased, Verdict
+from wsaios.kernel.ports.engine import SlotReleased, Verdict
 
 VARIABLE: contextvars.ContextVar[str] = contextvars.ContextVar("VARIABLE", default="unset")
 

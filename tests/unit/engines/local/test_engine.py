@@ -10,7 +10,7 @@ from tests.unit.engines.local.running import LANES, running
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.local import Handlers, LocalEngine
 from wsaios.engines.local.tracker import REMEMBERED
-from wsaios.ports.engine import Attempt, AttemptRef, Ended, Receipt, Report, Verdict, Work
+from wsaios.kernel.ports.engine import Attempt, AttemptRef, Ended, Receipt, Report, Verdict, Work
 
 
 async def nothing() -> None:

@@ -1,8 +1,8 @@
 """How many calls may wait, from how long they take."""
 
 from wsaios.engines.local.prefetch import AHEAD_US, PrefetchEstimator
+from wsaios.kernel.ports.engine import Prefetch
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import Prefetch
 
 LANE = LaneSpec("pool", 2, "process")
 

@@ -15,8 +15,8 @@ import pytest
 
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local import thread_lane
+from wsaios.kernel.ports.engine import Ended, Freed, Prefetch, Replaced, Returned, Verdict
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import Ended, Freed, Prefetch, Replaced, Returned, Verdict
 
 VARIABLE: contextvars.ContextVar[str] = contextvars.ContextVar("VARIABLE", default="unset")
 ONE = {"one": LaneSpec("one", 1, "thread")}

@@ -13,7 +13,7 @@ from wsaios.engines.http import StatusFailed, TooManyRequests
 from wsaios.engines.invoke.failures import failure_of, response_body_of
 from wsaios.engines.provider.classify import classify
 from wsaios.engines.provider.retry_after import parse_retry_after
-from wsaios.ports.engine import Cause
+from wsaios.kernel.ports.engine import Cause
 
 
 class Carrying(Exception):

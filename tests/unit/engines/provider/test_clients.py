@@ -16,7 +16,7 @@ import tenacity
 
 from wsaios.engines.invoke.failures import failure_of
 from wsaios.engines.provider.classify import classify
-from wsaios.ports.engine import Cause
+from wsaios.kernel.ports.engine import Cause
 
 
 class Failing(BaseHTTPRequestHandler):

@@ -10,8 +10,8 @@ from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.supply import Supply, supply_of
 from wsaios.kernel.limit import Limit, amounts
+from wsaios.kernel.ports.engine import Attempt, Work
 from wsaios.kernel.task import HandlerSpec
-from wsaios.ports.engine import Attempt, Work
 
 
 def worker(name, slots=1000, handlers=("h",), limit=None, **offered):

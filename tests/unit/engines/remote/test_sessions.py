@@ -12,8 +12,8 @@ from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.engine import Ownership, RemoteEngine
 from wsaios.engines.remote.messages import Codec, Command, Notice, Offer, Registration, Run
 from wsaios.engines.remote.worker import Worker
+from wsaios.kernel.ports.engine import Attempt, Ended, Work, WorkerLost
 from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.ports.engine import Attempt, Ended, Work, WorkerLost
 
 
 async def until(check):

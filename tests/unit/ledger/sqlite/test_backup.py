@@ -10,11 +10,11 @@ import pytest
 
 from tests.conformance.ledger.desk import Desk, shard, task
 from wsaios.kernel.errors import InvalidInput, LedgerBroken, LedgerUnavailable
+from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.states import State
 from wsaios.ledger.location import locate
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.backup import backup
-from wsaios.ports.ledger import Payload
 
 ROWS = 40
 ARGUMENTS = b'"' + b"x" * 100_000 + b'"'

@@ -10,11 +10,11 @@ import pytest
 
 from tests.conformance.ledger.desk import NOW_US, Desk, batch, outcome, shard, stored, task
 from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerOwned, LedgerUnavailable, NotRunning
+from wsaios.kernel.ports.ledger import Commit, LiveAfter, Payload
 from wsaios.kernel.states import State
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.connection import CHECKPOINT_PAGES
 from wsaios.ledger.statements import migrations
-from wsaios.ports.ledger import Commit, LiveAfter, Payload
 
 ALL = LiveAfter(0, 1 << 62, 99)
 

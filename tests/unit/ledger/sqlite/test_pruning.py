@@ -7,9 +7,9 @@ import pytest
 
 from tests.conformance.ledger.desk import NOW_US, Desk, batch, outcome, shard, task
 from wsaios.kernel.errors import LedgerBroken
+from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.states import State
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.ports.ledger import Payload
 
 
 @pytest.fixture

@@ -6,10 +6,10 @@ import apsw
 import pytest
 
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable, OperatorError
+from wsaios.kernel.ports.ledger import Commit
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.schema import APPLICATION_ID
 from wsaios.ledger.statements import migrations
-from wsaios.ports.ledger import Commit
 
 KNOWN = len(migrations("sqlite"))
 

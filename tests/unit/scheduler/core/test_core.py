@@ -3,13 +3,13 @@
 from random import Random
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.components.executor.executor import Executor
 from wsaios.kernel.policy import Ordering
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.events import Effects, Hold, Reported, Submit
+from wsaios.kernel.ports.ledger import Committed
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Ended, Verdict
-from wsaios.ports.events import Effects, Hold, Reported, Submit
-from wsaios.ports.ledger import Committed
+from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.core import Core
 from wsaios.simulation.ledger import SimLedger
 

@@ -1,6 +1,6 @@
 """Chunks from an engine that may lose or repeat them."""
 
-from wsaios.ports.engine import Chunk, Started
+from wsaios.kernel.ports.engine import Chunk, Started
 from wsaios.scheduler.runtime.chunk_queues import MAX_BYTES, ChunkQueues
 
 

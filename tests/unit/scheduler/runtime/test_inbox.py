@@ -1,7 +1,7 @@
 import pytest
 
-from wsaios.ports.engine import Ended, Verdict
-from wsaios.ports.events import Reported, Submit
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.events import Reported, Submit
 from wsaios.scheduler.runtime.commit_pipeline import RESULT_BYTES, PendingCommit, reports_in
 from wsaios.scheduler.runtime.inbox import Inbox
 

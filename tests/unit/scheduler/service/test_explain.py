@@ -5,11 +5,11 @@ import pytest
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import amounts
+from wsaios.kernel.ports.engine import Ended, Prefetch, Verdict, Yielded
+from wsaios.kernel.ports.events import Reported
+from wsaios.kernel.ports.ledger import LAST, TaskView
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.task import GRADES, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Ended, Prefetch, Verdict, Yielded
-from wsaios.ports.events import Reported
-from wsaios.ports.ledger import LAST, TaskView
 from wsaios.scheduler.service.explain import meets_deadline, parked, starts_in_s
 
 BULK, DEFAULT, INTERACTIVE = range(len(GRADES))

@@ -6,13 +6,13 @@ from typing import Any
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.components.executor import ready_index
 from wsaios.kernel.limit import Limit, Rate
 from wsaios.kernel.policy import FairShare, Ordering
+from wsaios.kernel.ports.engine import Ended, Report, Verdict
+from wsaios.kernel.ports.events import Reorder, Reported, SetLimits
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
 from wsaios.kernel.views import Why
-from wsaios.ports.engine import Ended, Report, Verdict
-from wsaios.ports.events import Reorder, Reported, SetLimits
+from wsaios.scheduler.components.executor import ready_index
 from wsaios.scheduler.service.inspect import Inspector
 from wsaios.simulation.clock import SimClock
 

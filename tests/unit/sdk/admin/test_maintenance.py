@@ -13,8 +13,8 @@ from tests.servers.postgres import PostgresServer, programs
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NotPossible
+from wsaios.kernel.ports.ledger import ById, EndedAfter
 from wsaios.kernel.states import ENDED
-from wsaios.ports.ledger import ById, EndedAfter
 from wsaios.sdk.admin import maintenance
 from wsaios.sdk.admin.maintenance import backup, prune
 

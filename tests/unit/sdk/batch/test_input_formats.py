@@ -9,11 +9,11 @@ import sys
 import pytest
 
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.batch_key import batch_key
-from wsaios.planning.inputs.mapping import ColumnMapping
 from wsaios.sdk.batch.plan import BatchRequest, prepare
 from wsaios.sdk.batch.prompts import PromptOptions
 from wsaios.sdk.batch.row_ids import ids_of
+from wsaios.sdk.batch.rows.batch_key import batch_key
+from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
 
 ROWS = [{"Name": "a", "Text": "Größe"}, {"Name": "b", "Text": "2024"}]

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.failpoints import nothing
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Failure, Outcome
-from wsaios.ports.failpoints import nothing
 from wsaios.sdk.batch.result_files import Paths, ResultFiles, result_files, temp_path
 
 

@@ -5,7 +5,7 @@ import msgspec
 import pytest
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.planning.calls import TaskBuilder
+from wsaios.scheduler.planning.calls import TaskBuilder
 from wsaios.sdk.remote.encoding import CHUNK_BYTES, CHUNK_ROWS, chunked, chunked_async, plain
 
 

@@ -14,7 +14,7 @@ from wsaios.engines.local.process.streams import forward_events
 from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.wire import JobProgress, framed
 from wsaios.kernel.codec.json_text import JsonWriter
-from wsaios.ports.engine import Attempt
+from wsaios.kernel.ports.engine import Attempt
 
 GAP_S: Final = 0.02
 """The minimum interval between progress reports."""

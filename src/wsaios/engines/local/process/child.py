@@ -53,9 +53,9 @@ from wsaios.engines.local.process.wire import (
 from wsaios.engines.local.slot_release import CALL
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.engine import Attempt, Ended, Verdict, Work
+from wsaios.kernel.ports.trace_context import enter_attempts
 from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Attempt, Ended, Verdict, Work
-from wsaios.ports.trace_context import enter_attempts
 from wsaios.scheduler.runtime.fork_signals import keep
 
 _READ: Final = 1 << 18

@@ -8,7 +8,7 @@ from typing import Final
 
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.local.tracker import Tracker
-from wsaios.ports.engine import Delayed
+from wsaios.kernel.ports.engine import Delayed
 
 _AT_ONCE_S: Final = 0.005
 

@@ -32,8 +32,8 @@ from wsaios.engines.local.process.wire import (
 from wsaios.engines.local.process.worker import Worker
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.engine import Ended, ProgressReport, Verdict
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import Ended, ProgressReport, Verdict
 
 _STALL_S: Final = 0.01
 _WAKE_S: Final = 0.001

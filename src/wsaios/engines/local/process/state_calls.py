@@ -7,7 +7,7 @@ from queue import SimpleQueue
 
 from wsaios.engines.local.process.wire import StateAnswer, StateRequest
 from wsaios.kernel.errors import InvalidInput, NotPossible, VersionConflict
-from wsaios.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.component_calls import ComponentCall
 
 
 class StateCaller:

@@ -8,9 +8,9 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.codec.text import storable
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.engine import Attempt, Cause
 from wsaios.kernel.task import Failure
-from wsaios.ports.component_calls import ComponentCall
-from wsaios.ports.engine import Attempt, Cause
 
 _HEAD: Final = struct.Struct("<I")
 TURN: Final = struct.Struct("<Q")

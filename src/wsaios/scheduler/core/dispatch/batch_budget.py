@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from wsaios.components.executor.executor import Executor
 from wsaios.kernel.task import Effective, Task
+from wsaios.scheduler.components.executor.executor import Executor
 
 
 class BatchBudget:

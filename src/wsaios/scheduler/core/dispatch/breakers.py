@@ -4,10 +4,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.retry import wait_us
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Task
-from wsaios.ports.engine import Cause
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 OPENING_FAILURES: Final = 3

@@ -5,12 +5,12 @@ from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
 from typing import Final
 
-from wsaios.components.executor.ordering.window import ShardWindow
-from wsaios.components.executor.values import Ref
 from wsaios.kernel.limit import MANY, NEVER
+from wsaios.kernel.ports.engine import AttemptRef, Resumed, Work
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Effective, Flag, Shard, Task
-from wsaios.ports.engine import AttemptRef, Resumed, Work
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
 from wsaios.scheduler.core.dispatch.breakers import Breakers
 from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance

@@ -6,7 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.limit import Limit
-from wsaios.ports.events import SetLimits
+from wsaios.kernel.ports.events import SetLimits
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 LIMITS: Final = "limit"

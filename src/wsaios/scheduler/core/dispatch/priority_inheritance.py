@@ -1,8 +1,8 @@
 """Priority inheritance: a suspended call takes the sort key of an earlier task that needs what the call holds."""
 
-from wsaios.components.executor.reservation import Reservation
-from wsaios.components.executor.values import Ref
 from wsaios.kernel.task import Shard, Task
+from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 Rank = tuple[int, int, str]

@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from typing import Final
 
-from wsaios.components.executor.reservation import Reservation
-from wsaios.components.executor.values import SUSPENDED, Ref
 from wsaios.kernel.ids import encode
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, Shard, Task, keyed, lane_of
+from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.components.executor.values import SUSPENDED, Ref
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 TRIAL_US: Final = 30_000_000

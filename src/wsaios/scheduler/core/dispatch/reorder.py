@@ -4,13 +4,13 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.components.executor.values import SUSPENDED
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.policy import Ordering
+from wsaios.kernel.ports.engine import AttemptRef
+from wsaios.kernel.ports.events import Reorder
+from wsaios.kernel.ports.ledger import Answer, LiveAfter
 from wsaios.kernel.task import Batch
-from wsaios.ports.engine import AttemptRef
-from wsaios.ports.events import Reorder
-from wsaios.ports.ledger import Answer, LiveAfter
+from wsaios.scheduler.components.executor.values import SUSPENDED
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 ORDER: Final = ("policy", "order")

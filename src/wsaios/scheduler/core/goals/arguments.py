@@ -5,8 +5,8 @@ from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.components import States
 from wsaios.kernel.task import HandlerSpec
-from wsaios.ports.components import States
 
 MISSING: Final = object()
 _BOUND: Final = "bindings"

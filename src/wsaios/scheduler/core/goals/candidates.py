@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.space import Choices, Dimension, Strategy, strategy_of
+from wsaios.kernel.ports.rules import Narrowing, Verdict
 from wsaios.kernel.task import HandlerSpec
-from wsaios.ports.rules import Narrowing, Verdict
 from wsaios.scheduler.core.goals.arguments import Binder, takes
 from wsaios.scheduler.core.triggers.plans import PlanCache
 

@@ -5,9 +5,9 @@ from typing import Any, Final
 
 from wsaios.kernel.goals.cycle import Cycle, Evidence
 from wsaios.kernel.goals.space import Strategy
-from wsaios.ports.components import CoreComponents
-from wsaios.ports.events import Emit
-from wsaios.ports.search import Question, Suggestion
+from wsaios.kernel.ports.components import CoreComponents
+from wsaios.kernel.ports.events import Emit
+from wsaios.kernel.ports.search import Question, Suggestion
 from wsaios.scheduler.core.goals.candidates import Candidates, has_ranges
 from wsaios.scheduler.core.goals.plans import GoalPlan, Plans
 from wsaios.scheduler.core.goals.tracked import TrackedGoal

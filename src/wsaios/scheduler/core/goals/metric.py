@@ -6,7 +6,7 @@ from typing import Any, Final
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.expression import Expression, Expressions
 from wsaios.kernel.goals.goal import GoalOptions
-from wsaios.ports.components import States
+from wsaios.kernel.ports.components import States
 
 _LARGEST: Final = 1e100
 """Larger values could overflow in the optimizer's sums of squares."""

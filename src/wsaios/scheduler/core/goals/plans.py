@@ -10,20 +10,20 @@ import msgspec
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.components import States
+from wsaios.kernel.ports.events import Act, Closed, Scope, Submit
+from wsaios.kernel.ports.ledger import Answer, ById
 from wsaios.kernel.run import NewRun, Run, RunState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask, Outcome
 from wsaios.kernel.usage import BILLION
-from wsaios.planning.triggers.targets import check_run
-from wsaios.ports.components import States
-from wsaios.ports.events import Act, Closed, Scope, Submit
-from wsaios.ports.ledger import Answer, ById
 from wsaios.scheduler.core.goals.arguments import MISSING, Binder, takes
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.runs import Runs
+from wsaios.scheduler.planning.triggers.targets import check_run
 
 _PLAN: Final = "plan"
 _MAX_ERROR: Final = 500

@@ -8,10 +8,10 @@ import msgspec
 from wsaios.kernel.goals.cycle import CYCLES, CYCLES_KEPT, WINDOW, Cycle, cycle_key
 from wsaios.kernel.goals.goal import Goal, GoalState, Progress
 from wsaios.kernel.goals.space import strategy_of
+from wsaios.kernel.ports.components import PROGRESS, Optimizer
+from wsaios.kernel.ports.ledger import Commit
+from wsaios.kernel.ports.search import Estimate, Question
 from wsaios.kernel.record import RecordChange
-from wsaios.ports.components import PROGRESS, Optimizer
-from wsaios.ports.ledger import Commit
-from wsaios.ports.search import Estimate, Question
 from wsaios.scheduler.core.goals.metric import Metric
 
 _OUTCOMES: Final = 10

@@ -5,18 +5,18 @@ from typing import Final
 
 import msgspec
 
-from wsaios.components.executor.executor import Executor
-from wsaios.components.executor.reservation import Reservation
-from wsaios.components.executor.values import Ref
 from wsaios.kernel.errors import IllegalTransition
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.engine import Attempt, AttemptRef, Resumed
+from wsaios.kernel.ports.events import Closed
+from wsaios.kernel.ports.ledger import Payload, RecoveryState, StageAdvance
 from wsaios.kernel.record import TRANSIENT_RESULT_US, TRANSIENT_RESULTS, RecordChange
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import ALLOWED, State
 from wsaios.kernel.task import CALLBACK_HANDLER, HISTORY_KEPT, Batch, Codec, Failure, Flag, Outcome, Shard, Task, keyed
-from wsaios.ports.engine import Attempt, AttemptRef, Resumed
-from wsaios.ports.events import Closed
-from wsaios.ports.ledger import Payload, RecoveryState, StageAdvance
+from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.stage_counts import Key, StageCounts
 from wsaios.scheduler.core.state.working_set import WorkingSet, finished
 

@@ -4,13 +4,13 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Any, Final
 
-from wsaios.components.executor.executor import Executor
 from wsaios.kernel.ids import IdMaker
+from wsaios.kernel.ports.events import Effects, Reply, Token
+from wsaios.kernel.ports.ledger import Commit, Payload, Query, ReadyAfter, RecoveryState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, NewTask, Shard, Task, grade_of
-from wsaios.planning.callbacks import Ended
-from wsaios.ports.events import Effects, Reply, Token
-from wsaios.ports.ledger import Commit, Payload, Query, ReadyAfter, RecoveryState
+from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.planning.callbacks import Ended
 
 SEALED: Final = "its batch was sealed"
 CALLED_OFF: Final = "called_off"

@@ -6,10 +6,10 @@ from typing import Final
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownLane, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.intake import LANE_OF, NOT_ADMITTED
+from wsaios.kernel.ports.events import AdmitBatch, AdmitTasks, Scope, Submit
+from wsaios.kernel.ports.ledger import Answer, ById, IdempotencyOf, IdempotencyRow, Payload
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Failure, Flag, NewTask, Options, Task, clamp_priority, lane_of
-from wsaios.ports.events import AdmitBatch, AdmitTasks, Scope, Submit
-from wsaios.ports.ledger import Answer, ById, IdempotencyOf, IdempotencyRow, Payload
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _READY: Final = int(State.READY)

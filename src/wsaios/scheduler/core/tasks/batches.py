@@ -7,11 +7,11 @@ import msgspec
 
 from wsaios.kernel.errors import NotPossible, UnknownBatch
 from wsaios.kernel.ids import IdRange, encode
+from wsaios.kernel.ports.events import AbortBatch, OpenBatch, ReleaseBatch, SealBatch, StageRows
+from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
-from wsaios.ports.events import AbortBatch, OpenBatch, ReleaseBatch, SealBatch, StageRows
-from wsaios.ports.ledger import Answer, BatchById, Payload
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make

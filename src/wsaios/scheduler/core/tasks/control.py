@@ -7,13 +7,13 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
 from wsaios.kernel.ids import IdRange, encode, of_ledger
+from wsaios.kernel.ports.events import Act, Scope, Token
+from wsaios.kernel.ports.ledger import Answer, BatchById, ById, EndedAfter, LiveAfter
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
-from wsaios.ports.events import Act, Scope, Token
-from wsaios.ports.ledger import Answer, BatchById, ById, EndedAfter, LiveAfter
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.state.working_set import CALLED_OFF, finished
 from wsaios.scheduler.core.tasks.stages import DROPPED

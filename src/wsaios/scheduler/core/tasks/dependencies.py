@@ -3,9 +3,9 @@
 from functools import partial
 
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.ledger import Answer, ById, DependentsOf, DependentsOfMany
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
-from wsaios.ports.ledger import Answer, ById, DependentsOf, DependentsOfMany
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import Propagation
 

@@ -8,27 +8,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.components.executor.reservation import Reservation
-from wsaios.components.executor.values import HUNG
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.limit import REFUSALS, millionths
 from wsaios.kernel.policy import Mlfq
-from wsaios.kernel.retry import (
-    MIN_REFUSED_WAIT_S,
-    OVERLOADS_AN_ATTEMPT,
-    POISON_LOSSES,
-    SUSPECT_DEATHS,
-    backoff_s,
-    exhausted,
-    half,
-    refusal_counts,
-    refused_wait_s,
-    wait_us,
-)
-from wsaios.kernel.states import State
-from wsaios.kernel.task import Effective, Failure, Flag, Task
-from wsaios.ports.engine import (
+from wsaios.kernel.ports.engine import (
     AttemptRef,
     Cause,
     Delayed,
@@ -46,8 +30,24 @@ from wsaios.ports.engine import (
     WorkerLost,
     Yielded,
 )
-from wsaios.ports.events import Event, Reported
-from wsaios.ports.ledger import Payload
+from wsaios.kernel.ports.events import Event, Reported
+from wsaios.kernel.ports.ledger import Payload
+from wsaios.kernel.retry import (
+    MIN_REFUSED_WAIT_S,
+    OVERLOADS_AN_ATTEMPT,
+    POISON_LOSSES,
+    SUSPECT_DEATHS,
+    backoff_s,
+    exhausted,
+    half,
+    refusal_counts,
+    refused_wait_s,
+    wait_us,
+)
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Effective, Failure, Flag, Task
+from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.components.executor.values import HUNG
 from wsaios.scheduler.core.dispatch.breakers import Breakers, ProviderFault
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.spending import Spending

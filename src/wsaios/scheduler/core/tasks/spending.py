@@ -4,13 +4,13 @@ from typing import Final
 
 import msgspec
 
-from wsaios.components.executor.reservation import Reservation
 from wsaios.kernel.limit import MILLION, REQUESTS
+from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Shard
 from wsaios.kernel.usage import BY_BATCH, BY_TENANT, DAY_US, NOTHING, TOKENS, Cap, Spend, Subtotal
-from wsaios.ports.engine import Ended
+from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _MAX_OPEN: Final = 10_000

@@ -9,10 +9,10 @@ import msgspec
 
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Emit, Token
+from wsaios.kernel.ports.ledger import Answer, IdempotencyOf, IdempotencyRow
 from wsaios.kernel.task import DEFAULT_TENANT
 from wsaios.kernel.trigger import EmittedEvent, Occurrence
-from wsaios.ports.events import Emit, Token
-from wsaios.ports.ledger import Answer, IdempotencyOf, IdempotencyRow
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT_WINDOW_US
 from wsaios.scheduler.core.triggers.firing import Firing

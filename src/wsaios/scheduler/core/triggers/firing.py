@@ -5,9 +5,9 @@ from typing import Final
 
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.events import Act, Scope
+from wsaios.kernel.ports.ledger import Answer, ById
 from wsaios.kernel.trigger import Occurrence, PendingFiring
-from wsaios.ports.events import Act, Scope
-from wsaios.ports.ledger import Answer, ById
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import finished
 from wsaios.scheduler.core.tasks.control import TaskControl

@@ -9,21 +9,21 @@ from wsaios.kernel.errors import (
     WsaiosError,
 )
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import OpenBatch, SealBatch, StageRows, Submit
+from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.run import NewRun
 from wsaios.kernel.states import State
 from wsaios.kernel.task import DEFAULT_TENANT, Batch, Failure, NewTask
 from wsaios.kernel.trigger import Occurrence, StartBatch, StartTask, StartWorkflow
-from wsaios.planning.callbacks import move_callback_to_batch
-from wsaios.planning.triggers.targets import PreparedTarget, call_of, check_run, rows_of, run_of
-from wsaios.planning.workflow.inputs import with_run_options
-from wsaios.ports.events import OpenBatch, SealBatch, StageRows, Submit
-from wsaios.ports.ledger import Payload
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission, make
 from wsaios.scheduler.core.tasks.admission import start as begin
 from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.runs import Runs
+from wsaios.scheduler.planning.callbacks import move_callback_to_batch
+from wsaios.scheduler.planning.triggers.targets import PreparedTarget, call_of, check_run, rows_of, run_of
+from wsaios.scheduler.planning.workflow.inputs import with_run_options
 
 
 class Launcher:

@@ -6,11 +6,11 @@ from typing import Final
 
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.errors import UnknownWorkflow
-from wsaios.planning.workflow.plan import plan_of
-from wsaios.ports.ledger import Answer, DefinitionOf
+from wsaios.kernel.ports.ledger import Answer, DefinitionOf
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow
+from wsaios.scheduler.planning.workflow.plan import plan_of
 
 _GONE: Final = "its definition is not in this ledger; publish it again"
 

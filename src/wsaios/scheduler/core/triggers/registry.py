@@ -19,9 +19,9 @@ from wsaios.kernel.trigger import (
     TriggerView,
 )
 from wsaios.kernel.views import moment, moment_or_none
-from wsaios.planning.triggers.due import through_after_edit
-from wsaios.planning.triggers.validate import CompiledTrigger, compile_trigger, first_through_us
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.planning.triggers.due import through_after_edit
+from wsaios.scheduler.planning.triggers.validate import CompiledTrigger, compile_trigger, first_through_us
 
 SPECS: Final = "trigger"
 _STATES: Final = "trigger_standing"

@@ -8,19 +8,19 @@ from heapq import heappop, heappush
 from typing import Any, Final
 
 from wsaios.kernel.errors import NotPossible, UnknownTrigger
+from wsaios.kernel.ports.components import CoreComponents
+from wsaios.kernel.ports.events import ActOnTrigger, PutTrigger, QueryTriggers
 from wsaios.kernel.state_value import LAST_DELETION
 from wsaios.kernel.trigger import Occurrence, OnCron, OnTime, StartWorkflow, TriggerSpec
-from wsaios.planning.triggers.due import due
-from wsaios.planning.triggers.state_changes import Tree, changed, placed, tree_of
-from wsaios.planning.triggers.validate import first_through_us
-from wsaios.ports.components import CoreComponents
-from wsaios.ports.events import ActOnTrigger, PutTrigger, QueryTriggers
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.triggers.events import Events
 from wsaios.scheduler.core.triggers.firing import Firing
 from wsaios.scheduler.core.triggers.launch import Launcher
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry, view
+from wsaios.scheduler.planning.triggers.due import due
+from wsaios.scheduler.planning.triggers.state_changes import Tree, changed, placed, tree_of
+from wsaios.scheduler.planning.triggers.validate import first_through_us
 
 _STATE: Final = "state"
 Facts = Sequence[tuple[str, str, Any]]

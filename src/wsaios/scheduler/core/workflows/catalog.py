@@ -6,8 +6,8 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
+from wsaios.kernel.ports.events import Publish, Route
 from wsaios.kernel.run import Published, PublishedVersion
-from wsaios.ports.events import Publish, Route
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 WORKFLOW: Final = "workflow"

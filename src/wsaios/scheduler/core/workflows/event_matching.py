@@ -5,7 +5,7 @@ from collections.abc import Generator
 from functools import partial
 from typing import Final
 
-from wsaios.ports.ledger import Answer, Query
+from wsaios.kernel.ports.ledger import Answer, Query
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 STEP_BUDGET: Final = 200_000

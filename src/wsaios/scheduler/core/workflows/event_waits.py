@@ -8,17 +8,17 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra, NotPossible
+from wsaios.kernel.ports.events import Signal
+from wsaios.kernel.ports.ledger import Answer, IdempotencyOf, IdempotencyRow, ResultsOf
 from wsaios.kernel.run import EARLY, BufferedEvent, RunState, StepState
 from wsaios.kernel.task import Failure
 from wsaios.kernel.trigger import EmittedEvent
-from wsaios.planning.workflow.definition import Step, handler_of
-from wsaios.ports.events import Signal
-from wsaios.ports.ledger import Answer, IdempotencyOf, IdempotencyRow, ResultsOf
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT_WINDOW_US
 from wsaios.scheduler.core.workflows.event_matching import EventMatcher, Pause, Search
 from wsaios.scheduler.core.workflows.live_run import LiveRun
 from wsaios.scheduler.core.workflows.steps import FetchedResults, StepRefused, Steps
+from wsaios.scheduler.planning.workflow.definition import Step, handler_of
 
 _MAX_PER_STEP: Final = 1000
 EARLY_EVENTS: Final = 1000

@@ -11,8 +11,8 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.run import BufferedEvent, Run, RunState, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
-from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.planning.workflow.prepared import Output, PreparedStep
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
+from wsaios.scheduler.planning.workflow.prepared import Output, PreparedStep
 
 ENDED: Final = int(StepState.SUCCEEDED)
 AS_ENDED: Final = {

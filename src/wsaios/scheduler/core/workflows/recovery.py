@@ -7,9 +7,9 @@ import msgspec
 
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, Run, StepRow, StepState
 from wsaios.kernel.task import Failure
-from wsaios.planning.workflow.order import Links
-from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun
+from wsaios.scheduler.planning.workflow.order import Links
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 
 _UNSUCCESSFUL = {StepState.FAILED, StepState.CANCELLED}
 

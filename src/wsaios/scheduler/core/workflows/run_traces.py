@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from wsaios.kernel.ports.ledger import Answer, RecordsByKey
 from wsaios.kernel.record import RecordChange
-from wsaios.ports.ledger import Answer, RecordsByKey
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _COLLECTION: Final = "run_traces"

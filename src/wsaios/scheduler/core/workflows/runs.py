@@ -18,12 +18,20 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Act, Scope, Signal, StartRun
+from wsaios.kernel.ports.ledger import (
+    Answer,
+    ById,
+    DefinitionOf,
+    IdempotencyOf,
+    IdempotencyRow,
+    ResultsOf,
+    RunsById,
+    StepsOf,
+)
 from wsaios.kernel.run import EARLY, NewRun, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, WORKFLOW_HANDLER, Failure, Task
-from wsaios.planning.workflow.plan import plan_of
-from wsaios.ports.events import Act, Scope, Signal, StartRun
-from wsaios.ports.ledger import Answer, ById, DefinitionOf, IdempotencyOf, IdempotencyRow, ResultsOf, RunsById, StepsOf
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT, CLIENT_WINDOW_US, RUN, Admission, Pair
 from wsaios.scheduler.core.tasks.control import TaskControl
@@ -33,6 +41,7 @@ from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow, LiveRun
 from wsaios.scheduler.core.workflows.recovery import ready_again, restore, rows_for_retry, waiting_at_once
 from wsaios.scheduler.core.workflows.risky_steps import update_risky_tasks
 from wsaios.scheduler.core.workflows.steps import FetchedResults, Steps
+from wsaios.scheduler.planning.workflow.plan import plan_of
 
 OUTPUT_BYTES: Final = 16 << 20
 _LOADS_PER_STEP: Final = 32

@@ -9,21 +9,21 @@ import msgspec
 
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra
 from wsaios.kernel.expression import Expression, Expressions
+from wsaios.kernel.ports.ledger import Answer, ById, ResultsOf
 from wsaios.kernel.run import WHOLE, Run, StepRow, StepState
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, NewTask, Outcome
-from wsaios.planning.workflow.definition import Step, handler_of
-from wsaios.planning.workflow.order import heights
-from wsaios.planning.workflow.prepared import PreparedStep
-from wsaios.ports.ledger import Answer, ById, ResultsOf
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun, ResultCache
 from wsaios.scheduler.core.workflows.run_traces import RunTraces
+from wsaios.scheduler.planning.workflow.definition import Step, handler_of
+from wsaios.scheduler.planning.workflow.order import heights
+from wsaios.scheduler.planning.workflow.prepared import PreparedStep
 
 _MAX_PER_STEP: Final = 4096
 """Maximum number of workflow steps and items started per core step. Expensive expressions lower the number."""

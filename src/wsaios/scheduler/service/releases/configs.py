@@ -8,7 +8,7 @@ import msgspec
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.record import RecordChange
-from wsaios.planning.calls import check_integer
+from wsaios.scheduler.planning.calls import check_integer
 from wsaios.scheduler.service.records import RecordService
 
 _COLLECTION: Final = "config_versions"

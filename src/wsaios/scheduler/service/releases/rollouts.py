@@ -10,15 +10,15 @@ from msgspec.structs import replace
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler, UnknownRun, UnknownWorkflow
 from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.log import Log
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.rollout import Rollout, RolloutOptions, RolloutState
 from wsaios.kernel.run import Published, RunState
 from wsaios.kernel.views import RunView, moment
-from wsaios.planning.calls import check_integer, seconds
-from wsaios.planning.workflow.inputs import bind_input
-from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.core.workflows.catalog import ALL
-from wsaios.scheduler.runtime.log import Log
+from wsaios.scheduler.planning.calls import check_integer, seconds
+from wsaios.scheduler.planning.workflow.inputs import bind_input
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.records import RecordService
 from wsaios.scheduler.service.workflows import WorkflowService
 

@@ -8,11 +8,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.components.executor.limits.limiters import Limiters
 from wsaios.kernel.limit import amounts
+from wsaios.kernel.ports.engine import AttemptRef, Ended, Verdict
+from wsaios.kernel.ports.events import Reported
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import AttemptRef, Ended, Verdict
-from wsaios.ports.events import Reported
+from wsaios.scheduler.components.executor.limits.limiters import Limiters
 
 HANDLERS = ("a", "b", "c")
 LONGEST_US = 400_000

@@ -5,11 +5,11 @@ from collections import Counter
 import pytest
 
 from tests.unit.scheduler.rig import NOW_US, Rig
+from wsaios.kernel.ports.engine import Cause, Ended, Verdict
+from wsaios.kernel.ports.events import OpenBatch, Reported, RestrictToBatch, SealBatch, StageRows
 from wsaios.kernel.retry import OVERLOADS_AN_ATTEMPT
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Cause, Ended, Verdict
-from wsaios.ports.events import OpenBatch, Reported, RestrictToBatch, SealBatch, StageRows
 from wsaios.scheduler.core.dispatch.breakers import ACCOUNT_PROBES, OPENING_FAILURES
 
 SLOTS = 4

@@ -6,10 +6,10 @@ import pytest
 
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.limit import Learn, Limit, Rate
+from wsaios.kernel.ports.engine import AttemptRef, Ended, Prefetch, Returned, Verdict, WorkerLost
+from wsaios.kernel.ports.events import Act, Hold, Reported, Scope, SetLimits
 from wsaios.kernel.states import State
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options, Processes
-from wsaios.ports.engine import AttemptRef, Ended, Prefetch, Returned, Verdict, WorkerLost
-from wsaios.ports.events import Act, Hold, Reported, Scope, SetLimits
 
 SHORT = Prefetch("process", "short", 8)
 

@@ -5,8 +5,8 @@ import pytest
 from tests.unit.scheduler.core.dispatch.test_limits import end, rig, task, why
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.limit import Limit, Rate
-from wsaios.ports.engine import Delayed, Verdict
-from wsaios.ports.events import Reported, SetLimits
+from wsaios.kernel.ports.engine import Delayed, Verdict
+from wsaios.kernel.ports.events import Reported, SetLimits
 
 pytestmark = pytest.mark.parametrize("rate", [Rate(1, 1.0), Rate(1, 1.0, burst=1)])
 

@@ -9,9 +9,9 @@ import pytest
 from tests.unit.scheduler.rig import NOW_US, Rig
 from wsaios.kernel.limit import Limit, Rate
 from wsaios.kernel.policy import FairShare, Fcfs, Ordering
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.events import Reorder, Reported, SetLimits, Submit
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Ended, Verdict
-from wsaios.ports.events import Reorder, Reported, SetLimits, Submit
 
 SPECS = (
     LaneSpec("default", 100),

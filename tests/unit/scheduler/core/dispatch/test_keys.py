@@ -5,11 +5,11 @@ from collections import Counter
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.components.executor.limits.limiter import Limiter
 from wsaios.kernel.limit import amounts
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.events import Act, OpenBatch, Reported, RestrictToBatch, Scope, SealBatch, StageRows
 from wsaios.kernel.task import Batch, Effective, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Ended, Verdict
-from wsaios.ports.events import Act, OpenBatch, Reported, RestrictToBatch, Scope, SealBatch, StageRows
+from wsaios.scheduler.components.executor.limits.limiter import Limiter
 
 
 def beside(limit: int, priority: int = 0) -> NewTask:

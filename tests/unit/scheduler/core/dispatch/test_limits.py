@@ -6,13 +6,22 @@ from typing import Any
 import pytest
 
 from tests.unit.scheduler.rig import NOW_US, Rig
-from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.limit import Learn, Limit, LimitView, Rate, amounts
+from wsaios.kernel.ports.engine import (
+    AttemptRef,
+    Ended,
+    ProgressReport,
+    Returned,
+    SlotReleased,
+    Verdict,
+    Work,
+    WorkerLost,
+)
+from wsaios.kernel.ports.events import Act, OpenBatch, Reported, Scope, SealBatch, SetLimits, StageRows
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, Batch, Failure, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import AttemptRef, Ended, ProgressReport, Returned, SlotReleased, Verdict, Work, WorkerLost
-from wsaios.ports.events import Act, OpenBatch, Reported, Scope, SealBatch, SetLimits, StageRows
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 
 SPECS: tuple[LaneSpec | HandlerSpec, ...] = (
     LaneSpec("default", 100),

@@ -6,12 +6,12 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MILLION, Limit
 from wsaios.kernel.policy import Mlfq, Ordering
+from wsaios.kernel.ports.engine import AttemptRef, Ended, SlotReleased, Verdict, Yielded
+from wsaios.kernel.ports.events import Act, Hold, Reorder, Reported, Scope, SetLimits
+from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.retry import POISON_LOSSES, SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import AttemptRef, Ended, SlotReleased, Verdict, Yielded
-from wsaios.ports.events import Act, Hold, Reorder, Reported, Scope, SetLimits
-from wsaios.ports.ledger import TaskView
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 from wsaios.scheduler.service.explain import parked
 

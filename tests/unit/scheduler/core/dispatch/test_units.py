@@ -6,9 +6,9 @@ import pytest
 
 from tests.unit.scheduler.core.dispatch.test_limits import SPECS, end, rig, task, view
 from wsaios.kernel.limit import Learn, Limit, Rate
+from wsaios.kernel.ports.engine import Returned, Verdict
+from wsaios.kernel.ports.events import Act, Reported, Scope
 from wsaios.kernel.task import HandlerSpec
-from wsaios.ports.engine import Returned, Verdict
-from wsaios.ports.events import Act, Reported, Scope
 
 
 @pytest.mark.parametrize(

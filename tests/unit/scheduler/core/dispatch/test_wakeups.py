@@ -5,12 +5,12 @@ from unittest.mock import patch
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.limit import MILLION, Limit, Rate
 from wsaios.kernel.policy import FairShare, Fcfs, Ordering
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.events import Act, HandlerRegistered, Reorder, Reported, Scope, SetLimits
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Ended, Verdict
-from wsaios.ports.events import Act, HandlerRegistered, Reorder, Reported, Scope, SetLimits
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 
 S = 1_000_000
 

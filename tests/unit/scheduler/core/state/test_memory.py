@@ -5,11 +5,11 @@ from copy import copy
 import pytest
 
 from tests.unit.scheduler.rig import NOW_US, Rig
-from wsaios.components.executor import ready_index
+from wsaios.kernel.ports.engine import Ended, ProgressReport, Verdict
+from wsaios.kernel.ports.events import AbortBatch, Act, OpenBatch, Reported, Scope, SealBatch, StageRows, Verb
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Ended, ProgressReport, Verdict
-from wsaios.ports.events import AbortBatch, Act, OpenBatch, Reported, Scope, SealBatch, StageRows, Verb
+from wsaios.scheduler.components.executor import ready_index
 from wsaios.scheduler.core.dispatch import shard_cleanup
 
 

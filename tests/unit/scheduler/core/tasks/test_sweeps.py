@@ -5,10 +5,20 @@ from collections import Counter
 import pytest
 
 from tests.unit.scheduler.rig import SPECS, Rig
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.events import (
+    Act,
+    LaneRegistered,
+    OpenBatch,
+    Reported,
+    Scope,
+    SealBatch,
+    StageRows,
+    Submit,
+    Verb,
+)
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, LaneSpec, NewTask
-from wsaios.ports.engine import Ended, Verdict
-from wsaios.ports.events import Act, LaneRegistered, OpenBatch, Reported, Scope, SealBatch, StageRows, Submit, Verb
 
 ROWS = 2500
 ALL = Scope("all")

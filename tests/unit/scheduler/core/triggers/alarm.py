@@ -8,26 +8,26 @@ from zoneinfo import ZoneInfo
 import msgspec
 
 from tests.unit.scheduler.rig import SPECS, Rig
-from wsaios.components.goals import GoalQueue
-from wsaios.components.optimizer import ParamOptimizer
-from wsaios.components.relations import RelationStore
-from wsaios.components.rules import RuleEngine
-from wsaios.components.state import StateStore
-from wsaios.expressions.cel import Cel
 from wsaios.kernel.ids import encode
 from wsaios.kernel.policy import Ordering
+from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
+from wsaios.kernel.ports.events import ActOnTrigger, Emit, Publish, PutTrigger, QueryTriggers, StartRun
+from wsaios.kernel.ports.ledger import StepsOf
 from wsaios.kernel.run import WHOLE, NewRun, Run, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.kernel.trigger import Overlap, Start, StartTask, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView, When
-from wsaios.planning.workflow.inputs import bind_input
-from wsaios.planning.workflow.plan import plan_of
-from wsaios.ports.components import Changes, CoreComponents, by_component, load
-from wsaios.ports.events import ActOnTrigger, Emit, Publish, PutTrigger, QueryTriggers, StartRun
-from wsaios.ports.ledger import StepsOf
+from wsaios.scheduler.components.goals import GoalQueue
+from wsaios.scheduler.components.optimizer import ParamOptimizer
+from wsaios.scheduler.components.relations import RelationStore
+from wsaios.scheduler.components.rules import RuleEngine
+from wsaios.scheduler.components.state import StateStore
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.workflows.recovery import state_of
+from wsaios.scheduler.expressions.cel import Cel
+from wsaios.scheduler.planning.workflow.inputs import bind_input
+from wsaios.scheduler.planning.workflow.plan import plan_of
 from wsaios.sdk.workflows import Workflow
 from wsaios.simulation.ledger_answers import answer
 

@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
+from wsaios.kernel.ports.events import Act, Emit, Scope, Signal
 from wsaios.kernel.run import RunState
 from wsaios.kernel.trigger import OnEvent
-from wsaios.ports.events import Act, Emit, Scope, Signal
 from wsaios.scheduler.core.workflows import event_waits as waiting
 from wsaios.scheduler.core.workflows import runs
 from wsaios.scheduler.core.workflows.live_run import ResultCache

@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
-from wsaios.expressions.cel import Cel
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.expression import Expression
+from wsaios.kernel.ports.events import Emit, Signal
 from wsaios.kernel.run import EARLY
 from wsaios.kernel.task import NewTask
-from wsaios.ports.events import Emit, Signal
+from wsaios.scheduler.expressions.cel import Cel
 from wsaios.sdk.workflows import Workflow
 
 ORDERS = list(range(2000))

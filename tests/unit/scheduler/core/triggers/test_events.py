@@ -2,8 +2,8 @@
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
 from tests.unit.scheduler.rig import NOW_US
+from wsaios.kernel.ports.events import Emit
 from wsaios.kernel.trigger import EmittedEvent, OnEvent, StartTask
-from wsaios.ports.events import Emit
 
 PATH = StartTask("echo", {"path": "${ event.data.path }", "event": "${ event.name }"})
 

@@ -6,10 +6,10 @@ from tests.unit.scheduler.core.triggers.alarm import Alarm
 from tests.unit.scheduler.rig import NOW_US
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode
+from wsaios.kernel.ports.engine import AttemptRef, Ended, Verdict
+from wsaios.kernel.ports.events import Act, Emit, Reported, Scope
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.kernel.trigger import OnCron, OnEvent, StartBatch, StartTask
-from wsaios.ports.engine import AttemptRef, Ended, Verdict
-from wsaios.ports.events import Act, Emit, Reported, Scope
 from wsaios.scheduler.core.triggers import firing
 
 MINUTE_US = 60_000_000

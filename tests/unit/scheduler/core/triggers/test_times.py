@@ -10,8 +10,8 @@ from tests.unit.scheduler.core.triggers.alarm import Alarm
 from tests.unit.scheduler.rig import NOW_US
 from wsaios.kernel.errors import UnknownTrigger
 from wsaios.kernel.trigger import CatchUp, OnCron, OnTime, StartBatch, StartTask, TriggerSpec
-from wsaios.planning.triggers.cron import Cron
-from wsaios.planning.triggers.due import due
+from wsaios.scheduler.planning.triggers.cron import Cron
+from wsaios.scheduler.planning.triggers.due import due
 
 MINUTE_US = 60_000_000
 HOUR_US = 60 * MINUTE_US

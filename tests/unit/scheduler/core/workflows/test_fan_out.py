@@ -3,8 +3,8 @@
 import pytest
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
+from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.task import NewTask
-from wsaios.ports.ledger import Commit
 from wsaios.sdk.workflows import Workflow
 from wsaios.simulation.ledger import SimLedger
 

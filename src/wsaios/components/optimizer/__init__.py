@@ -1,5 +1,0 @@
-"""The optimizer component: chooses among strategies by their measured outcomes."""
-
-from wsaios.components.optimizer.strategies import ParamOptimizer, Strategy, Template
-
-__all__ = ["ParamOptimizer", "Strategy", "Template"]

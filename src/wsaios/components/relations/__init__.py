@@ -1,5 +1,0 @@
-"""The relations component: a graph of entities and typed links."""
-
-from wsaios.components.relations.store import EntityView, LinkView, Query, RelationStore
-
-__all__ = ["EntityView", "LinkView", "Query", "RelationStore"]

@@ -1,5 +1,0 @@
-"""The state component: a key-value store with dotted keys and watchers."""
-
-from wsaios.components.state.store import StateStore, WatchFailure
-
-__all__ = ["StateStore", "WatchFailure"]

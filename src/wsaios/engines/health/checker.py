@@ -1,0 +1,52 @@
+"""Check a set of servers at intervals, and keep the verdict on each."""
+
+import asyncio
+from collections.abc import Callable, Hashable, Mapping
+from typing import Generic, TypeVar
+
+from wsaios.config.health import HealthConfig
+from wsaios.engines.health.probe import Target, problem_of
+
+K = TypeVar("K", bound=Hashable)
+
+
+class Checker(Generic[K]):
+    """Checks the servers that `targets` returns. `changed` is told when one becomes unhealthy, or healthy again.
+
+    Attributes:
+        verdicts: Why each server is unhealthy, or an empty string if it is healthy. One is missing until it has
+            passed a check or become unhealthy.
+    """
+
+    def __init__(
+        self, config: HealthConfig, targets: Callable[[], Mapping[K, Target]], changed: Callable[[K, str], None]
+    ) -> None:
+        self.verdicts: dict[K, str] = {}
+        self._config = config
+        self._targets = targets
+        self._changed = changed
+        self._failures: dict[K, int] = {}
+
+    async def run(self) -> None:
+        """Check all servers after each interval, until cancelled. Returns at once if checks are turned off."""
+        due_s = (loop := asyncio.get_running_loop()).time()
+        while self._config.check != "none":
+            due_s = max(due_s + self._config.interval_s, loop.time())
+            await asyncio.sleep(due_s - loop.time())
+            await self.check()
+
+    async def check(self) -> None:
+        """Check all servers once, concurrently."""
+        targets = self._targets()
+        for gone in self._failures.keys() - targets.keys():
+            del self._failures[gone]
+            self.verdicts.pop(gone, None)
+        await asyncio.gather(*map(self._check, targets, targets.values()))
+
+    async def _check(self, key: K, target: Target) -> None:
+        problem = await problem_of(target, self._config)
+        self._failures[key] = self._failures.get(key, 0) + 1 if problem else 0
+        if not problem or self._failures[key] >= self._config.failures:
+            before, self.verdicts[key] = self.verdicts.get(key), problem
+            if bool(before) != bool(problem):
+                self._changed(key, problem)

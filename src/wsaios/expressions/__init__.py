@@ -1,5 +1,0 @@
-"""Evaluate expressions in CEL, the Common Expression Language, with a bounded cost."""
-
-from wsaios.expressions.cel import Cel
-
-__all__ = ["Cel"]

@@ -1,0 +1,87 @@
+"""Build the chunks of a streamed OpenAI response: from pieces of text, a provider's chunks, or a whole response."""
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Any, Final
+
+from wsaios.inference.formats.requests import CHAT
+
+_NO_USAGE: Final = {"prompt_tokens": 0, "completion_tokens": 0, "total_tokens": 0}
+
+
+class ChunkWriter:
+    """Passes the chunks of one response to `emit`. They share their id, time and model.
+
+    `unique` goes into the id. `body` is the request, whose ``stream_options`` may ask for a last chunk with the usage.
+    """
+
+    def __init__(
+        self,
+        emit: Callable[[dict[str, Any]], None],
+        url: str,
+        body: dict[str, Any],
+        *,
+        model: str,
+        unique: str,
+        created_s: int,
+    ) -> None:
+        self._emit = emit
+        self._chat = url == CHAT
+        options = body.get("stream_options")
+        self._with_usage = isinstance(options, dict) and bool(options.get("include_usage"))
+        self._shared: dict[str, Any] = {
+            "id": f"{'chatcmpl' if self._chat else 'cmpl'}-{unique}",
+            "object": "chat.completion.chunk" if self._chat else "text_completion",
+            "created": created_s,
+            "model": model,
+        }
+        self._written = Counter[int]()
+        self._begun: set[int] = set()
+        self._usage: Any = None
+
+    def text(self, index: int, text: str) -> None:
+        """Write the next piece of a choice."""
+        self._begin(index)
+        self._written[index] += len(text)
+        if text:
+            self._choice(index, {"delta": {"content": text}} if self._chat else {"text": text})
+
+    def relay(self, chunk: dict[str, Any]) -> None:
+        """Write a provider's chunk, or its whole response if it did not stream. Its usage is kept for the end."""
+        self._usage = chunk.get("usage") or self._usage
+        choices = chunk.get("choices") or []
+        if any("message" in choice and "delta" not in choice for choice in choices):
+            self._complete(choices)
+        elif choices:
+            self._write({name: value for name, value in chunk.items() if name != "usage"})
+
+    def finish(self, response: dict[str, Any]) -> None:
+        """Write what has not been written of the whole response, which is empty after `relay`, and then the usage."""
+        self._complete(response.get("choices") or [])
+        if self._with_usage:
+            self._emit({**self._shared, "choices": [], "usage": response.get("usage") or self._usage or _NO_USAGE})
+
+    def _complete(self, choices: list[dict[str, Any]]) -> None:
+        for at, choice in enumerate(choices):
+            index = choice.get("index", at)
+            message = {name: each for name, each in (choice.get("message") or {}).items() if each and name != "role"}
+            if isinstance(message.get("content"), str | None):
+                self.text(index, (message.pop("content", "") or choice.get("text") or "")[self._written[index] :])
+            if "tool_calls" in message:
+                message["tool_calls"] = [{"index": n, **each} for n, each in enumerate(message["tool_calls"])]
+            if message:
+                self._begin(index)
+                self._choice(index, {"delta": message})
+            last = {"finish_reason": choice.get("finish_reason") or "stop", "logprobs": choice.get("logprobs")}
+            self._choice(index, {**last, "delta": {}} if self._chat else {**last, "text": ""})
+
+    def _begin(self, index: int) -> None:
+        if self._chat and index not in self._begun:
+            self._begun.add(index)
+            self._choice(index, {"delta": {"role": "assistant", "content": ""}})
+
+    def _choice(self, index: int, fields: dict[str, Any]) -> None:
+        self._write({"choices": [{"index": index, "logprobs": None, "finish_reason": None, **fields}]})
+
+    def _write(self, chunk: dict[str, Any]) -> None:
+        self._emit(chunk | self._shared | ({"usage": None} if self._with_usage else {}))

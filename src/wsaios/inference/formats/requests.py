@@ -1,0 +1,121 @@
+"""The second form of a model task's arguments: a whole OpenAI request, as ``{"url": …, "body": …}``."""
+
+from collections.abc import Mapping
+from typing import Any, Final, TypeGuard
+
+from msgspec.structs import replace
+
+from wsaios.kernel.codec.json_errors import json_type_name
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.model import ApiRequest, ModelInput
+from wsaios.scheduler.planning.model_inputs import check_messages, with_system
+
+CHAT: Final = "/v1/chat/completions"
+COMPLETIONS: Final = "/v1/completions"
+EMBEDDINGS: Final = "/v1/embeddings"
+INPUT_FIELDS: Final = {CHAT: "messages", COMPLETIONS: "prompt", EMBEDDINGS: "input"}
+"""The field of the body that holds the input, for each supported URL."""
+_MAX_CHOICES: Final = 128
+_MAX_OUTPUTS: Final = 2048
+_NOT_SENT: Final = frozenset({"model", "stream", "stream_options"})
+_NOT_FOR_MODELS: Final = frozenset({"n", "encoding_format", "metadata", "service_tier", "store", "user"})
+
+
+def is_request(row: object) -> TypeGuard[dict[str, Any]]:
+    """Return whether a task's arguments are a whole request."""
+    return isinstance(row, dict) and row.keys() == {"url", "body"}
+
+
+def online_arguments(url: str, body: dict[str, Any], address: str | None, *, streamed: bool) -> dict[str, Any]:
+    """Return the arguments of an online call, whose handler sends the response to `address` if there is one."""
+    return {"url": url, "body": body} | ({} if address is None else {"reply_to": address, "streamed": streamed})
+
+
+def online_call(row: object) -> tuple[dict[str, Any], str, bool] | None:
+    """Return the whole request, the address and `streamed` of `online_arguments`; None for any other row."""
+    if not (isinstance(row, dict) and row.keys() == {"url", "body", "reply_to", "streamed"}):
+        return None
+    request = {"url": row["url"], "body": row["body"]}
+    return (request, str(row["reply_to"]), bool(row["streamed"])) if isinstance(row["body"], dict) else None
+
+
+def check_request(url: object, body: object) -> ApiRequest:
+    """Check what WSAIOS itself reads of a request. Other fields are left to the model.
+
+    Raises:
+        InvalidInput: its `field` is ``url``, ``body`` or ``body.NAME``.
+    """
+    if not isinstance(url, str) or url not in INPUT_FIELDS:
+        raise InvalidInput("url", f"must be one of {', '.join(INPUT_FIELDS)}, not {url!r:.80}")
+    if not isinstance(body, dict):
+        raise InvalidInput("body", f"must be an object, not {json_type_name(body)}")
+    if body.get("stream"):
+        raise InvalidInput("body.stream", "must be false, because the result is one response")
+    field = INPUT_FIELDS[url]
+    value, choices = body.get(field), body.get("n")
+    if url == CHAT:
+        check_messages("body.messages", value)
+    elif not isinstance(value, str | list) or value == []:
+        raise InvalidInput(f"body.{field}", "must be a string or a non-empty list")
+    if choices is not None and not (type(choices) is int and 1 <= choices <= _MAX_CHOICES):
+        raise InvalidInput("body.n", f"must be an integer from 1 to {_MAX_CHOICES}")
+    return ApiRequest(url, body)
+
+
+def request_input(row: Mapping[str, Any], *, system: str | None, params: Mapping[str, Any]) -> ModelInput:
+    """Build the input for a whole request. `system` and `params` are the model's defaults.
+
+    The body's ``model`` is dropped, since the handler determines it. Raises `InvalidInput` as `check_request` does.
+    """
+    request = check_request(row["url"], row["body"])
+    field = INPUT_FIELDS[request.url]
+    body = {name: value for name, value in {**params, **request.body}.items() if name not in _NOT_SENT}
+    if "max_completion_tokens" in request.body and "max_tokens" not in request.body:
+        body.pop("max_tokens", None)  # OpenAI rejects a request with both
+    if request.url == CHAT:
+        messages = body[field] = with_system(body[field], system)
+    else:
+        messages = [{"role": "user", "content": each} for each in _items(body[field])]
+    own = {name: value for name, value in body.items() if name != field}
+    return ModelInput(messages, own, request=ApiRequest(request.url, body))
+
+
+def parts_of(given: ModelInput, *, embeds: bool) -> list[ModelInput]:
+    """Split a whole request into one plain input per choice or vector, for a model that is not an OpenAI server.
+
+    Raises:
+        InvalidInput: the model cannot answer this request.
+    """
+    request = given.request
+    if request is None:
+        return [given]
+    url = request.url
+    if embeds != (url == EMBEDDINGS):
+        raise InvalidInput("url", f"this model computes {'vectors' if embeds else 'text'}, so it cannot answer {url}")
+    conversations = [given.messages] if url == CHAT else [[each] for each in given.messages]
+    if url != CHAT and not all(isinstance(each["content"], str) for each in given.messages):
+        raise InvalidInput(f"body.{INPUT_FIELDS[url]}", "this model takes text, not token ids")
+    choices = choices_of(request)
+    if outputs_of(request) > _MAX_OUTPUTS:
+        raise InvalidInput(f"body.{INPUT_FIELDS[url]}", f"a request can ask for at most {_MAX_OUTPUTS:,} outputs")
+    params = {name: value for name, value in given.params.items() if value is not None and name not in _NOT_FOR_MODELS}
+    # With one seed, all choices would be the same.
+    seed = params.get("seed")
+    variants = [params | {"seed": seed + at} if isinstance(seed, int) else params for at in range(choices)]
+    return [replace(given, messages=one, params=each, request=None) for one in conversations for each in variants]
+
+
+def choices_of(request: ApiRequest) -> int:
+    """Return how many outputs a request asks for, per prompt."""
+    return 1 if request.url == EMBEDDINGS else request.body.get("n") or 1
+
+
+def outputs_of(request: ApiRequest) -> int:
+    """Return how many texts or vectors a request asks for in all."""
+    items = _items(request.body[INPUT_FIELDS[request.url]])
+    one_prompt = request.url == CHAT or isinstance(items[0], int)
+    return choices_of(request) * (1 if one_prompt else len(items))
+
+
+def _items(value: str | list[Any]) -> list[Any]:
+    return [value] if isinstance(value, str) else value

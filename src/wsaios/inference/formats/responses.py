@@ -1,0 +1,88 @@
+"""Build the OpenAI response to a whole request: from a model's outputs, or from the failure of its task."""
+
+import base64
+import struct
+from collections.abc import Sequence
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.inference.formats.requests import CHAT, EMBEDDINGS, choices_of
+from wsaios.kernel.ports.model import RESPONSE_LABEL, ApiRequest, ModelOutput, UnusableAnswer
+
+_BAD_REQUEST: Final = 400
+_SERVER_ERROR: Final = 500
+_BAD_GATEWAY: Final = 502
+_TIMEOUT: Final = 504
+_STATUS_BY_KIND: Final = {
+    "InvalidInput": _BAD_REQUEST,
+    "InvalidRequest": _BAD_REQUEST,
+    "UnusableAnswer": _BAD_GATEWAY,
+    "ConnectionFailed": _BAD_GATEWAY,
+    "ConnectionDropped": _BAD_GATEWAY,
+    "ModelUnavailable": 503,
+    "ConnectTimeout": _TIMEOUT,
+    "ResponseTimeout": _TIMEOUT,
+    "TimedOut": _TIMEOUT,
+}
+
+
+def response_of(
+    request: ApiRequest, outputs: Sequence[ModelOutput], *, model: str, unique: str, created_s: int
+) -> ModelOutput:
+    """Join the outputs for `parts_of` into one whose value is the response. `unique` goes into the response's id.
+
+    Raises:
+        UnusableAnswer: a value is not a text or a vector, as the request requires.
+    """
+    # A prompt is counted once, however many choices it has.
+    read = sum(each.input_tokens or 0 for each in outputs[:: choices_of(request)])
+    written = sum(each.output_tokens or 0 for each in outputs)
+    usage = {"prompt_tokens": read, "total_tokens": read + written}
+    if request.url == EMBEDDINGS:
+        packed = request.body.get("encoding_format") == "base64"
+        data = [
+            {"object": "embedding", "index": at, "embedding": _vector(each.value, packed=packed)}
+            for at, each in enumerate(outputs)
+        ]
+        return ModelOutput({"object": "list", "data": data, "model": model, "usage": usage}, None, read)
+    chat = request.url == CHAT
+    response = {
+        "id": f"{'chatcmpl' if chat else 'cmpl'}-{unique}",
+        "object": "chat.completion" if chat else "text_completion",
+        "created": created_s,
+        "model": model,
+        "choices": [_choice(at, each, chat=chat) for at, each in enumerate(outputs)],
+        "usage": usage | {"completion_tokens": written},
+    }
+    cut_off = any(each.finish_reason == "length" for each in outputs)
+    return ModelOutput(response, "length" if cut_off else "stop", read, written)
+
+
+def error_response(kind: str, message: str, traceback: str) -> tuple[int, dict[str, Any]]:
+    """Return the HTTP status and body for the failure of a model task. A provider's error keeps its own."""
+    status, error = _STATUS_BY_KIND.get(kind, _SERVER_ERROR), {"message": message or kind}
+    if traceback.startswith(RESPONSE_LABEL):
+        status, body = msgspec.json.decode(traceback.partition("\n")[0].removeprefix(RESPONSE_LABEL))
+        # A redirect, or an error inside a successful response, is no answer to pass on.
+        status = _BAD_GATEWAY if status < _BAD_REQUEST else status
+        error |= body if isinstance(body, dict) else {}
+    category = "invalid_request_error" if status < _SERVER_ERROR else "server_error"
+    return status, {"error": {"message": "", "type": category, "param": None, "code": None, **error}}
+
+
+def _choice(index: int, output: ModelOutput, *, chat: bool) -> dict[str, Any]:
+    text = output.value
+    if not isinstance(text, str):
+        raise UnusableAnswer(f"the model must return a text, but returned {type(text).__name__}")
+    content = {"message": {"role": "assistant", "content": text, "refusal": None}} if chat else {"text": text}
+    return {"index": index, **content, "logprobs": None, "finish_reason": output.finish_reason or "stop"}
+
+
+def _vector(value: Any, *, packed: bool) -> Any:
+    """Return a vector as it is, or as little-endian float32 in base64."""
+    try:
+        data = struct.pack(f"<{len(value)}f", *value)
+    except (TypeError, OverflowError, struct.error):
+        raise UnusableAnswer("the model must return a list of numbers") from None
+    return base64.b64encode(data).decode() if packed else value

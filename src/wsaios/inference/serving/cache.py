@@ -1,0 +1,96 @@
+"""Answer identical requests from the ledger."""
+
+import asyncio
+import hashlib
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from wsaios.inference.serving.calls import Answer, Call
+from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.task import MAX_PAYLOAD_BYTES
+from wsaios.scheduler.api.records import Records
+
+ANSWERS: Final = "model_cache"
+"""The collection of records."""
+
+
+class AnswerCache:
+    """The cache of one model. A ledger that cannot be read or written costs a call, but fails no row.
+
+    Args:
+        records: Returns the collection that holds the answers, or None if there is no ledger.
+        model: Returns a fingerprint of the model, its settings and its servers. It may block; the result is kept.
+        ttl_s: How long an answer is kept.
+
+    Attributes:
+        hits: The rows that were answered without a call of their own.
+    """
+
+    def __init__(self, records: Callable[[], Records | None], model: Callable[[], str], ttl_s: float) -> None:
+        self._records = records
+        self._find_model = model
+        self._model: str | None = None
+        self._ttl_s = ttl_s
+        self._writer = JsonWriter(MAX_PAYLOAD_BYTES)
+        self._in_flight: dict[str, asyncio.Future[Answer | None]] = {}
+        self.hits = 0
+
+    async def answer(self, call: Call, inputs: Sequence[ModelInput], tenants: Sequence[str]) -> list[Answer]:
+        """Answer inputs, using `call` only for new ones. `tenants` is indexed by `ModelInput.row`.
+
+        A request that is already in flight is awaited rather than sent again, unless it fails.
+        """
+        if self._model is None:
+            self._model = await asyncio.to_thread(self._find_model)
+        keys = [_key(self._model, tenants[given.row], given) for given in inputs]
+        distinct = dict(zip(keys, inputs, strict=True))
+        awaited = {key: self._in_flight[key] for key in distinct if key in self._in_flight}
+        own = {key: given for key, given in distinct.items() if key not in awaited}
+        self._in_flight |= {key: asyncio.get_running_loop().create_future() for key in own}
+        answers: dict[str, Answer] = {}
+        asked: set[str] = set()
+        try:
+            answers = await self._find_or_ask(call, own, asked)
+        finally:
+            for key in own:
+                self._in_flight.pop(key).set_result(answers.get(key))
+        for key, future in awaited.items():
+            if isinstance(answer := await asyncio.shield(future), ModelOutput):
+                answers[key] = answer
+        answers |= await self._find_or_ask(call, {key: distinct[key] for key in awaited if key not in answers}, asked)
+        self.hits += sum(isinstance(answers[key], ModelOutput) for key in keys) - len(asked)
+        return [answers[key] for key in keys]
+
+    async def _find_or_ask(self, call: Call, inputs: Mapping[str, ModelInput], asked: set[str]) -> dict[str, Answer]:
+        """Return an answer for each key, and add to `asked` the keys that `call` answered successfully."""
+        records, answers = self._records(), dict[str, Answer]()
+        if inputs and records is not None:
+            with suppress(WsaiosError):
+                stored = await records.get_many(inputs)
+                answers |= {key: ModelOutput(*msgspec.json.decode(value)) for key, value in stored.items()}
+        if missing := [key for key in inputs if key not in answers]:
+            answers |= zip(missing, await call([inputs[key] for key in missing]), strict=True)
+            outputs = {key: answer for key in missing if isinstance(answer := answers[key], ModelOutput)}
+            asked.update(outputs)
+            if records is not None:
+                await asyncio.gather(*(self._store(records, key, output) for key, output in outputs.items()))
+        return answers
+
+    async def _store(self, records: Records, key: str, output: ModelOutput) -> None:
+        data = self._writer.write([output.value, output.finish_reason])
+        if isinstance(data, bytes):  # otherwise the task fails too
+            with suppress(WsaiosError):
+                await records.put(key, data, round((time.time() + self._ttl_s) * 1e6))
+
+
+def _key(model: str, tenant: str, given: ModelInput) -> str:
+    # Only the parameters are sorted: the order of a schema's properties is the order in which a model writes them.
+    request = given.request and (given.request.url, sorted(given.request.body.items()))
+    parts = (model, tenant, given.messages, sorted(given.params.items()), given.schema, request)
+    return hashlib.sha256(msgspec.json.encode(parts)).hexdigest()

@@ -1,0 +1,164 @@
+"""The handler ``model/NAME`` of a model that implements the `Model` port."""
+
+import asyncio
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from wsaios.config.models import ModelConfig
+from wsaios.engines.invoke.arguments import Unfit
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.inference.custom import CustomModel
+from wsaios.inference.formats.requests import is_request, request_input
+from wsaios.inference.huggingface.backend import TransformersBackend
+from wsaios.inference.openai.model import OpenAiModel
+from wsaios.inference.pool import Pool
+from wsaios.inference.serving.cache import AnswerCache
+from wsaios.inference.serving.calls import Answer, Call
+from wsaios.inference.serving.meter import Meter
+from wsaios.inference.serving.online import OnlineRows
+from wsaios.inference.serving.rate_limits import RateLimits
+from wsaios.inference.serving.spans import ModelSpans
+from wsaios.inference.serving.structured import ResponseFormats, Structured
+from wsaios.inference.serving.whole_requests import answer_requests
+from wsaios.kernel.errors import InvalidInput, MissingExtra, OperatorError
+from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.span import Emit
+from wsaios.scheduler.planning.model_inputs import model_input
+
+Backend = OpenAiModel | CustomModel | TransformersBackend
+
+
+class _Unusable(GiveUp):
+    kind = UnusableAnswer.__name__
+
+
+class ServedModel:
+    """A batched handler that loads its model on first use, and returns the bare value of each output.
+
+    Attributes:
+        backend: Describes the model. Calls go to `pool`, which loads and unloads its instances.
+        running: The default limit on concurrent calls.
+        calls: The calls in progress.
+        batch_size: The default number of rows per call.
+        limits: Adds the requests and tokens per minute to the handler's spec.
+        cache: Answers identical requests; None if the model has no cache.
+        fallback: The model that answers in its place, while the scheduler is degraded.
+    """
+
+    def __init__(
+        self, name: str, config: ModelConfig, backend: Backend, pool: Pool, running: int, batch_size: int
+    ) -> None:
+        self.name = name
+        self.config = config
+        self.backend = backend
+        self.running = running
+        self.batch_size = batch_size
+        self.pool = pool
+        self.calls = 0
+        self.limits = RateLimits(config, remote=isinstance(backend, OpenAiModel))
+        # What one of several endpoints announces does not hold for the model as a whole.
+        if isinstance(backend, OpenAiModel) and len(backend.endpoints) == 1:
+            backend.on_allowance = self.limits.announce
+        self.cache: AnswerCache | None = None
+        self.fallback: ServedModel | None = None
+        self._formats = ResponseFormats()
+        self._spans: ModelSpans | None = None
+
+    def trace(self, emit: Emit) -> None:
+        """Record the calls of sampled attempts as spans."""
+        operation = {"embeddings": "embeddings", "completions": "text_completion"}.get(self.backend.api, "chat")
+        model = self.config.model or self.name.removeprefix("openai:")
+        self._spans = ModelSpans(emit, operation, model, self.config.backend)
+
+    @property
+    def embeds(self) -> bool:
+        """Whether the model computes vectors rather than texts."""
+        return self.backend.api == "embeddings"
+
+    def input_of(self, row: object, asked: ModelConfig | None = None) -> ModelInput:
+        """Return the input for a task's arguments. Raises `InvalidInput` if they are not valid.
+
+        A fallback takes the system message and the schema from `asked`, the model in whose place it answers, since
+        they define the task. It keeps its own parameters, since it may not accept those of another model.
+        """
+        config, params = asked or self.config, self.config.params
+        if is_request(row):
+            return request_input(row, system=config.system, params=params)
+        return model_input(row, embeds=self.embeds, system=config.system, params=params, schema=config.schema)
+
+    async def __call__(self, rows: list[object], context: Context) -> list[Any]:
+        """Return the text, the vector or the error of each row."""
+        model = self.fallback or self
+        # Neither may be unloaded before the call ends.
+        for each in {self, model}:
+            each.calls += 1
+        try:
+            return await model._results(rows, context, self.config)  # noqa: SLF001  # the same class
+        finally:
+            for each in {self, model}:
+                each.calls -= 1
+
+    async def _results(self, rows: list[object], context: Context, asked: ModelConfig) -> list[Any]:
+        if isinstance(self.backend, TransformersBackend) and not self.backend.found:
+            try:
+                await asyncio.to_thread(self.backend.find)
+            except OperatorError as error:
+                return [error] * len(rows)
+        online = OnlineRows(rows, context, self.name)
+        checked = [self._checked(row, at, asked, once=context.at_most_once) for at, row in enumerate(online.rows)]
+        inputs = [each for each in checked if isinstance(each, ModelInput)]
+        if not inputs:
+            return checked
+        meter = Meter(len(rows), self.config.price)
+        results: list[Any] = [*checked]
+        ask = partial(self._answer, partial(self._call, meter, online, context))
+        cache = None if online.streamed else self.cache
+        outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context.tenants))
+        for given, output in zip(inputs, outputs, strict=True):
+            results[given.row] = meter.metered(given.row, output, online.result(given.row, _result(output)))
+        return results
+
+    async def _answer(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
+        """Answer inputs through `call`, adding what whole requests and schemas need."""
+        if all(given.schema is None and given.request is None for given in inputs):
+            return await call(inputs)
+        if isinstance(self.backend, OpenAiModel):
+            call = call if self.backend.api == "completions" else partial(self._formats.ask, call)
+        else:
+            call = partial(answer_requests, call=call, model=self.name, embeds=self.embeds)
+        return await Structured(call, self.config.schema_retries)(inputs)
+
+    async def _call(
+        self, meter: Meter, online: OnlineRows, context: Context, inputs: Sequence[ModelInput]
+    ) -> Sequence[ModelOutput | Exception]:
+        """Send inputs to the model, and count what its answers used."""
+        generate: Call = partial(online.generate, self.pool, self.backend, meter) if online else self.pool.generate
+        call: Call = self.pool.embed if self.embeds else generate
+        if self._spans is not None:
+            call = partial(self._spans.call, call, context._attempts)  # noqa: SLF001  # not part of its public API
+        try:
+            outputs = await call(inputs)
+        except UnusableAnswer as error:
+            # Its token counts cover the whole request, so only the first row is charged.
+            meter.count(inputs, [error])
+            return [error] * len(inputs)
+        meter.count(inputs, outputs)
+        self.limits.observe(inputs, outputs)
+        return outputs
+
+    def _checked(self, row: object, at: int, asked: ModelConfig, *, once: bool) -> ModelInput | Unfit:
+        try:
+            given = self.input_of(row, asked)
+        except (InvalidInput, MissingExtra) as error:
+            return Unfit(str(error))
+        return msgspec.structs.replace(given, at_most_once=once, row=at) if once or at else given
+
+
+def _result(output: ModelOutput | Exception) -> Any:
+    if isinstance(output, UnusableAnswer):
+        return _Unusable(str(output))
+    return output if isinstance(output, Exception) else output.value

@@ -1,0 +1,123 @@
+"""Answer the rows of a model's call whose callers are waiting for them, past the ledger."""
+
+# ruff: noqa: SLF001  # emitting is not part of the public API of `Context`
+
+import asyncio
+import secrets
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import msgspec
+
+from wsaios.engines.invoke.context import Context
+from wsaios.inference.formats.chunks import ChunkWriter
+from wsaios.inference.formats.requests import online_call
+from wsaios.inference.openai.model import OpenAiModel
+from wsaios.inference.pool import Pool
+from wsaios.inference.serving.meter import Meter
+from wsaios.inference.worker.model import WorkerModel
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.scheduler.planning.model_inputs import estimate_tokens
+
+
+class _Reply:
+    """Sends one row's response to its caller: as chunks if it is streamed, else whole."""
+
+    def __init__(self, context: Context, row: int, address: str, request: dict[str, Any] | None, model: str) -> None:
+        self.sent = 0
+        self._context, self._row, self._address = context, row, address
+        self.chunks = request and ChunkWriter(
+            self.send,
+            request["url"],
+            request["body"],
+            model=model,
+            unique=secrets.token_hex(12),
+            created_s=int(time.time()),
+        )
+
+    def send(self, document: object) -> None:
+        self._context._emit(self._row, self._address, self.sent, msgspec.json.encode(document))
+        self.sent += 1
+
+
+class OnlineRows:
+    """The online calls among the rows of one call.
+
+    Attributes:
+        rows: All rows, with the online ones as plain whole requests.
+    """
+
+    def __init__(self, rows: list[object], context: Context, model: str) -> None:
+        self.rows = [*rows]
+        self._context = context
+        self._replies: dict[int, _Reply] = {}
+        for at, row in enumerate(rows):
+            if (found := online_call(row)) is not None:
+                request, address, streamed = found
+                self.rows[at] = request
+                self._replies[at] = _Reply(context, at, address, request if streamed else None, model)
+
+    def __bool__(self) -> bool:
+        """Return whether there is any."""
+        return bool(self._replies)
+
+    @property
+    def streamed(self) -> bool:
+        """Whether any is streamed. A provider's stream leaves no whole response for a cache."""
+        return any(reply.chunks for reply in self._replies.values())
+
+    def result(self, row: int, value: Any) -> Any:
+        """Send a row's response to its caller, if it has one. The task's result is then the number of chunks."""
+        reply = self._replies.get(row)
+        if reply is None or isinstance(value, Exception):
+            return value
+        (reply.chunks.finish if reply.chunks else reply.send)(value)
+        return reply.sent
+
+    async def generate(
+        self, pool: Pool, backend: object, meter: Meter, inputs: Sequence[ModelInput]
+    ) -> Sequence[ModelOutput | Exception]:
+        """Generate as `pool` does, and pass on the pieces of the streamed rows as they come."""
+        pieces = Counter[int]()
+        try:
+            async with pool.use() as model:
+                if isinstance(backend, OpenAiModel):
+                    return await asyncio.gather(*(self._ask(backend, pieces, *each) for each in enumerate(inputs)))
+                if isinstance(model, WorkerModel):
+                    return await model.generate_pieces(inputs, self._on_piece(inputs, pieces))
+                return await model.generate(inputs)
+        except asyncio.CancelledError:
+            # A model reports its tokens at the end. Without an estimate, leaving just before that would be free.
+            read = sum(estimate_tokens(inputs[at]) for at in pieces)
+            if pieces:
+                self._context.used(**meter.amounts(read, pieces.total()))
+            raise
+
+    async def _ask(
+        self, backend: OpenAiModel, pieces: Counter[int], at: int, given: ModelInput
+    ) -> ModelOutput | Exception:
+        reply = self._replies.get(given.row)
+        chunks = reply and reply.chunks
+        if not chunks:
+            return (await backend.generate([given]))[0]
+
+        def on_chunk(chunk: dict[str, Any]) -> None:
+            pieces[at] += 1
+            chunks.relay(chunk)
+
+        return await backend.relay(given, on_chunk)
+
+    def _on_piece(self, inputs: Sequence[ModelInput], pieces: Counter[int]) -> Callable[[int, str], bool]:
+        first = {given.row: at for at, given in reversed(list(enumerate(inputs)))}
+
+        def on_piece(at: int, text: str) -> bool:
+            pieces[at] += 1
+            row = inputs[at].row
+            reply = self._replies.get(row)
+            if reply is not None and reply.chunks:
+                reply.chunks.text(at - first[row], text)
+            return not self._context._is_cancelled(row)
+
+        return on_piece

@@ -1,0 +1,90 @@
+"""Turn a model's requests and tokens per minute into the limit of its handler, which the scheduler enforces."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from wsaios.config.models import ModelConfig
+from wsaios.inference.serving.meter import tokens_of
+from wsaios.kernel.limit import REQUESTS, TASKS, Learn, Limit, Rate, amounts
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.usage import TOKENS
+from wsaios.scheduler.planning.model_inputs import estimate_tokens
+
+_STEADY: Final = 0.98
+_BURST: Final = 0.01
+"""With `_STEADY`, less than the allowance in any minute, whether the server counts in windows or in a bucket."""
+_FIRST_ROW_TOKENS: Final = 250.0
+_AVERAGED_ROWS: Final = 100
+_DRIFT: Final = 0.2
+"""The relative change of the average row that is worth registering the handler again."""
+
+
+class RateLimits:
+    """Spreads a model's calls evenly over each minute. A configured limit takes precedence over an announced one.
+
+    Each row reserves the average tokens of recent rows, and the scheduler corrects that when its answer arrives.
+
+    Attributes:
+        publish: Called with the handler's new spec whenever its limit changes.
+    """
+
+    def __init__(self, config: ModelConfig, *, remote: bool) -> None:
+        given = {REQUESTS: config.requests_per_minute, TOKENS: config.tokens_per_minute}
+        self._given = {unit: amount for unit, amount in given.items() if amount is not None}
+        self._per_minute = dict(self._given)
+        self._remote = remote
+        self._rows = 0
+        self._average = self._reserved = min(_FIRST_ROW_TOKENS, self._given.get(TOKENS, _FIRST_ROW_TOKENS))
+        self._spec: HandlerSpec | None = None
+        self.publish: Callable[[HandlerSpec], None] = lambda _: None
+
+    def attach(self, spec: HandlerSpec) -> HandlerSpec:
+        """Remember the handler's own spec, and return it with the model's limits added."""
+        self._spec = spec
+        return self._limited(spec)
+
+    def reserve(self, share: float) -> None:
+        """Keep this share of the concurrent calls free for the interactive class."""
+        if self._spec is not None:
+            self._spec = replace(self._spec, reserved_share=share)
+            self._changed()
+
+    def announce(self, per_minute: Mapping[str, float]) -> None:
+        """Take note of the limits that the server sent with a response, by unit."""
+        found = {**self._per_minute, **per_minute, **self._given}
+        if found != self._per_minute:
+            self._per_minute = found
+            self._changed()
+
+    def observe(self, inputs: Sequence[ModelInput], outputs: Sequence[ModelOutput | Exception]) -> None:
+        """Update the average tokens of a row. Without counts, the input is estimated from its length."""
+        if TOKENS not in self._per_minute:
+            return
+        for given, output in zip(inputs, outputs, strict=False):
+            if isinstance(output, ModelOutput):
+                self._rows = min(self._rows + 1, _AVERAGED_ROWS)
+                self._average += ((tokens_of(output) or estimate_tokens(given)) - self._average) / self._rows
+        if abs(self._average - self._reserved) > _DRIFT * self._reserved:
+            self._reserved = self._average
+            self._changed()
+
+    def _changed(self) -> None:
+        if self._spec is not None:
+            self.publish(self._limited(self._spec))
+
+    def _limited(self, spec: HandlerSpec) -> HandlerSpec:
+        own = spec.limit or Limit(f"handler:{spec.name}")
+        # A bucket for just one row would be full, and so lose its refill, whenever a row used less than it reserved.
+        least = {REQUESTS: 1.0, TOKENS: 2 * self._reserved}
+        rates = {
+            unit: Rate(amount * _STEADY, 60.0, max(least[unit], amount * _BURST))
+            for unit, amount in self._per_minute.items()
+        }
+        running = int(own.running.get(TASKS, 0))
+        learn = Learn(start=running, most=running) if self._remote and running else None
+        limit = own.over(Limit(own.on, rates=rates, learn=learn))
+        options = replace(spec.options, costs=amounts({TOKENS: self._reserved})) if TOKENS in rates else spec.options
+        return replace(spec, limit=limit if limit.bounds else None, options=options)

@@ -1,0 +1,241 @@
+"""Find models by name: declared ones, built-in ones, and the short forms ``openai:NAME`` and ``hf:NAME``."""
+
+import asyncio
+import inspect
+import os
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.config.file import Config
+from wsaios.config.models import LOCAL_FORM, OPENAI, TRANSFORMERS, ModelConfig, model_config
+from wsaios.config.schema_file import read_schema
+from wsaios.engines.invoke.handler_import import import_function
+from wsaios.engines.provider.classify import cause_of
+from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
+from wsaios.inference.custom import CustomModel
+from wsaios.inference.huggingface.backend import TransformersBackend
+from wsaios.inference.memory_budget import MemoryBudget
+from wsaios.inference.openai.model import OpenAiModel
+from wsaios.inference.openai.server import URL_VARIABLE
+from wsaios.inference.pool import Create, Pool
+from wsaios.inference.serving.cache import AnswerCache
+from wsaios.inference.serving.handler import Backend, ServedModel
+from wsaios.inference.serving.identity import cache_scope
+from wsaios.inference.weights import MINILM
+from wsaios.inference.worker.model import WorkerModel
+from wsaios.kernel.errors import InvalidInput, UnknownModel
+from wsaios.kernel.ports.log import Log
+from wsaios.kernel.ports.model import Model
+from wsaios.scheduler.api.records import Records
+
+SHORT_FORM: Final = f"{OPENAI}:"
+BATCH_SIZE: Final = 32
+"""The default number of rows per call of a transformers model or an embeddings API."""
+RUNNING: Final = 32
+"""The default number of concurrent requests to a server. A local instance gets one call at a time."""
+_IDLE_POLL_S: Final = 0.2
+
+
+def is_short_form(name: str) -> bool:
+    """Return whether a model's name has the form ``openai:NAME`` or ``hf:NAME``."""
+    return any(name.startswith(form) and name != form for form in (SHORT_FORM, LOCAL_FORM))
+
+
+def is_served(name: str, declared: Collection[str]) -> bool:
+    """Return True for a declared name or a short form, and False for a built-in model.
+
+    Raises:
+        UnknownModel: it is none of these.
+    """
+    if name in declared or is_short_form(name):
+        return True
+    if name != MINILM:
+        raise UnknownModel(name, [*{*declared, MINILM}, f"{SHORT_FORM}NAME", f"{LOCAL_FORM}NAME"])
+    return False
+
+
+def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple[ModelConfig, object]:
+    """Validate the arguments of `Scheduler.add_model`. Returns the settings, and the class or instance if one is given.
+
+    Raises:
+        InvalidInput: names the argument.
+    """
+    if backend == OPENAI and name.startswith(LOCAL_FORM):
+        backend, options = TRANSFORMERS, {"model": _local_name(name), **options}
+    if isinstance(backend, str):
+        return model_config("", {"backend": backend, **options}), None
+    kind = backend if inspect.isclass(backend) else type(backend)
+    if not (hasattr(backend, "generate") or hasattr(backend, "embed")):
+        raise InvalidInput("backend", f"{kind.__name__} has no method generate or embed")
+    if kind is not backend and "options" in options:
+        raise InvalidInput("options", "they go to the constructor, so give the class rather than an instance")
+    if kind is not backend and options.get("pool_size", 1) != 1:
+        raise InvalidInput("pool_size", "to have several instances created, give the class rather than an instance")
+    if options.get("process") and (kind is not backend or kind.__module__ == "__main__" or "." in kind.__qualname__):
+        raise InvalidInput("process", "a worker imports the class, so give one from the top level of another module")
+    return model_config("", {"backend": f"{kind.__module__}:{kind.__name__}", **options}), backend
+
+
+def completed(name: str, model: ModelConfig, config: Config) -> ModelConfig:
+    """Return a model's settings with the schema from its file, and the price from ``[prices]`` if it has none."""
+    if isinstance(model.schema, str):
+        model = msgspec.structs.replace(model, schema=read_schema(model.schema, config.folder))
+    prices, known_as = config.prices, model.model or name.removeprefix(SHORT_FORM)
+    return msgspec.structs.replace(model, price=model.price or prices.get(name) or prices.get(known_as))
+
+
+def _local_name(name: str) -> str:
+    """Return the model in ``hf:NAME_OR_FOLDER``. A folder is relative to the working directory."""
+    model = name.removeprefix(LOCAL_FORM)
+    return str(Path(model).resolve()) if model and Path(model).is_dir() else model
+
+
+class Models:
+    """The models of one scheduler or batch run, apart from the built-in ones.
+
+    Attributes:
+        served: The models that have been added, by name.
+        answers: Where the models keep cached answers. The owner of the ledger sets it.
+    """
+
+    def __init__(self, config: Config, log: Log) -> None:
+        self.config = config
+        self.served: dict[str, ServedModel] = {}
+        self.answers: Records | None = None
+        self._log = log
+        self._budget = MemoryBudget(config.model_pool.memory_mib)
+        self._preloading: dict[str, asyncio.Task[None]] = {}
+        self._retired: dict[ServedModel, asyncio.Task[None]] = {}
+
+    @property
+    def cache_hits(self) -> int | None:
+        """The rows that the models' caches have answered; None if no model has one."""
+        hits = [model.cache.hits for model in self.served.values() if model.cache is not None]
+        return sum(hits) if hits else None
+
+    @property
+    def concurrent_requests(self) -> int:
+        """The most calls that the models make to servers at a time."""
+        return sum(model.running for model in self.served.values() if isinstance(model.backend, OpenAiModel))
+
+    def endpoint_health(self, name: str) -> list[str]:
+        """Return the state of each endpoint of a model; nothing for a model that is not on a server."""
+        model = self.served.get(name)
+        return model.backend.health() if model is not None and isinstance(model.backend, OpenAiModel) else []
+
+    def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
+        """Add a model, without importing or loading anything. `source` replaces the class that `config` names."""
+        self.served[name] = model = self.build(name, completed(name, config, self.config), source)
+        return model
+
+    def build(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
+        """Create a model from `completed` settings, without adding it."""
+        running, rows = config.running or config.pool_size, 1
+        backend: Backend
+        if config.backend == OPENAI:
+            backend, create = self._on_server(name, config)
+            running, rows = config.running or RUNNING, BATCH_SIZE if backend.api == "embeddings" else 1
+        elif config.backend == TRANSFORMERS:
+            backend = TransformersBackend(name, config, self.config.folder)
+            create, rows = backend.create, BATCH_SIZE
+        else:
+            backend, create = self._of_class(name, config, source)
+        pool = Pool(name, config, create, self._budget, self._log.warning)
+        model = ServedModel(name, config, backend, pool, running, config.batch_size or rows)
+        if config.cache:
+            model.cache = AnswerCache(lambda: self.answers, partial(cache_scope, model), config.cache_ttl_s)
+        return model
+
+    def retire(self, name: str) -> None:
+        """Remove a model if it exists, and unload it when its calls have finished."""
+        model = self.served.pop(name, None)
+        if model is not None:
+            model.limits.publish = lambda _: None
+            self._retired[model] = asyncio.create_task(self._unload_when_idle(model, self._preloading.pop(name, None)))
+
+    def find(self, name: str, base_url: str | None, running: int | None = None, **settings: Any) -> ServedModel | None:
+        """Add and return the model that a command names; None if it is built in. The keywords override its settings.
+
+        If there is a `base_url` or OPENAI_BASE_URL, any other name is a model on that server.
+
+        Raises:
+            UnknownModel: no model has this name.
+        """
+        config = self.config.models.get(name)
+        if config is None and name.startswith(LOCAL_FORM) and name != LOCAL_FORM:
+            config = ModelConfig(backend=TRANSFORMERS, model=_local_name(name))
+        elif config is None:
+            bare = name not in {"", MINILM, SHORT_FORM, LOCAL_FORM} and (base_url or os.environ.get(URL_VARIABLE))
+            if not (bare or is_served(name, self.config.models)):
+                return None
+            config = ModelConfig(base_url=base_url)
+        return self.add(name, msgspec.structs.replace(config, running=running or config.running, **settings))
+
+    async def load(self, skip: str | None = None) -> None:
+        """Load all models but `skip` now. Raises `ModelUnavailable` for the first that fails."""
+        for name, model in self.served.items():
+            if name != skip:
+                await model.pool.load()
+
+    def preload(self) -> None:
+        """Start to load the models that have `preload` set. A failure is logged, and the first task tries again."""
+        # From another thread, a model can be added but not loaded.
+        with suppress(RuntimeError):
+            loop = asyncio.get_running_loop()
+            for name, model in self.served.items():
+                if model.config.preload and name not in self._preloading:
+                    self._preloading[name] = loop.create_task(self._preload(model))
+
+    async def unload(self) -> None:
+        """Unload all models. A failure is logged, so that the others are still unloaded."""
+        while self._preloading:
+            self._preloading.popitem()[1].cancel()
+        retired, self._retired = self._retired, {}
+        for task in retired.values():
+            task.cancel()
+        for model in (*retired, *self.served.values()):
+            await model.pool.unload()
+        self._budget.reset()
+
+    async def _unload_when_idle(self, model: ServedModel, preloading: "asyncio.Task[None] | None") -> None:
+        if preloading is not None:
+            preloading.cancel()
+        # The first pause lets calls begin that the engine has already accepted.
+        await asyncio.sleep(_IDLE_POLL_S)
+        while model.calls:  # noqa: ASYNC110  # not worth an event for each call
+            await asyncio.sleep(_IDLE_POLL_S)
+        await model.pool.unload()
+        self._retired.pop(model, None)
+
+    async def _preload(self, model: ServedModel) -> None:
+        try:
+            await model.pool.load()
+        except Exception as error:  # noqa: BLE001  # user code
+            self._log.warning("a model could not be preloaded", model=model.name, reason=str(error))
+
+    def _on_server(self, name: str, config: ModelConfig) -> tuple[OpenAiModel, Create]:
+        backend = OpenAiModel(name.removeprefix(SHORT_FORM), config, self._log.warning, cause_of)
+
+        async def create(_: int) -> Model:
+            return TokenLimited(backend, config.batch_tokens or ENDPOINT_TOKENS)
+
+        return backend, create
+
+    def _of_class(self, name: str, config: ModelConfig, source: object) -> tuple[CustomModel, Create]:
+        def find() -> object:
+            return import_function(config.backend, self.config.folder, "backend") if source is None else source
+
+        backend = CustomModel(name, config, find, 1)
+
+        async def create(_: int) -> Model:
+            if not config.process:
+                return CustomModel(name, config, lambda: backend.source, config.running or 1)
+            arguments = {"backend": config.backend, "folder": str(self.config.folder), "options": config.options}
+            return WorkerModel(name, "wsaios.inference.worker.custom_runner:CustomRunner", arguments)
+
+        return backend, create

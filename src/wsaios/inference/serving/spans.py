@@ -1,0 +1,67 @@
+"""Record a call of a model as spans, named as in OpenTelemetry's conventions for generative AI."""
+
+import asyncio
+import secrets
+import time
+from collections.abc import Sequence
+
+from wsaios.inference.serving.calls import Answer, Call
+from wsaios.inference.serving.meter import spend_of
+from wsaios.kernel.ports.engine import Attempt
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.ports.span import Attributes, Emit, Span
+from wsaios.kernel.ports.trace_context import enter_span
+from wsaios.kernel.trace import TraceContext, parse_traceparent
+
+
+class ModelSpans:
+    """Gives each sampled row of a call its own span, since the rows can belong to different traces and tenants."""
+
+    def __init__(self, emit: Emit, operation: str, model: str, provider: str) -> None:
+        self._emit = emit
+        self._name = f"{operation} {model}"
+        self._attributes: Attributes = {
+            "gen_ai.operation.name": operation,
+            "gen_ai.request.model": model,
+            "gen_ai.provider.name": provider,
+        }
+
+    async def call(self, call: Call, attempts: Sequence[Attempt], inputs: Sequence[ModelInput]) -> Sequence[Answer]:
+        """Await `call` within the span of the first sampled row, which a model's server then gets."""
+        found = {given.row: parse_traceparent(attempts[given.row].traceparent) for given in inputs}
+        parents = {row: parent for row, parent in found.items() if parent is not None and parent.sampled}
+        if not parents:
+            return await call(inputs)
+        spans = {row: parent.child(secrets.token_hex(8)) for row, parent in parents.items()}
+        answers: Sequence[Answer | BaseException] = ()
+        start_us = time.time_ns() // 1000
+        try:
+            # A task has its own context variables.
+            answers = outputs = await asyncio.create_task(_within(next(iter(spans.values())), call, inputs))
+        except BaseException as error:
+            answers = [error] * len(inputs)
+            raise
+        finally:
+            end_us = time.time_ns() // 1000
+            for row, span in spans.items():
+                own = [answer for given, answer in zip(inputs, answers, strict=False) if given.row == row]
+                failed = next((type(each).__name__ for each in own if isinstance(each, BaseException)), None)
+                attributes = self._attributes | _usage([each for each in own if isinstance(each, ModelOutput)])
+                self._emit(Span(self._name, span, parents[row], start_us, end_us, attributes, failed, "CLIENT"))
+        return outputs
+
+
+async def _within(span: TraceContext, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
+    enter_span(span)
+    return await call(inputs)
+
+
+def _usage(outputs: list[ModelOutput]) -> Attributes:
+    spends, found = [spend_of(each, None) for each in outputs], Attributes()
+    if any(each.input_tokens is not None for each in outputs):
+        found["gen_ai.usage.input_tokens"] = sum(each.input_tokens for each in spends)
+    if any(each.output_tokens is not None for each in outputs):
+        found["gen_ai.usage.output_tokens"] = sum(each.output_tokens for each in spends)
+    if reasons := [each.finish_reason for each in spends if each.finish_reason]:
+        found["gen_ai.response.finish_reasons"] = reasons
+    return found

@@ -1,0 +1,109 @@
+"""Turn a model's texts into JSON that fits a schema, asking again when it does not."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.inference.formats.response_format import response_formats
+from wsaios.inference.serving.calls import Answer, Call
+from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput
+from wsaios.scheduler.planning.answer_schema import Mismatch, parse_answer, with_correction
+
+_REMEMBERED_SCHEMAS: Final = 1000
+_BAD_PARAMETER: Final = (400, 422, 501)
+
+
+class SchemaMismatch(GiveUp):
+    """No answer fitted the schema."""
+
+    kind = "SchemaMismatch"
+
+
+class Structured:
+    """Asks through `call`, and again up to `retries` times. Inputs without a schema pass through unchanged."""
+
+    def __init__(self, call: Call, retries: int) -> None:
+        self._call = call
+        self._retries = retries
+
+    async def __call__(self, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
+        """Return outputs whose values are parsed JSON. Rows that must be asked again are asked together."""
+        answers = list(await self._call(inputs))
+        pending = [at for at, given in enumerate(inputs) if given.schema is not None]
+        asked = 1
+        while pending:
+            again = {}
+            for at in pending:
+                judged = self._judge(inputs[at], answers[at], asked)
+                if isinstance(judged, ModelInput):
+                    again[at] = judged
+                else:
+                    answers[at] = judged
+            pending, asked = list(again), asked + 1
+            for at, answer in zip(pending, await self._ask_again(list(again.values())), strict=True):
+                answers[at] = answer
+        return answers
+
+    async def _ask_again(self, inputs: list[ModelInput]) -> Sequence[Answer]:
+        try:
+            return await self._call(inputs) if inputs else ()
+        except Exception as error:  # noqa: BLE001  # the rows that are already answered keep their answers
+            return [error] * len(inputs)
+
+    def _judge(self, given: ModelInput, answer: Answer, asked: int) -> Answer | ModelInput:
+        """Return the row's final answer, or the input that asks for a correction."""
+        if isinstance(answer, Exception) or given.schema is None:
+            return answer
+        text = answer.value if isinstance(answer.value, str) else msgspec.json.encode(answer.value).decode()
+        cut_off = answer.finish_reason == "length"
+        try:
+            return replace(answer, value=parse_answer(text, given.schema, cut_off=cut_off))
+        except Mismatch as mismatch:
+            if cut_off:
+                # Another answer would meet the same limit.
+                return SchemaMismatch("the token limit cut the answer off before it was valid JSON; raise max_tokens")
+            if asked > self._retries or given.at_most_once:
+                tries = f" after {asked} tries" if asked > 1 else ""
+                return SchemaMismatch(f"the answer does not fit the schema{tries}: {mismatch}\nAnswer: {text:.1000}")
+            return replace(given, messages=with_correction(given.messages, text, mismatch))
+
+
+class ResponseFormats:
+    """Adds to each input with a schema the most exact ``response_format`` that an OpenAI-compatible server accepts."""
+
+    def __init__(self) -> None:
+        self._accepted: dict[bytes, int] = {}
+
+    async def ask(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
+        """Call the server. A ``response_format`` among an input's own parameters is left as it is."""
+        if all(given.schema is None for given in inputs):
+            return await call(inputs)
+        return await asyncio.gather(*(self._ask(call, given) for given in inputs))
+
+    async def _ask(self, call: Call, given: ModelInput) -> Answer:
+        if given.schema is None or "response_format" in given.params:
+            return (await call([given]))[0]
+        key = msgspec.json.encode(given.schema)
+        formats = response_formats(given.schema)
+        # A refusal may be about the row, so a format is given up only once a simpler one has worked.
+        for index in range(self._accepted.get(key, 0), len(formats)):
+            (answer,) = await call([replace(given, params=given.params | formats[index])])
+            if isinstance(answer, ModelOutput):
+                if len(self._accepted) >= _REMEMBERED_SCHEMAS:
+                    self._accepted.clear()
+                self._accepted[key] = index
+            if not _may_refuse_format(answer, proven=self._accepted.get(key) == index):
+                break
+        return answer
+
+
+def _may_refuse_format(answer: Answer, *, proven: bool) -> bool:
+    if not isinstance(answer, ErrorResponse):
+        return False
+    # With several endpoints, one may refuse a format that another has accepted.
+    named = any(word in str(answer.body) for word in ("response_format", "json_schema"))
+    return named or (not proven and answer.status_code in _BAD_PARAMETER)

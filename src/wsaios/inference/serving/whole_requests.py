@@ -1,0 +1,44 @@
+"""Answer whole OpenAI requests with a model that knows only texts and vectors."""
+
+import secrets
+import time
+from collections.abc import Sequence
+from itertools import islice
+
+from wsaios.engines.invoke.arguments import Unfit
+from wsaios.inference.formats.requests import parts_of
+from wsaios.inference.formats.responses import response_of
+from wsaios.inference.serving.calls import Answer, Call
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
+
+
+async def answer_requests(inputs: Sequence[ModelInput], *, call: Call, model: str, embeds: bool) -> Sequence[Answer]:
+    """Pass the parts of all whole requests to `call` together with the other inputs, and build the responses."""
+    if all(given.request is None for given in inputs):
+        return await call(inputs)
+    split = [_split(given, embeds=embeds) for given in inputs]
+    parts = [part for each in split if isinstance(each, list) for part in each]
+    outputs = iter(await call(parts) if parts else ())
+    return [
+        _join(given, list(islice(outputs, len(each))), model) if isinstance(each, list) else each
+        for given, each in zip(inputs, split, strict=True)
+    ]
+
+
+def _split(given: ModelInput, *, embeds: bool) -> list[ModelInput] | Unfit:
+    try:
+        return parts_of(given, embeds=embeds)
+    except InvalidInput as error:
+        return Unfit(str(error))
+
+
+def _join(given: ModelInput, answers: list[Answer], model: str) -> Answer:
+    outputs = [each for each in answers if isinstance(each, ModelOutput)]
+    if given.request is None or len(outputs) < len(answers):
+        return next((each for each in answers if isinstance(each, Exception)), answers[0])
+    try:
+        unique = secrets.token_hex(12)
+        return response_of(given.request, outputs, model=model, unique=unique, created_s=int(time.time()))
+    except UnusableAnswer as error:
+        return error

@@ -1,0 +1,400 @@
+"""The events that a step of the scheduler core consumes, and the effects that it produces."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal
+
+import msgspec
+
+from wsaios.kernel.alert import Degradation
+from wsaios.kernel.limit import Limit
+from wsaios.kernel.policy import Ordering
+from wsaios.kernel.ports.engine import AttemptRef, Report, Resumed, Work
+from wsaios.kernel.ports.ledger import Commit
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.run import NewRun, Run, StoredDefinition
+from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Outcome, Shard
+from wsaios.kernel.trigger import TriggerSpec, TriggerVerb
+from wsaios.kernel.usage import Cap
+
+Token = Any
+"""An opaque value that the caller gets back with the reply; None if no caller is waiting."""
+
+
+class Submit(msgspec.Struct):
+    """Accept these tasks, all or none. The reply is the list of their ids.
+
+    `again` marks a resend after a lost reply: if `client_token` was accepted before, the reply has the original ids and
+    no duplicates are created. Without `again`, the token is not looked up.
+    """
+
+    token: Token
+    tasks: list[NewTask]
+    client_token: str = ""
+    again: bool = False
+
+
+class AdmitTasks(msgspec.Struct):
+    """Accept tasks that a client enqueued in the intake, under the ids that it was given. The reply is None.
+
+    Attributes:
+        place: The intake row, which the same commit deletes.
+        refused: The reasons, by task id, why some tasks cannot be accepted. Those tasks fail.
+        called_off: The (scope, reason) of each cancellation since the row was enqueued. Tasks in those scopes are
+            cancelled.
+    """
+
+    token: Token
+    place: int
+    tasks: list[NewTask]
+    at_us: int
+    batch: int = 0
+    refused: dict[int, str] = {}
+    called_off: Sequence[Sequence[str]] = ()
+
+
+class AdmitBatch(msgspec.Struct):
+    """Accept a batch header from intake row `place`, which the same commit deletes. The reply is None.
+
+    The batch's rows follow in `AdmitTasks` events.
+    """
+
+    token: Token
+    place: int
+    batch: Batch
+
+
+class OpenBatch(msgspec.Struct):
+    """Open a batch for staging rows. The reply is its id."""
+
+    token: Token
+    batch: Batch
+
+
+class StageRows(msgspec.Struct):
+    """Add rows to an open batch: one copy of `template` per payload. The reply is the batch's new row count."""
+
+    token: Token
+    batch: int
+    template: NewTask
+    payloads: list[bytes]
+
+
+class SealBatch(msgspec.Struct):
+    """Seal an open batch, which makes its rows visible and runnable. The reply is the `Batch`."""
+
+    token: Token
+    batch: int
+
+
+class AbortBatch(msgspec.Struct):
+    """Discard an open batch and all its rows."""
+
+    token: Token
+    batch: int
+
+
+class ReleaseBatch(msgspec.Struct):
+    """Clear a batch's `keep`, so that its rows are pruned like any others."""
+
+    token: Token
+    batch: int
+
+
+class Reported(msgspec.Struct):
+    """Apply an engine's reports. If there is a token, the reply follows the fenced commit."""
+
+    token: Token
+    reports: list[Report]
+
+
+class StartRun(msgspec.Struct):
+    """Start a workflow run. The reply is its id.
+
+    With `again`, a `client_token` that was accepted before returns the original run.
+    """
+
+    token: Token
+    run: NewRun
+    client_token: str = ""
+    again: bool = False
+
+
+class Publish(msgspec.Struct):
+    """Add a version of a workflow and, if `routed`, make it the current one. The reply is its number."""
+
+    token: Token
+    definition: StoredDefinition
+    note: str = ""
+    who: str = ""
+    routed: bool = True
+
+
+class Route(msgspec.Struct):
+    """Split a workflow's new runs between versions. The reply is the `Published` record.
+
+    `shares` maps version numbers to percentages.
+    """
+
+    token: Token
+    name: str
+    shares: dict[int, int]
+
+
+class Signal(msgspec.Struct):
+    """Deliver an event to the workflow steps that wait for it. The reply is how many steps received it.
+
+    Attributes:
+        data: The event's data as a JSON string.
+        run: 0 for all runs. Otherwise one step of this run receives the event; if none is waiting yet, the event is
+            buffered for the first that does.
+        step: "" for any step that waits for `event`. Otherwise this step receives it, whatever event it waits for.
+        again: This is a resend; if `client_token` was accepted before, the event is not delivered twice.
+        tenant: If not empty, only this tenant's runs count as all runs.
+    """
+
+    token: Token
+    event: str
+    data: str = "null"
+    run: int = 0
+    step: str = ""
+    client_token: str = ""
+    again: bool = False
+    tenant: str = ""
+
+
+Verb = Literal["cancel", "pause", "resume", "replay"]
+
+
+class Scope(msgspec.Struct, frozen=True):
+    """The target of an operation: a task, batch or run by `number`, a lane by `name`, or everything.
+
+    For a run, `name` is the step from which to replay it.
+    """
+
+    kind: Literal["task", "batch", "lane", "all", "run"]
+    number: int = 0
+    name: str = ""
+
+    @property
+    def key(self) -> str:
+        """The scope as the key of a stored fact."""
+        return f"{self.kind}:{self.name or self.number or '*'}"
+
+
+class Act(msgspec.Struct):
+    """Cancel, pause, resume or replay the tasks in a scope.
+
+    For a task or a run the reply is its state number; otherwise it is the number of tasks affected.
+    """
+
+    token: Token
+    verb: Verb
+    scope: Scope
+    reason: str = ""
+
+
+class HandlerRegistered(msgspec.Struct):
+    """A notification that a handler was registered."""
+
+    spec: HandlerSpec
+
+
+class LaneRegistered(msgspec.Struct):
+    """A notification that a lane was added or resized. For a remote lane, `handlers` are those of its workers."""
+
+    spec: LaneSpec
+    handlers: frozenset[str] | None = None
+
+
+class Reorder(msgspec.Struct):
+    """Switch to another ordering. The reply is that ordering.
+
+    Waiting tasks get their new sort keys gradually, over the following steps.
+    """
+
+    token: Token
+    ordering: Ordering
+
+
+class SetLimits(msgspec.Struct):
+    """Add or replace limits. An empty limit removes the one with the same name.
+
+    The reply is a `LimitView` of each limit that is then in force.
+    """
+
+    token: Token
+    limits: list[Limit]
+
+
+class WriteRecords(msgspec.Struct):
+    """Write these changes in the next commit."""
+
+    token: Token
+    changes: list[RecordChange]
+
+
+class Barrier(msgspec.Struct):
+    """Request a reply once all earlier events are durable."""
+
+    token: Token
+
+
+class Hold(msgspec.Struct):
+    """Stop starting tasks (`held` is True), or start them again (False)."""
+
+    held: bool
+
+
+class Degrade(msgspec.Struct):
+    """Enter or change degraded mode, or leave it if `wanted` is None."""
+
+    token: Token
+    wanted: Degradation | None
+
+
+class RestrictToBatch(msgspec.Struct):
+    """Start only the tasks of this batch; 0 removes the restriction.
+
+    With `outage_timeout_s`, hold the batch for up to that long while its provider is down, and stop it on an account
+    error. Without it, such errors are ordinary failures. Nothing starts once the batch has used `cap` in this process.
+    """
+
+    batch: int
+    outage_timeout_s: float | None = None
+    cap: Cap | None = None
+
+
+class RequeueRunning(msgspec.Struct):
+    """Requeue all running tasks of local lanes under new fences, as part of a clean shutdown."""
+
+
+class PutTrigger(msgspec.Struct):
+    """Create a trigger, or update the one with the same name. The reply is its `TriggerView`."""
+
+    token: Token
+    spec: TriggerSpec
+
+
+class ActOnTrigger(msgspec.Struct):
+    """Pause, resume, remove or fire a trigger. The reply is its `TriggerView`."""
+
+    token: Token
+    verb: TriggerVerb
+    name: str
+
+
+class QueryTriggers(msgspec.Struct):
+    """List all triggers, or only the one called `name`. The reply is a list of `TriggerView`."""
+
+    token: Token
+    name: str = ""
+
+
+class Emit(msgspec.Struct):
+    """Send an event to the existing triggers and to the workflow steps that wait for it. The reply is its number.
+
+    With `again`, a `client_token` that was accepted before does not send the event twice.
+    """
+
+    token: Token
+    name: str
+    data: Any
+    client_token: str = ""
+    again: bool = False
+    tenant: str = ""
+
+
+Event = (
+    RequeueRunning
+    | Submit
+    | AdmitTasks
+    | AdmitBatch
+    | OpenBatch
+    | StageRows
+    | SealBatch
+    | AbortBatch
+    | ReleaseBatch
+    | StartRun
+    | Publish
+    | Route
+    | Signal
+    | Reported
+    | Act
+    | HandlerRegistered
+    | LaneRegistered
+    | Reorder
+    | SetLimits
+    | Barrier
+    | WriteRecords
+    | Hold
+    | Degrade
+    | RestrictToBatch
+    | PutTrigger
+    | ActOnTrigger
+    | QueryTriggers
+    | Emit
+)
+
+
+class Reply(msgspec.Struct):
+    """The response to an event: `value`, or `error` if that is set."""
+
+    token: Token
+    value: Any = None
+    error: Exception | None = None
+
+
+class Closed(msgspec.Struct, gc=False):
+    """A notification that a task's outcome is durable. `result` is empty unless the task succeeded.
+
+    `step` is the id of the workflow step that the task executed, if any.
+    """
+
+    outcome: Outcome
+    result: bytes
+    handler: str
+    shard: Shard | None = None
+    step: str = ""
+
+
+class Effects(msgspec.Struct):
+    """The output of one step: a commit, and the actions to take once it is durable.
+
+    Attributes:
+        replies: The replies to send.
+        works: The calls to submit. An attempt with an empty payload gets it from the commit's result, by task id.
+        cancels: The attempts to cancel.
+        preempts: The calls to ask to yield.
+        resumes: The suspended calls to resume.
+        recalls: Ask the engine to give back prefetched attempts that have not started.
+        closed: The tasks that finished.
+        batches: The batches that finished.
+        runs: The workflow runs that finished.
+        begun: The versions of the runs that triggers started.
+        warnings: The (message, fields) of warnings to log.
+        ended: The final states of the tasks in `closed`, by id.
+        sizes: The sizes of the micro-batches whose attempts finished.
+        wake_us: When to step again without an event, in µs UTC; None to wait for an event.
+        again: Step again as soon as the commit's queries are answered.
+        alone: No other step may run before those answers arrive.
+        run_traces: The ``traceparent`` of those `runs` that have one, by id.
+    """
+
+    commit: Commit
+    replies: list[Reply] = []
+    works: list[Work] = []
+    cancels: list[AttemptRef] = []
+    preempts: list[AttemptRef] = []
+    resumes: list[Resumed] = []
+    recalls: bool = False
+    closed: list[Closed] = []
+    batches: list[Batch] = []
+    runs: list[Run] = []
+    begun: list[str] = []
+    warnings: list[tuple[str, dict[str, Any]]] = []
+    ended: Mapping[int, int] = {}
+    sizes: dict[AttemptRef, int] = {}
+    wake_us: int | None = None
+    again: bool = False
+    alone: bool = False
+    run_traces: dict[int, str] = {}

@@ -1,0 +1,577 @@
+"""The Ledger port: commits that also answer the core's queries, and a separate interface for reads.
+
+`commit` writes all of a `Commit` in one transaction, or nothing. It checks the epoch and every stored fence, and in the
+same call answers the commit's queries as of that transaction. The core takes its next step only after the answer, so
+memory and ledger agree between steps.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from operator import attrgetter
+from typing import Any, Final, NamedTuple, Protocol
+
+import msgspec
+
+from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
+from wsaios.kernel.record import Record, RecordChange
+from wsaios.kernel.run import Run, StepRow, StoredDefinition
+from wsaios.kernel.task import Batch, Outcome, Shard, Task
+
+
+class ReadyAfter(msgspec.Struct, frozen=True, tag=True):
+    """A query for a shard's READY tasks after the given (key, id), in that order."""
+
+    shard: int
+    key: int
+    id: int
+    limit: int
+
+
+class DueAfter(msgspec.Struct, frozen=True, tag=True):
+    """A query for PENDING or RETRYING tasks that have a due time, after the given (due_us, id), in that order."""
+
+    due_us: int
+    id: int
+    limit: int
+
+
+class ExpiringAfter(msgspec.Struct, frozen=True, tag=True):
+    """A query for tasks that are not RUNNING and have an expiry time, after the given (expires_us, id), in order."""
+
+    expires_us: int
+    id: int
+    limit: int
+
+
+class ById(msgspec.Struct, frozen=True, tag=True):
+    """A query for the unfinished tasks and the outcomes with these ids. Unknown ids are omitted."""
+
+    ids: tuple[int, ...]
+
+
+class LiveAfter(msgspec.Struct, frozen=True, tag=True):
+    """A query for unfinished tasks with `after` < id ≤ `upto`, ordered by id."""
+
+    after: int
+    upto: int
+    limit: int
+
+
+class EndedAfter(msgspec.Struct, frozen=True, tag=True):
+    """A query for outcomes in one of `states` with `after` < id ≤ `upto`, ordered by id."""
+
+    after: int
+    upto: int
+    states: tuple[int, ...]
+    limit: int
+
+
+class DependentsOf(msgspec.Struct, frozen=True, tag=True):
+    """A query for a parent's unresolved dependency links and their child tasks, ordered by child."""
+
+    parent: int
+    limit: int
+
+
+class DependentsOfMany(msgspec.Struct, frozen=True, tag=True):
+    """A query for several parents' unresolved dependency links, by (parent, child), and each child task once."""
+
+    parents: tuple[int, ...]
+    limit: int
+
+
+class IdempotencyOf(msgspec.Struct, frozen=True, tag=True):
+    """A query for the idempotency records of these (tenant, key) pairs that have not expired at `now_us`."""
+
+    pairs: tuple[tuple[str, str], ...]
+    now_us: int
+
+
+class BatchById(msgspec.Struct, frozen=True, tag=True):
+    """A query for one batch, in any state."""
+
+    id: int
+
+
+class RunsById(msgspec.Struct, frozen=True, tag=True):
+    """A query for the workflow runs with these ids."""
+
+    ids: tuple[int, ...]
+
+
+class RunsBefore(msgspec.Struct, frozen=True, tag=True):
+    """A query for runs with an id below `before` in one of `states` (any state if empty), newest first.
+
+    `tenant` and `workflow` match any value if they are empty.
+    """
+
+    before: int
+    states: tuple[int, ...]
+    limit: int
+    tenant: str = ""
+    workflow: str = ""
+
+
+class StepsOf(msgspec.Struct, frozen=True, tag=True):
+    """A query for a run's step rows after the given (number, item), in that order."""
+
+    run: int
+    number: int
+    item: int
+    limit: int
+
+
+class ResultsOf(msgspec.Struct, frozen=True, tag=True):
+    """A query for the results of these tasks. Tasks that did not succeed are omitted."""
+
+    ids: tuple[int, ...]
+
+
+class DefinitionOf(msgspec.Struct, frozen=True, tag=True):
+    """A query for the workflow definition with this version, if there is one."""
+
+    version: str
+
+
+class FactOf(msgspec.Struct, frozen=True, tag=True):
+    """A query for the value of one fact, if it exists."""
+
+    component: str
+    key: str
+
+
+class FactsOf(msgspec.Struct, frozen=True, tag=True):
+    """A query for the values of all facts of one component, in no defined order."""
+
+    component: str
+
+
+class FactLog(msgspec.Struct, frozen=True, tag=True):
+    """A query for the logged values of one fact, oldest first, as (value or None if it was removed, time in µs)."""
+
+    component: str
+    key: str
+
+
+class PausedKeys(msgspec.Struct, frozen=True, tag=True):
+    """A query for the sorted keys of the paused scopes (batches, lanes or everything), returned in `Answer.facts`."""
+
+
+class RecordsByKey(msgspec.Struct, frozen=True, tag=True):
+    """A query for the records with these keys that have not expired at `now_us`, ordered by key."""
+
+    collection: str
+    keys: tuple[str, ...]
+    now_us: int
+
+
+class RecordsBetween(msgspec.Struct, frozen=True, tag=True):
+    """A query for the records with `low` ≤ key < `high` that have not expired at `now_us`, ordered by key."""
+
+    collection: str
+    low: str
+    high: str
+    limit: int
+    descending: bool
+    now_us: int
+
+
+Query = (
+    BatchById
+    | ReadyAfter
+    | DueAfter
+    | ExpiringAfter
+    | ById
+    | LiveAfter
+    | EndedAfter
+    | DependentsOf
+    | DependentsOfMany
+    | IdempotencyOf
+    | RunsById
+    | RunsBefore
+    | StepsOf
+    | ResultsOf
+    | DefinitionOf
+    | FactOf
+    | FactsOf
+    | FactLog
+    | PausedKeys
+    | RecordsByKey
+    | RecordsBetween
+)
+
+
+class IdempotencyRow(msgspec.Struct, frozen=True, array_like=True):
+    """An idempotency key that maps to a task until `until_us`. `digest` is a hash of the original submission."""
+
+    tenant: str
+    key: str
+    task: int
+    digest: str
+    until_us: int
+
+
+class Answer(msgspec.Struct):
+    """The result of one query, in the query's order. Only the lists that apply to the query are filled."""
+
+    tasks: list[Task] = []
+    outcomes: list[Outcome] = []
+    links: list[tuple[int, int]] = []
+    keys: list[IdempotencyRow] = []
+    batches: list[Batch] = []
+    runs: list[Run] = []
+    steps: list[StepRow] = []
+    results: "list[Payload]" = []
+    definitions: list[StoredDefinition] = []
+    facts: list[Any] = []
+    records: list[Record] = []
+
+
+class Payload(msgspec.Struct, array_like=True, gc=False):
+    """A task's encoded arguments, result or checkpoint, with its codec."""
+
+    id: int
+    codec: int
+    data: bytes
+
+
+class StageAdvance(msgspec.Struct, array_like=True, gc=False):
+    """Moves an unfinished task to its next handler: from shard `was` to `shard`, with new arguments.
+
+    The task's checkpoint is deleted.
+    """
+
+    id: int
+    stored_fence: int
+    was: int
+    shard: int
+    codec: int
+    data: bytes
+
+
+class Commit(msgspec.Struct):
+    """Everything that one step writes, applied in the order of the fields, and the queries to answer afterwards.
+
+    A live row is the row of an unfinished task.
+
+    Attributes:
+        replayed: Live rows recreated from outcomes, which are deleted.
+        accepted: New live rows.
+        payloads: The arguments of the accepted tasks.
+        passed: Moves of live rows to other shards. Nothing else changes a row's shard.
+        updated: Replacements for the live rows with the same id and the fence `stored_fence`.
+        spilled: Older history entries as (task id, part number, JSON).
+        saved: Replacements for task checkpoints. A checkpoint is deleted when its task finishes.
+        ended: Outcomes that replace live rows, also matched by `stored_fence`. A task accepted in this same commit
+            counts as stored with its fence.
+        results: The results of the tasks in `ended`, matched by id.
+        links: New dependency links as (parent, child).
+        links_done: Dependency links to delete.
+        releases: Finished parents whose dependents have yet to be updated.
+        releases_done: Parents whose dependents have all been updated.
+        keys: Idempotency records.
+        facts: Facts as (component, key, value). The value None deletes a fact.
+        records: Changes of records. The last change of a key wins.
+        definitions: Workflow definitions. Existing ones are left unchanged.
+        runs: Run rows to insert or replace.
+        steps_gone: The keys of step rows to delete before `steps` is written.
+        steps: Step rows to insert or replace.
+        taken: Intake rows to delete.
+        purged: The (first, last) id ranges of an aborted batch. At most `purge_rows` live rows in them are deleted,
+            with their payloads.
+        questions: The queries to answer.
+        fetch: The ids of the tasks whose payloads and checkpoints to return.
+        erased: Replacements for the arguments of tasks in `ended`, written with them.
+    """
+
+    epoch: int
+    now_us: int
+    id_high: int = 0
+    shards: list[Shard] = []
+    batches: list[Batch] = []
+    replayed: list[Task] = []
+    accepted: list[Task] = []
+    payloads: list[Payload] = []
+    passed: list[StageAdvance] = []
+    updated: list[Task] = []
+    spilled: list[tuple[int, int, str]] = []
+    saved: list[Payload] = []
+    ended: list[Outcome] = []
+    results: list[Payload] = []
+    links: list[tuple[int, int]] = []
+    links_done: list[tuple[int, int]] = []
+    releases: list[int] = []
+    releases_done: list[int] = []
+    keys: list[IdempotencyRow] = []
+    facts: list[tuple[str, str, Any]] = []
+    records: list[RecordChange] = []
+    definitions: list[StoredDefinition] = []
+    runs: list[Run] = []
+    steps_gone: list[tuple[int, int, int]] = []
+    steps: list[StepRow] = []
+    taken: list[int] = []
+    purged: list[tuple[int, int]] = []
+    purge_rows: int = 10_000
+    questions: list[Query] = []
+    fetch: list[int] = []
+    erased: list[Payload] = []
+
+    def writes(self) -> bool:
+        """Return whether the commit has anything to write."""
+        return any(_written(self))
+
+    def writes_only_ends(self) -> bool:
+        """Return whether the commit writes nothing except outcomes and their results."""
+        return not any(_written_but_ends(self))
+
+
+_WRITES = (
+    "accepted",
+    "passed",
+    "updated",
+    "ended",
+    "batches",
+    "shards",
+    "replayed",
+    "links",
+    "saved",
+    "links_done",
+    "releases",
+    "releases_done",
+    "keys",
+    "facts",
+    "records",
+    "definitions",
+    "runs",
+    "steps_gone",
+    "steps",
+    "taken",
+    "purged",
+    "spilled",
+)
+_written: Final = attrgetter(*_WRITES)
+_written_but_ends: Final = attrgetter(*(name for name in _WRITES if name != "ended"))
+
+
+class Committed(msgspec.Struct):
+    """The result of a commit.
+
+    Attributes:
+        answers: The answers to the commit's queries, in order.
+        shards: The shards of the tasks and outcomes in `answers`, except for `ReadyAfter`, whose caller already has
+            the shard.
+        payloads: The arguments of the tasks in `Commit.fetch`, by id.
+        saved: The checkpoints of the tasks in `Commit.fetch`, by id.
+        purged_rows: How many rows `Commit.purged` deleted.
+    """
+
+    answers: list[Answer] = []
+    shards: list[Shard] = []
+    payloads: dict[int, Payload] = {}
+    saved: dict[int, Payload] = {}
+    purged_rows: int = 0
+
+
+class RecoveryState(msgspec.Struct):
+    """What a new owner loads at startup: its epoch and slot, and the state that it must keep in memory.
+
+    Attributes:
+        shards: The shards that the other fields refer to. Any other shard arrives with the answer that names it.
+        ready_shards: The ids of the shards that have ready tasks.
+        batches: The unfinished batches: those in state STAGING or with unfinished rows.
+        running: The tasks that were in flight when the previous owner died.
+        releases: Finished parents whose dependents have yet to be updated.
+        shard_high: An upper bound on all shard ids.
+        runs: The unfinished workflow runs.
+    """
+
+    epoch: int
+    slot: int
+    id_high: int
+    clock_us: int
+    shards: list[Shard]
+    ready_shards: list[int]
+    batches: list[Batch]
+    running: list[Task]
+    releases: list[int]
+    facts: list[tuple[str, str, Any]]
+    shard_high: int = 0
+    runs: list[Run] = []
+
+
+class TaskView(msgspec.Struct):
+    """The ledger's record of one task. Exactly one of `live` and `outcome` is set."""
+
+    shard: Shard
+    live: Task | None = None
+    outcome: Outcome | None = None
+    payload: Payload | None = None
+    result: Payload | None = None
+    spilled: list[str] = []
+
+    @property
+    def row(self) -> Task | Outcome:
+        """The task's live row if it is unfinished, otherwise its outcome."""
+        row = self.live or self.outcome
+        if row is None:
+            raise ValueError("task view has neither a live task nor an outcome")
+        return row
+
+
+class Totals(msgspec.Struct):
+    """Summary counts for status reports.
+
+    Attributes:
+        live: Unfinished tasks by state number.
+        ended: Finished tasks by state number.
+        size_bytes: The ledger's size on disk.
+        runs: Unfinished workflow runs by state number.
+        paused: The sorted keys of the paused scopes (batches, lanes or everything).
+    """
+
+    live: dict[int, int]
+    ended: dict[int, int]
+    size_bytes: int
+    runs: dict[int, int]
+    paused: list[str] = []
+
+
+Ends = tuple[list[tuple[Outcome, bytes, str]], list[int]]
+"""A list of (outcome, result bytes or b"", handler), and a list of the ids that match no task."""
+
+
+class Rows(NamedTuple):
+    """A range to count: the ready tasks of `shards` before the (sort key, id) `place`, up to `most`."""
+
+    shards: Sequence[int]
+    place: tuple[int, int]
+    most: int
+
+
+LAST: Final = ((1 << 63) - 1, 0)
+"""A (sort key, id) that comes after every task."""
+
+
+class Reads(Protocol):
+    """Read-only queries for users and gateways. Each sees the latest commit.
+
+    The methods may be called from any thread, but from only one at a time.
+    """
+
+    def task_view(self, task_id: int) -> TaskView | None:
+        """Return the full record of a task, or None if it does not exist."""
+
+    def task_list(self, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
+        """Return tasks with id > `after` in one of `states` (any if empty), by id, without payloads or results."""
+
+    def task_scan(self, where: TaskFilter, cursor: int, limit: int, rows: int) -> tuple[list[TaskView], int | None]:
+        """Return up to `limit` matching tasks after the id `cursor`, in the filter's order, and the next cursor.
+
+        The task tables have no index for these filters, so one call examines at most `rows` rows of each. The next
+        cursor is the last id examined, or None at the end.
+        """
+
+    def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
+        """Count the shards' READY tasks with a smaller (key, id), up to `limit`."""
+
+    def batch(self, batch_id: int) -> Batch | None:
+        """Return a batch, or None if it does not exist."""
+
+    def batch_by_key(self, key: str) -> Batch | None:
+        """Return the newest batch with this key that was not aborted, or None."""
+
+    def batch_list(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[Batch]:
+        """Return up to `limit` matching batches, newest first."""
+
+    def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
+        """Return the outcomes with `first` ≤ id ≤ `last`, by id, each with its result bytes (empty if it has none)."""
+
+    def ends(self, ids: Sequence[int]) -> Ends:
+        """Return the outcomes of the finished tasks among `ids`, and the ids that match no task."""
+
+    def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
+        """Return the (id, state) of the outcomes with `first` ≤ id ≤ `last`, by id."""
+
+    def asked(self, question: Query) -> Answer:
+        """Answer one of the core's queries as of the latest commit."""
+
+    def totals(self) -> Totals:
+        """Return counts over the whole ledger. This may be slow on a large one."""
+
+    def tenant_totals(self, tenant: str, live_only: bool, sized: bool = True) -> Totals:  # noqa: FBT001, FBT002  # reads take positions only
+        """Return one tenant's counts by state. Its size takes a scan, and is 0 if `live_only` or not `sized`."""
+
+
+class Ledger(Protocol):
+    """The durable store of all scheduler state.
+
+    All methods except `prepare` and `holds` block. The runtime calls `commit`, `renew` and `prune` from one thread, and
+    reads from another. `lease_s` is how long an owner may go without renewing its lease before another may take over; 0
+    means that the lease never expires.
+    """
+
+    name: str
+    lease_s: float
+
+    def open(self, now_us: int, who: str) -> RecoveryState:
+        """Become the owner: take the lock, migrate the schema and increment the epoch.
+
+        Raises:
+            LedgerOwned: another running process owns the ledger; the error names it.
+            LedgerTooNew: a newer release wrote the ledger.
+            LedgerBroken: the data is inconsistent or is not a ledger.
+            LedgerUnavailable: the ledger cannot be opened, read or written now.
+        """
+
+    def prepare(self, batch: Commit) -> Callable[[], Committed]:
+        """Capture the commit's data and return a function that writes it and answers its queries, like `commit`.
+
+        This is fast and does no I/O, so it can run on the event loop. The rows in `batch` may change afterwards.
+        """
+
+    def commit(self, batch: Commit) -> Committed:
+        """Write the whole commit durably, or nothing, and then answer its queries.
+
+        Raises:
+            Fenced: this owner's epoch has ended.
+            LedgerBroken: a stored fence did not match, and nothing was written; or the ledger's file is gone, and the
+                written data with it.
+            LedgerUnavailable: the commit's outcome may be unknown; rebuild the core from `reopen`.
+        """
+
+    def reopen(self, now_us: int) -> RecoveryState:
+        """Reload the state after a failed commit, under the same lock and a new epoch.
+
+        Raises:
+            Fenced: another owner has taken over the ledger.
+            LedgerBroken: the ledger's file was deleted or replaced.
+        """
+
+    def holds(self) -> bool:
+        """Return whether ownership is certain because the lease is not close to expiry. Fast, and does no I/O."""
+
+    def renew(self) -> None:
+        """Verify ownership and extend the lease. Do nothing if that was done very recently.
+
+        Raises:
+            Fenced: another owner has taken over the ledger.
+            LedgerUnavailable: ownership could not be verified; rebuild the core from `reopen`.
+        """
+
+    def prune(self, before_us: int, rows: int, held: Collection[int] | None = None) -> int:
+        """Delete old data and return the number of rows deleted.
+
+        This deletes up to `rows` outcomes that finished before `before_us`, with all their related rows, except those
+        in a retained batch or referenced by a step of a run. It also deletes runs that finished before that time,
+        expired idempotency keys and records, and unused shards.
+
+        `held` lists the shards that the core has in memory. If it is None, only the shards of deleted batches are
+        deleted. If it is given, a ledger may keep expired data for up to two more days in order to drop a whole day at
+        once, and then returns more than `rows`. While it prepares such a drop it returns `rows`, so that it is called
+        again.
+        """
+
+    def reads(self) -> Reads:
+        """Return a separate, read-only interface to the ledger."""
+
+    def close(self) -> None:
+        """Release the lock. Safe to call twice."""

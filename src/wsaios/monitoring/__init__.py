@@ -1,0 +1,1 @@
+"""Metrics, traces, alerts, anomaly detection and load tests."""

@@ -1,0 +1,135 @@
+"""Decide how many workers a lane gets: double them while an alert fires, and remove them slowly afterwards."""
+
+import math
+from collections import deque
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+import msgspec
+
+from wsaios.config.alerts import RULES, AlertsConfig, ScaleConfig
+from wsaios.kernel.views import about, amount
+from wsaios.monitoring.alerts.alerts import AlertLog
+from wsaios.monitoring.alerts.source import Condition, LaneSample, Sample
+
+_HEADROOM: Final = 0.7
+"""Scaling aims at this share of the utilisation threshold, so that a scale-in does not cause the next alert."""
+_SMOOTHED: Final = 0.1
+"""Utilisation is averaged over this share of `scale_in_s`, because a sample shows only one instant."""
+
+
+class PoolSize(NamedTuple):
+    """The workers that a lane has, and the numbers between which it may scale.
+
+    With `shared`, others start workers too, so the lane never scales below the size that it had before.
+    """
+
+    size: int
+    least: int
+    most: int
+    shared: bool = False
+
+
+class Scaled(msgspec.Struct):
+    """A lane that was scaled out to `size` workers, latest at `out_s` and for `alert`, and will return to `least`."""
+
+    size: int
+    least: int
+    alert: str
+    out_s: float
+    changed_s: float
+
+
+class Demand:
+    """The peak of a lane's smoothed utilisation over a period."""
+
+    def __init__(self, now_s: float) -> None:
+        self.since_s = now_s
+        self._peaks: deque[tuple[float, float]] = deque()
+
+    def peak(self, utilization: float, now_s: float, period_s: float) -> float:
+        """Record a sample, and return the peak of the last `period_s`."""
+        peaks = self._peaks
+        if peaks and period_s:
+            before_s, mean = peaks[-1]
+            utilization += (mean - utilization) * math.exp((before_s - now_s) / (period_s * _SMOOTHED))
+        while peaks and peaks[-1][1] <= utilization:
+            peaks.pop()
+        peaks.append((now_s, utilization))
+        while peaks[0][0] < now_s - period_s:
+            peaks.popleft()
+        return peaks[0][1]
+
+
+class Scaling:
+    """Keeps `scaled`, the wanted size of each lane that differs from its own, and records each change in `log`.
+
+    Scaling in follows the stabilisation window of Kubernetes' HorizontalPodAutoscaler: the peak of a whole period
+    decides.
+    """
+
+    def __init__(self, log: AlertLog, scaled: dict[str, Scaled]) -> None:
+        self.scaled = scaled
+        self._log = log
+        self._demand: dict[str, Demand] = {}
+
+    def step(
+        self, config: AlertsConfig, sample: Sample, pools: Mapping[str, PoolSize], conditions: Mapping[str, Condition]
+    ) -> None:
+        """Decide for each lane in `pools`. `conditions` are those of the firing alerts, by id."""
+        for lane in self.scaled.keys() - pools.keys():
+            self._scale_in(lane, 0, "scaling is no longer configured", sample.now_s)
+        for lane, pool in pools.items():
+            load, options = sample.lanes.get(lane, LaneSample(0, 0)), config.scale.get(lane, ScaleConfig())
+            if (scaled := self.scaled.get(lane)) is not None:
+                # The settings may have changed, or the previous leader had others.
+                scaled.least = max(scaled.least, pool.least) if pool.shared else pool.least
+                self._scale_in(lane, pool.most, "the maximum was lowered", sample.now_s)
+            target = max(0.01, config.rule("utilization", lane).above * _HEADROOM)
+            causes = [key for key, each in conditions.items() if each.name in RULES and each.subject == f"lane:{lane}"]
+            if not causes:
+                self._when_calm(lane, load.utilization / target, options, sample.now_s)
+                continue
+            self._demand.pop(lane, None)
+            # With free slots, tasks wait for something that more workers would not give them, such as a rate limit.
+            if load.utilization > target or (load.queued and not load.slots):
+                self._scale_out(lane, pool, options, causes[0], conditions[causes[0]].message, sample.now_s)
+
+    def applied(self, lane: str, now_s: float) -> None:
+        """Note that a lane has been given its wanted size. If that is its own size, nothing is left to undo."""
+        if self.scaled[lane].size <= self.scaled[lane].least:
+            del self.scaled[lane]
+            self._log.undo(now_s, lambda action: action.kind == "scale_out" and action.target == f"lane:{lane}")
+
+    def _scale_out(self, lane: str, pool: PoolSize, options: ScaleConfig, alert: str, cause: str, now_s: float) -> None:
+        before = self.scaled.get(lane)
+        if before is not None and now_s - before.changed_s < options.cooldown_s:
+            return
+        size = pool.size if before is None else before.size
+        wanted = min(pool.most, max(1, 2 * size))
+        if wanted > size:
+            least = before.least if before else size if pool.shared else pool.least
+            self.scaled[lane] = Scaled(wanted, least, alert, now_s, now_s)
+            self._log.record(alert, "scale_out", f"lane:{lane}", _change(size, wanted), cause, now_s)
+
+    def _when_calm(self, lane: str, needed: float, options: ScaleConfig, now_s: float) -> None:
+        """Scale in if the lane has `needed` only a share of its workers for a whole period."""
+        if lane not in self.scaled:
+            return
+        demand = self._demand.setdefault(lane, Demand(now_s))
+        peak = demand.peak(needed, now_s, options.scale_in_s)
+        if now_s - demand.since_s >= options.scale_in_s:
+            size = max(self.scaled[lane].least, math.ceil(round(self.scaled[lane].size * peak, 3)))
+            self._scale_in(lane, size, f"{amount(size, 'worker')} sufficed for {about(options.scale_in_s)}", now_s)
+
+    def _scale_in(self, lane: str, size: int, cause: str, now_s: float) -> None:
+        scaled = self.scaled[lane]
+        size = max(size, scaled.least)
+        if size < scaled.size:
+            self._log.record(scaled.alert, "scale_in", f"lane:{lane}", _change(scaled.size, size), cause, now_s)
+            scaled.size, scaled.changed_s = size, now_s
+            self._demand.pop(lane, None)
+
+
+def _change(before: int, after: int) -> str:
+    return f"from {before:,} to {amount(after, 'worker')}"

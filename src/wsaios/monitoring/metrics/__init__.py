@@ -1,0 +1,1 @@
+"""Prometheus metrics, which need the extra ``metrics``."""

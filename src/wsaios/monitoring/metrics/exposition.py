@@ -1,0 +1,127 @@
+"""Name the metrics, and write them in Prometheus's text format."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import accumulate
+from typing import Final, get_args
+
+from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.ports.telemetry import Gauges, HookCounts, LaneLoad
+from wsaios.kernel.ports.workers import WorkerState
+from wsaios.kernel.states import ENDED
+from wsaios.kernel.usage import BILLION
+from wsaios.monitoring.metrics.counts import BOUNDS_S, Counts, Histogram
+
+try:
+    from prometheus_client import PROCESS_COLLECTOR, CollectorRegistry, generate_latest
+    from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
+    from prometheus_client.registry import Collector
+except ModuleNotFoundError as error:
+    raise MissingExtra("prometheus-client, which metrics need,", "metrics") from error
+
+MEDIA_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
+NO_LANE: Final = "(none)"
+_BOUNDS: Final = (*(str(float(bound)) for bound in BOUNDS_S), "+Inf")
+
+
+def scheduler_text(
+    gauges: Gauges, counts: Counts, hooks: HookCounts | None = None, others: Iterable[Metric] = ()
+) -> bytes:
+    """Return the metrics of a scheduler."""
+    # `rate` misses the first increase of a series that does not start at 0.
+    for handler in gauges.handlers:
+        counts.label(handler)
+    for lane in gauges.lanes:
+        counts.waits.setdefault(lane, Histogram())
+    return _text([*_load(gauges), *_totals(counts), *_hooks(hooks or {}), *others])
+
+
+def worker_text(lane: str, load: LaneLoad, attempts: Mapping[str, int], *, connected: bool) -> bytes:
+    """Return the metrics of a worker. `attempts` counts the finished ones by outcome."""
+    heard = GaugeMetricFamily("wsaios_worker_connected", "1 while the worker hears a scheduler.", int(connected))
+    outcomes = CounterMetricFamily("wsaios_worker_attempts", "Attempts that finished.", labels=["lane", "outcome"])
+    for outcome, count in attempts.items():
+        outcomes.add_metric([lane, outcome], count)
+    return _text([*_slots({lane: load}), heard, outcomes])
+
+
+def mqtt_metrics(counts: Mapping[str, int], *, connected: bool) -> list[Metric]:
+    """Return the metrics of the MQTT subscriber. `counts` has the number of messages by outcome."""
+    messages = CounterMetricFamily("wsaios_mqtt_messages", "Messages from the MQTT broker.", labels=["outcome"])
+    for outcome, count in counts.items():
+        messages.add_metric([outcome], count)
+    return [messages, GaugeMetricFamily("wsaios_mqtt_connected", "1 while subscribed to the broker.", int(connected))]
+
+
+def _load(gauges: Gauges) -> Iterator[Metric]:
+    yield GaugeMetricFamily("wsaios_leader", "1 if this scheduler owns the ledger.", int(gauges.leader))
+    queued = {lane or NO_LANE: tasks for lane, tasks in gauges.queued.items()}
+    yield _by_lane("wsaios_queue_length", "Tasks that are ready and have not started.", queued)
+    yield from _slots(gauges.lanes)
+    workers = GaugeMetricFamily("wsaios_workers", "Workers of remote lanes.", labels=["lane", "state"])
+    for lane, views in gauges.workers.items():
+        for state in get_args(WorkerState):
+            workers.add_metric([lane, state], sum(each.state == state for each in views))
+    yield workers
+    yield _by_lane("wsaios_desired_replicas", "Workers that a lane which scales should have.", gauges.desired_replicas)
+
+
+def _slots(lanes: Mapping[str, LaneLoad]) -> Iterator[Metric]:
+    yield _by_lane("wsaios_slots", "Calls that can run at a time.", {name: each.slots for name, each in lanes.items()})
+    shares = {name: min(1, each.busy / each.slots) if each.slots else 0 for name, each in lanes.items()}
+    yield _by_lane("wsaios_consumer_utilization", "Share of the slots that hold a call, from 0 to 1.", shares)
+
+
+def _by_lane(name: str, meaning: str, values: Mapping[str, float]) -> Metric:
+    family = GaugeMetricFamily(name, meaning, labels=["lane"])
+    for lane, value in values.items():
+        family.add_metric([lane], value)
+    return family
+
+
+def _totals(counts: Counts) -> Iterator[Metric]:
+    outcomes = CounterMetricFamily("wsaios_tasks_finished", "Tasks that finished.", labels=["handler", "state"])
+    for handler, by_state in counts.outcomes.items():
+        for state in sorted(ENDED):
+            outcomes.add_metric([handler, state.word], by_state[state])
+    tokens = CounterMetricFamily("wsaios_tokens", "Tokens that calls used.", labels=["handler", "kind"])
+    cost = CounterMetricFamily("wsaios_cost", "Cost of calls, in the currency of the prices.", labels=["handler"])
+    for handler, spend in counts.spent.items():
+        other = max(0, spend.tokens - spend.input_tokens - spend.output_tokens)
+        for kind, amount in (("input", spend.input_tokens), ("output", spend.output_tokens), ("other", other)):
+            tokens.add_metric([handler, kind], amount)
+        cost.add_metric([handler], spend.nanocost / BILLION)
+    waits = HistogramMetricFamily(
+        "wsaios_message_latency_seconds", "Time from being ready to starting, for each attempt.", labels=["lane"]
+    )
+    for lane, histogram in counts.waits.items():
+        _add(waits, [lane], histogram)
+    commits = HistogramMetricFamily("wsaios_commit_duration_seconds", "Time that the ledger took for a commit.")
+    _add(commits, [], counts.commits)
+    yield from (outcomes, tokens, cost, waits, commits)
+
+
+def _hooks(counts: HookCounts) -> Iterator[Metric]:
+    events = CounterMetricFamily("wsaios_plugin_events", "Events for hooks.", labels=["plugin", "event", "outcome"])
+    for labels, count in counts.items():
+        events.add_metric(labels, count)
+    if counts:
+        yield events
+
+
+def _add(family: HistogramMetricFamily, labels: list[str], histogram: Histogram) -> None:
+    family.add_metric(labels, list(zip(_BOUNDS, accumulate(histogram.counts), strict=True)), histogram.sum_us / 1e6)
+
+
+class _Collected(Collector):
+    def __init__(self, families: list[Metric]) -> None:
+        self._families = families
+
+    def collect(self) -> Iterable[Metric]:
+        return self._families
+
+
+def _text(families: list[Metric]) -> bytes:
+    # Not the global registry: it belongs to the application, and a process may hold several schedulers.
+    registry = CollectorRegistry()
+    registry.register(_Collected([*families, *PROCESS_COLLECTOR.collect()]))
+    return generate_latest(registry)

@@ -1,0 +1,1 @@
+"""Connect the state machines of `wsaios.monitoring.alerts` to a running scheduler."""

@@ -1,0 +1,135 @@
+"""Take samples of a scheduler's load, at a cost that does not grow with the task rate."""
+
+from collections import Counter, defaultdict, deque
+from collections.abc import Sequence
+from itertools import accumulate
+from typing import Final
+
+from wsaios.bootstrap.wiring import Wiring
+from wsaios.kernel.ports.events import Closed, Effects
+from wsaios.kernel.ports.filters import ID_MAX
+from wsaios.kernel.states import State
+from wsaios.kernel.task import lane_of
+from wsaios.monitoring.alerts.canaries import Canaries
+from wsaios.monitoring.alerts.source import LaneSample, RunningTask, Sample, Source
+from wsaios.scheduler.core.core import Core
+
+_CALLS_PER_COMMIT: Final = 8
+"""Of a commit that starts more calls, only about this many are measured, and each stands for the others."""
+_KEPT: Final = 5000
+_PERCENTILE: Final = 0.95
+Queue = tuple[str, bool]
+"""A lane, and whether the tasks are above the bulk class."""
+
+
+class Sampler:
+    """The recorder that collects what samples need, while `active`."""
+
+    def __init__(self, wiring: Wiring, sources: Sequence[Source]) -> None:
+        self.active = False
+        self.canaries = Canaries()
+        self._wiring = wiring
+        self._sources = sources
+        self._waits: deque[tuple[Queue, int, int]] = deque(maxlen=_KEPT)
+        self._finished: deque[Closed] = deque(maxlen=_KEPT)
+        self._keeps_finished = False
+        self._commits = 0
+        self._blocked_us: dict[int, int] = {}
+        self._ready_us: dict[Queue, int] = {}
+
+    def begin(self) -> None:
+        """Start to collect, without what an earlier period as the leader left."""
+        self._waits.clear()
+        self._finished.clear()
+        self.active, self._ready_us = True, {}
+
+    def committed(self, effects: Effects, seconds: float | None) -> None:
+        """Record a commit."""
+        del seconds
+        core = self._wiring.loop.core
+        if not self.active or core is None:
+            return
+        if effects.works:
+            self._started(core, effects)
+        if effects.runs:
+            self.canaries.finished(effects.runs)
+        if self._keeps_finished:
+            self._finished.extend([Closed(each.outcome, b"", each.handler) for each in effects.closed[-_KEPT:]])
+
+    async def sample(self, core: Core) -> Sample:
+        """Return the current load. Raises `WsaiosError` if the ledger cannot be read."""
+        queued = await self._count(core)
+        now_us, slots = self._wiring.clock.now_us(), core.executor.slots
+        latency_s = self._latencies(queued, now_us)
+        lanes = {
+            lane: LaneSample(
+                slots.slots(lane),
+                slots.slots(lane) - slots.free(lane),
+                queued[lane, True] + queued[lane, False],
+                max(latency_s.get((lane, True), 0.0), latency_s.get((lane, False), 0.0)),
+                queued[lane, True],
+                latency_s.get((lane, True), 0.0),
+            )
+            for lane in core.executor.lanes
+        }
+        finished = list(self._finished)
+        self._finished.clear()
+        self._keeps_finished = any(source.reads_finished for source in self._sources)
+        running = _running(core) if any(source.reads_running for source in self._sources) else []
+        return Sample(now_us / 1e6, lanes, finished, running)
+
+    def _started(self, core: Core, effects: Effects) -> None:
+        self._commits += 1
+        table, stride = core.table, len(effects.works) // _CALLS_PER_COMMIT or 1
+        for work in effects.works[self._commits % stride :: stride]:
+            task = table.tasks.get(work.attempts[0].task)
+            if task is not None and task.state == State.RUNNING and len(history := task.body.history) > 1:
+                ready_us = max(history[-2][1], self._blocked_us.get(task.shard, 0))
+                queue = work.lane, table.shards[task.shard].grade > 0
+                self._waits.append((queue, history[-1][1] - ready_us, stride))
+
+    async def _count(self, core: Core) -> Counter[Queue]:
+        """Count the ready tasks that may start, and note which shards are paused or held."""
+        executor, now_us = core.executor, self._wiring.clock.now_us()
+        queued: Counter[Queue] = Counter()
+        in_ledger: dict[Queue, list[int]] = defaultdict(list)
+        self._blocked_us = {shard: at_us for shard, at_us in self._blocked_us.items() if shard in executor.windows}
+        for number, window in executor.windows.items():
+            # A remote lane without workers has not been assigned to its windows.
+            lane = window.lane or lane_of(window.shard, executor.handlers)
+            if window.parked == "seal" or not core.cycle.allows(window.shard, lane):
+                self._blocked_us[number] = now_us
+            elif window.complete:
+                queued[lane, window.shard.grade > 0] += window.ready(len(window))
+            else:
+                in_ledger[lane, window.shard.grade > 0].append(number)
+        for queue, shards in in_ledger.items():
+            queued[queue] += await self._wiring.reader.call(self._wiring.reads.ahead, shards, ID_MAX, ID_MAX, ID_MAX)
+        return queued
+
+    def _latencies(self, queued: Counter[Queue], now_us: int) -> dict[Queue, float]:
+        waits: dict[Queue, list[tuple[int, int]]] = defaultdict(list)
+        while self._waits:
+            queue, wait_us, weight = self._waits.popleft()
+            waits[queue].append((wait_us, weight))
+        ready_us = {queue: now_us - _percentile(each) for queue, each in waits.items()}
+        # Without this, a lane in which nothing starts would have no latency.
+        stalled = {queue: self._ready_us.get(queue, now_us) for queue in +queued}
+        ready_us = stalled | ready_us
+        self._ready_us = {queue: ready_us[queue] for queue in stalled}
+        return {queue: max(0, now_us - at_us) / 1e6 for queue, at_us in ready_us.items()}
+
+
+def _percentile(weighted: list[tuple[int, int]]) -> int:
+    weighted.sort()
+    totals = list(accumulate(weight for _, weight in weighted))
+    return next(value for (value, _), total in zip(weighted, totals, strict=True) if total >= _PERCENTILE * totals[-1])
+
+
+def _running(core: Core) -> list[RunningTask]:
+    slots, found = core.executor.slots, []
+    for number, fence in slots:
+        task, reservation = core.table.tasks.get(number), slots.reservation((number, fence))
+        if task is not None and reservation is not None and (task.state, task.fence) == (State.RUNNING, fence):
+            found.append(RunningTask(number, reservation.shard.handler, reservation.lane, task.body.history[-1][1]))
+    return found

@@ -1,0 +1,155 @@
+"""`Tracer`: gives attempts their trace context, and turns finished tasks, batches and runs into spans.
+
+Every decision and id follows from what the ledger stores, so a trace continues after a restart or on another scheduler.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.engine import Attempt, Work
+from wsaios.kernel.ports.events import Closed, Effects
+from wsaios.kernel.ports.span import Attributes, Emit, Span
+from wsaios.kernel.run import Run, RunState
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, Body, Flag, Task
+from wsaios.kernel.trace import TraceContext, new_trace, parse_traceparent
+from wsaios.monitoring.traces.histories import attempt_span, task_spans
+
+MAX_ROWS: Final = 100
+"""About how many rows of a batch, or items of a step, get spans."""
+_MASK: Final = (1 << 64) - 1
+_GOLDEN: Final = 0x9E3779B97F4A7C15
+"""Multiplying by this spreads consecutive ids evenly over 64 bits."""
+_REMEMBERED: Final = 10_000
+
+
+class _BatchTrace(NamedTuple):
+    """The span of a batch and its parent. Every `stride`-th row gets spans; the others run in `unsampled`."""
+
+    parent: TraceContext
+    span: TraceContext
+    stride: int
+    unsampled: str
+
+
+class Tracer:
+    """Records the traces of one scheduler.
+
+    Args:
+        ratio: The share of work without a ``traceparent`` that starts a trace.
+        task_of: Returns an unfinished task that is in memory. `batch_of` does the same for a batch.
+    """
+
+    def __init__(
+        self, emit: Emit, ratio: float, task_of: Callable[[int], Task | None], batch_of: Callable[[int], Batch | None]
+    ) -> None:
+        self._emit = emit
+        self._bound = int(ratio * (_MASK + 1))
+        self._task_of = task_of
+        self._batch_of = batch_of
+        self._batches: dict[int, _BatchTrace | None] = {}
+
+    def dispatching(self, works: Sequence[Work]) -> None:
+        """Replace the ``traceparent`` of each traced attempt with that of its own span."""
+        number, batch = 0, None
+        for work in works:
+            for attempt in work.attempts:
+                if not attempt.batch:
+                    task = self._task_of(attempt.task)
+                    if task is not None and (parent := self._parent(task.id, task.body)) is not None:
+                        _enter(attempt, parent)
+                    continue
+                if attempt.batch != number:
+                    number, batch = attempt.batch, self._batch(attempt.batch, attempt.traceparent, ())
+                if batch is not None and attempt.task % batch.stride:
+                    attempt.traceparent = batch.unsampled
+                elif batch is not None:
+                    _enter(attempt, batch.span)
+
+    def committed(self, effects: Effects, seconds: float | None) -> None:  # noqa: ARG002  # part of `Recorder`
+        """Emit the spans of the work that a commit finished."""
+        number, batch = 0, None
+        for closed in effects.closed:
+            outcome, shard = closed.outcome, closed.shard
+            if shard is None or not shard.batch:
+                parent = self._parent(outcome.id, outcome.body)
+            else:
+                if shard.batch != number:
+                    number = shard.batch
+                    batch = self._batch(number, outcome.body.traceparent, effects.commit.batches)
+                parent = None if batch is None or outcome.id % batch.stride else batch.span
+            if parent is not None and parent.sampled:
+                for span in task_spans(closed, parent):
+                    self._emit(span)
+        for ended in effects.batches:
+            self._batch_ended(ended, effects.closed, effects.commit.now_us)
+        for run in effects.runs:
+            self._run_ended(run, effects.run_traces.get(run.id))
+
+    def _start(self, number: int, created_us: int, traceparent: str | None) -> TraceContext | None:
+        """Return the caller's span, or else a new trace if this id is sampled."""
+        if traceparent is not None and (caller := parse_traceparent(traceparent)) is not None:
+            return caller
+        # The time tells apart equal ids of different ledgers.
+        return new_trace(f"{number} {created_us}") if number * _GOLDEN & _MASK < self._bound else None
+
+    def _parent(self, task: int, body: Body) -> TraceContext | None:
+        if body.step is None:
+            if body.traceparent is None and task * _GOLDEN & _MASK >= self._bound:
+                return None
+            return self._start(task, body.accepted_us, body.traceparent)
+        run, _, item = body.step
+        start = self._start(run, body.accepted_us - body.elapsed_us, body.traceparent)
+        return start and start.child(f"run {run}")._replace(sampled=start.sampled and item < MAX_ROWS)
+
+    def _batch(self, number: int, traceparent: str | None, changed: Sequence[Batch]) -> _BatchTrace | None:
+        if number not in self._batches:
+            batch = self._batch_of(number) or next((each for each in changed if each.id == number), None)
+            if batch is None:
+                return None
+            if len(self._batches) >= _REMEMBERED:
+                self._batches.clear()
+            parent = self._start(number, batch.created_us, traceparent)
+            self._batches[number] = None
+            if parent is not None and parent.sampled:
+                span, stride = parent.child(f"batch {number}"), max(1, -(-batch.rows // MAX_ROWS))
+                self._batches[number] = _BatchTrace(parent, span, stride, span._replace(sampled=False).traceparent)
+        return self._batches[number]
+
+    def _batch_ended(self, batch: Batch, closed: Sequence[Closed], now_us: int) -> None:
+        found = self._batches.pop(batch.id, None)
+        rows = (each for each in closed if each.shard is not None and each.shard.batch == batch.id)
+        # After a replay the batch ends again, but its span has been sent.
+        if found is None or any(each.outcome.body.flags & Flag.REPLAYED for each in rows):
+            return
+        attributes: Attributes = {
+            "wsaios.batch.id": encode(batch.id, "batch"),
+            "wsaios.tenant": batch.tenant,
+            "wsaios.batch.rows": batch.rows,
+            **{f"wsaios.batch.{State(state).word}": count for state, count in batch.ended.items()},
+        }
+        error = "RowsFailed" if batch.ended.get(State.FAILED) or batch.ended.get(State.LOST) else None
+        self._emit(
+            Span(f"batch {batch.handler}", found.span, found.parent, batch.created_us, now_us, attributes, error)
+        )
+
+    def _run_ended(self, run: Run, traceparent: str | None) -> None:
+        parent = self._start(run.id, run.created_us, traceparent)
+        if parent is None or not parent.sampled:
+            return
+        attributes: Attributes = {
+            "wsaios.run.id": encode(run.id, "run"),
+            "wsaios.tenant": run.tenant,
+            "wsaios.state": RunState(run.state).word,
+        }
+        name, span, start_us = f"workflow {run.name}", parent.child(f"run {run.id}"), run.created_us
+        if run.tries:
+            # The run's span was sent when it first ended. This one only marks the end of the retry.
+            name, parent, span, start_us = "retry", span, parent.child(f"run {run.id} {run.tries}"), run.ended_us
+        error = run.failure.kind if run.failure and run.state == RunState.FAILED else None
+        self._emit(Span(name, span, parent, start_us, run.ended_us, attributes, error))
+
+
+def _enter(attempt: Attempt, parent: TraceContext) -> None:
+    attempt.traceparent = attempt_span(parent, attempt.task, attempt.fence).traceparent

@@ -1,0 +1,365 @@
+"""Routing of requests to the scheduler's service."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from itertools import count
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.events import Closed
+from wsaios.kernel.ports.filters import BatchFilter, TaskFilter
+from wsaios.kernel.rollout import Rollout
+from wsaios.kernel.task import DEFAULT_TENANT, Batch, BatchState
+from wsaios.kernel.views import BatchView, RowResult, RunView, Status
+from wsaios.scheduler.api.requests import (
+    MAX_NUMBER,
+    A,
+    ActOn,
+    AddGoal,
+    ApplyConfig,
+    BatchAbort,
+    BatchEnd,
+    BatchFind,
+    BatchOpen,
+    BatchRelease,
+    BatchResults,
+    BatchRows,
+    BatchSeal,
+    BatchStatusOf,
+    CallComponent,
+    DeclareTrigger,
+    DrainWorker,
+    EmitEvent,
+    Flush,
+    FollowEnd,
+    FollowNext,
+    FollowOpen,
+    GetRecords,
+    GetUsage,
+    GoalAct,
+    GoalCycles,
+    HistoryOf,
+    LimitBy,
+    ListAlerts,
+    ListBatches,
+    ListConfigVersions,
+    ListGoals,
+    ListPublished,
+    ListRuns,
+    ListTasks,
+    ListTriggers,
+    ListWorkers,
+    LockAct,
+    OrderBy,
+    OverviewOf,
+    PublishedOf,
+    PublishOn,
+    PutRecords,
+    Ranges,
+    Request,
+    ResultOf,
+    RolloutOf,
+    RouteOn,
+    RunDefinition,
+    RunEnd,
+    RunResult,
+    RunStart,
+    RunStatus,
+    RunSteps,
+    ScanRecords,
+    SignalOn,
+    StartRollout,
+    StateHistory,
+    StatusOf,
+    SubmitOne,
+    TimedWait,
+    TriggerAct,
+    WhyOf,
+)
+from wsaios.scheduler.api.streams import BatchFeed, CompletionStream, arguments_of
+from wsaios.scheduler.planning.calls import check_integer, check_name
+from wsaios.scheduler.service.alerts import list_alerts
+from wsaios.scheduler.service.batch_results import results_page
+from wsaios.scheduler.service.service import Service
+from wsaios.scheduler.service.usage import usage_rows
+from wsaios.scheduler.service.wait import result_of
+from wsaios.scheduler.service.workflows import ClientToken
+
+OPEN_AT_ONCE: Final = 256
+_MAX_LIST: Final = 1000
+_MAX_PAGE: Final = 10_000
+_MAX_FOLLOWED: Final = 100_000_000
+S = TypeVar("S", BatchFeed, CompletionStream)
+
+
+class Dispatcher:
+    """Answers the requests of one connection, and holds its open batch uploads and completion streams.
+
+    Every request is validated here or by the service, so a bad request cannot harm the scheduler.
+    """
+
+    def __init__(self, service: Service) -> None:
+        self._service = service
+        inspector = service.inspector
+        self._feeds: dict[int, BatchFeed] = {}
+        self._streams: dict[int, CompletionStream] = {}
+        self._handles = count(1)
+        self._routes: dict[type, Callable[[Any], Awaitable[Any]]] = {
+            SubmitOne: self._submit,
+            BatchOpen: self._batch_open,
+            BatchRows: lambda request: _open_stream(self._feeds, request.handle).add(request.rows),
+            BatchSeal: self._batch_seal,
+            BatchAbort: self._batch_abort,
+            BatchRelease: lambda request: service.control.release(request.batch),
+            BatchFind: lambda request: service.batch_by_key(request.key),
+            ResultOf: self.wait,
+            StatusOf: lambda request: inspector.status(request.task),
+            HistoryOf: lambda request: inspector.history(request.task),
+            WhyOf: lambda request: inspector.why(request.task),
+            ActOn: self._act,
+            RunStart: self._run_start,
+            PublishOn: self._publish,
+            RouteOn: lambda request: service.workflows.versions.route(request.name, request.shares),
+            ListPublished: lambda _: service.workflows.versions.all_published(),
+            PublishedOf: lambda request: service.workflows.versions.published(request.name),
+            StartRollout: self._rollout,
+            RolloutOf: lambda request: service.rollouts.status(request.name),
+            ApplyConfig: lambda each: service.configs.apply(msgspec.json.decode(each.document), each.who, each.note),
+            ListConfigVersions: lambda request: service.configs.versions(request.before, request.limit),
+            RunEnd: self.wait,
+            RunResult: self.wait,
+            RunStatus: lambda request: service.workflows.view(request.run),
+            RunSteps: lambda request: service.workflows.steps(request.run),
+            RunDefinition: self._definition,
+            ListRuns: self._runs,
+            SignalOn: lambda request: service.workflows.signal(
+                request.event,
+                request.data,
+                run=request.run,
+                step=request.step,
+                sent=ClientToken(request.token, request.again),
+                tenant=request.tenant,
+            ),
+            OrderBy: lambda request: service.settings.order_by(request.policy, fair_share=request.fair_share),
+            LimitBy: lambda request: service.settings.limit(request.limits),
+            BatchStatusOf: lambda request: inspector.batch(request.batch),
+            BatchResults: self._batch_results,
+            BatchEnd: self.wait,
+            FollowOpen: self._follow_open,
+            FollowNext: self._follow_next,
+            FollowEnd: self._follow_end,
+            ListBatches: self._batches,
+            ListTasks: self._tasks,
+            GetUsage: lambda request: usage_rows(
+                service.records, request.by, request.tenant, request.batch, request.since
+            ),
+            OverviewOf: lambda request: inspector.overview(
+                _filter("tenant", request.tenant), live_only=request.live_only, sized=request.sized
+            ),
+            ListAlerts: lambda request: list_alerts(service.records, request.limit),
+            ListWorkers: lambda _: service.workers.list(),
+            DrainWorker: lambda request: service.workers.drain(request.worker),
+            Flush: lambda _: service.control.flush(),
+            DeclareTrigger: lambda request: service.triggers.put(request.spec),
+            TriggerAct: lambda request: service.triggers.act(request.verb, request.name),
+            ListTriggers: lambda request: service.triggers.views(request.name),
+            CallComponent: lambda request: service.component_calls.call(request.call),
+            StateHistory: self._state_history,
+            AddGoal: lambda request: service.goals.add(
+                request.desc, request.priority, request.cadence_s, request.tenant, request.options
+            ),
+            GoalAct: lambda request: service.goals.act(request.verb, request.goal, request.reason),
+            ListGoals: lambda request: service.goals.views(request.goal, request.tenant),
+            GoalCycles: lambda request: service.goals.cycles(request.goal, request.before, request.limit),
+            LockAct: lambda request: service.locks.act(
+                request.verb, request.tenant or DEFAULT_TENANT, request.name, request.holder, request.lease_s
+            ),
+            PutRecords: lambda request: service.records.write(request.edits),
+            GetRecords: lambda request: service.records.get(request.collection, request.keys),
+            ScanRecords: lambda request: service.records.scan(
+                request.collection, request.prefix, request.after, request.limit, descending=request.descending
+            ),
+            EmitEvent: lambda request: service.triggers.emit(
+                request.name, request.data, request.token, again=request.again, tenant=request.tenant
+            ),
+        }
+
+    async def ask(self, request: Request[A]) -> A:
+        """Execute a request and return its answer.
+
+        Raises:
+            WsaiosError: the service refused the operation or failed.
+        """
+        answer: A = await self._routes[type(request)](request)
+        return answer
+
+    async def wait(self, request: TimedWait, timeout_s: float | None = None) -> Any:
+        """Answer a request that waits for work to finish.
+
+        Raises:
+            TimeoutError: the work has not finished within `timeout_s`.
+        """
+        service = self._service
+        if isinstance(request, ResultOf):
+            return result_of(await service.waits.ended(request.task, timeout_s))
+        if isinstance(request, BatchEnd):
+            return await service.waits.batch_end(request.batch, timeout_s)
+        if isinstance(request, RunEnd):
+            return await service.workflows.ended(request.run, timeout_s)
+        return msgspec.json.encode(await service.workflows.result(request.run, timeout_s))
+
+    def quick(self, request: Request[Any]) -> "tuple[asyncio.Future[Any], Callable[[Any], Any]] | None":
+        """Start a submit or a result request without the cost of a coroutine.
+
+        Returns:
+            A future and a function that converts its result into the answer, or None for any other request. If the
+            function returns None, the caller must fall back to `ask`.
+
+        Raises:
+            WsaiosError: the service refused the operation or failed.
+        """
+        if type(request) is SubmitOne:
+            return self._start_submit(request), _first
+        if type(request) is ResultOf:
+            return self._service.waits.end_soon(request.task), _result_of
+        return None
+
+    def close(self) -> None:
+        """Abort the batch uploads that are not sealed, and stop all completion streams."""
+        streams: list[BatchFeed | CompletionStream] = [*self._feeds.values(), *self._streams.values()]
+        for stream in streams:
+            stream.stop()
+        self._feeds.clear()
+        self._streams.clear()
+
+    async def _submit(self, request: SubmitOne) -> int:
+        return (await self._start_submit(request))[0]
+
+    def _start_submit(self, request: SubmitOne) -> "asyncio.Future[list[int]]":
+        sent = ClientToken(request.token, request.again)
+        return self._service.submissions.submitted(
+            request.handler, arguments_of(request.arguments), request.options, sent
+        )
+
+    async def _batch_open(self, request: BatchOpen) -> int:
+        service = self._service
+        meta: Any = checked(request.meta, "meta")
+        handle = self._new_handle(self._feeds)
+        self._feeds[handle] = BatchFeed(
+            lambda rows: service.submissions.submit_many(
+                request.handler, rows, request.options, keep=request.keep, key=request.key or None, meta=meta
+            )
+        )
+        return handle
+
+    async def _batch_seal(self, request: BatchSeal) -> Batch:
+        sealed = await _open_stream(self._feeds, request.handle).seal()
+        self._feeds.pop(request.handle, None)
+        return sealed
+
+    async def _batch_abort(self, request: BatchAbort) -> None:
+        feed = self._feeds.pop(request.handle, None)
+        if feed is not None:
+            await feed.abort()
+
+    async def _batch_results(self, request: BatchResults) -> list[RowResult]:
+        limit = check_integer("limit", request.limit, 1, _MAX_LIST)
+        return await results_page(self._service.waits, await self._service.batch(request.batch), request.after, limit)
+
+    async def _act(self, request: ActOn) -> str | int:
+        check_integer("number", request.scope.number, 0, MAX_NUMBER)
+        return await self._service.control.act(request.verb, request.scope, request.reason)
+
+    async def _run_start(self, request: RunStart) -> int:
+        service, arguments, sent = (
+            self._service.workflows,
+            arguments_of(request.input),
+            ClientToken(request.token, request.again),
+        )
+        if not request.definition:
+            return await service.start_named(request.name, arguments, request.options, sent)
+        plan = await asyncio.to_thread(service.check, request.definition)
+        return await service.start(plan, arguments, request.options, sent)
+
+    async def _publish(self, request: PublishOn) -> int:
+        plan = await asyncio.to_thread(self._service.workflows.check, request.definition)
+        return await self._service.workflows.versions.publish(plan, request.note, request.who)
+
+    async def _rollout(self, request: StartRollout) -> Rollout:
+        plan = await asyncio.to_thread(self._service.workflows.check, request.definition)
+        return await self._service.rollouts.start(plan, request.options, request.note, request.who)
+
+    async def _state_history(self, request: StateHistory) -> bytes:
+        return msgspec.json.encode(await self._service.component_calls.history(request.key))
+
+    async def _definition(self, request: RunDefinition) -> bytes:
+        return (await self._service.workflows.plan(request.version)).content
+
+    async def _runs(self, request: ListRuns) -> list[RunView]:
+        return await self._service.workflows.runs(
+            request.states,
+            request.before,
+            check_integer("limit", request.limit, 1, _MAX_LIST),
+            _filter("tenant", request.tenant),
+            _filter("workflow", request.workflow),
+        )
+
+    async def _follow_open(self, request: FollowOpen) -> int:
+        if sum(length for _, length in request.ranges) > _MAX_FOLLOWED:
+            raise InvalidInput("ranges", f"at most {_MAX_FOLLOWED} tasks can be followed at once")
+        handle = self._new_handle(self._streams)
+        self._streams[handle] = CompletionStream(self._service.waits.ended_of(request.ranges))
+        return handle
+
+    async def _follow_next(self, request: FollowNext) -> Ranges:
+        return await _open_stream(self._streams, request.handle).next(check_integer("most", request.most, 1, _MAX_PAGE))
+
+    async def _follow_end(self, request: FollowEnd) -> None:
+        stream = self._streams.pop(request.handle, None)
+        if stream is not None:
+            stream.stop()
+
+    async def _batches(self, request: ListBatches) -> list[BatchView]:
+        known = {state.name.lower(): int(state) for state in BatchState}
+        for word in request.states:
+            if word not in known:
+                raise InvalidInput("states", f"unknown batch state {word!r:.80}; the states are {', '.join(known)}")
+        tenant, handler = _filter("tenant", request.tenant), _filter("handler", request.handler)
+        where = BatchFilter(
+            request.before or MAX_NUMBER, tenant, handler, tuple(map(known.__getitem__, request.states))
+        )
+        return await self._service.inspector.batches(check_integer("limit", request.limit, 1, _MAX_LIST), where)
+
+    async def _tasks(self, request: ListTasks) -> list[Status]:
+        limit = check_integer("limit", request.limit, 1, _MAX_LIST)
+        tenant, handler = _filter("tenant", request.tenant), _filter("handler", request.handler)
+        where = TaskFilter(tuple(request.states), tenant, request.batch, handler, request.newest_first)
+        return await self._service.inspector.tasks(where, request.after, limit)
+
+    def _new_handle(self, streams: dict[int, S]) -> int:
+        if len(streams) >= OPEN_AT_ONCE:
+            reason = f"at most {OPEN_AT_ONCE} batch uploads and as many completion streams can be open at once"
+            raise InvalidInput("connection", reason)
+        return next(self._handles)
+
+
+def _open_stream(streams: dict[int, S], handle: int) -> S:
+    stream = streams.get(handle)
+    if stream is None:
+        raise InvalidInput("handle", f"{handle} is not open on this connection")
+    return stream
+
+
+def _filter(field: str, name: str) -> str:
+    return name and check_name(field, name)
+
+
+def _first(ids: list[int]) -> int:
+    return ids[0]
+
+
+def _result_of(closed: Closed | None) -> bytes | None:
+    return None if closed is None else result_of(closed)

@@ -1,0 +1,660 @@
+"""The operations that a client can request, one class each."""
+
+from datetime import date
+from enum import Enum, auto
+from functools import reduce
+from operator import or_
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Generic, Literal, Protocol, Self, TypeVar
+
+import msgspec
+
+from wsaios.kernel.alert import AlertList
+from wsaios.kernel.config_version import ConfigVersion
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import GoalVerb, GoalView
+from wsaios.kernel.limit import Limit, LimitView
+from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.events import Scope, Verb
+from wsaios.kernel.ports.workers import WorkerList, WorkerView
+from wsaios.kernel.record import Record, RecordChange
+from wsaios.kernel.rollout import Rollout, RolloutOptions
+from wsaios.kernel.run import Published
+from wsaios.kernel.task import Batch
+from wsaios.kernel.trigger import TriggerSpec, TriggerVerb, TriggerView
+from wsaios.kernel.usage import UsageRow
+from wsaios.kernel.views import BatchView, Overview, RowResult, RunView, Status, StepView, Transition, Why
+
+A = TypeVar("A")
+MAX_NUMBER: Final = (1 << 63) - 1
+Number = Annotated[int, msgspec.Meta(ge=0, le=MAX_NUMBER)]
+Token = Annotated[str, msgspec.Meta(max_length=200)]
+"""A string that the client generates.
+
+Strings that users supply have no length limit here: the server cannot answer a request that fails to decode.
+"""
+Ranges = list[tuple[Number, Number]]
+
+
+class AnsweredBy(Enum):
+    """Who answers a request on a PostgreSQL ledger. On SQLite a running owner answers every request."""
+
+    LEDGER = auto()
+    """The client itself, by querying the ledger."""
+    OWNER = auto()
+    """The owner. If there is none, the client takes temporary ownership."""
+    OWNER_OR_LEDGER = auto()
+    """The owner, which knows more, if it answers in time; otherwise the client, from the ledger."""
+    INTAKE = auto()
+    """The client, by writing the work to the intake table."""
+
+
+Changes = Literal["", "tasks", "runs"]
+"""The kind of existing work that a request changes; empty for none."""
+
+
+class Request(msgspec.Struct, Generic[A], frozen=True, array_like=True):
+    """One operation, with an answer of type `A`. Ids are integers.
+
+    A request declares how transports must treat it, usually by deriving from `Read`, `Wait` or `Write`. Fields are
+    sent by position, so add new ones at the end, with a default.
+
+    Attributes:
+        answered_by: who answers on a PostgreSQL ledger. It has no default, so that no write is mistaken for a read.
+        writes: it needs the scheduler core, so without an owner the client takes the ledger's lock.
+        waits: the answer may take as long as the work does.
+        creates_ledger: it creates a ledger that does not exist yet.
+        deduplicated: it has the fields `token` and `again`. With `again`, a token that was already accepted returns
+            the first answer instead of repeating the operation.
+        prechecked: its fields were validated when it was built, so encoding skips the type check.
+    """
+
+    answered_by: ClassVar[AnsweredBy]
+    writes: ClassVar[bool] = False
+    waits: ClassVar[bool] = False
+    creates_ledger: ClassVar[bool] = False
+    deduplicated: ClassVar[bool] = False
+    prechecked: ClassVar[bool] = False
+
+    def may_create_ledger(self) -> bool:
+        """Return whether this request creates a ledger that does not exist yet."""
+        return self.creates_ledger
+
+    def may_resend(self) -> bool:
+        """Return whether it is safe to send this request again after its answer was lost."""
+        return True
+
+    def resent(self) -> Self:
+        """Return the request to send after an attempt whose answer may have been lost."""
+        return msgspec.structs.replace(self, again=True) if self.deduplicated else self
+
+    def changes(self) -> Changes:
+        """Return the kind of existing work that it changes, which a temporary owner must load first."""
+        return ""
+
+    def inspects(self) -> int:
+        """Return the id of the task that the owner must admit from the intake before it answers, or 0."""
+        return 0
+
+
+class Read(Request[A], frozen=True):
+    """A request that any process can answer from the ledger."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.LEDGER
+
+
+class Wait(Read[A], frozen=True):
+    """A read that is answered when some work has finished."""
+
+    waits: ClassVar[bool] = True
+
+
+class Write(Request[A], frozen=True):
+    """A request that needs the scheduler core."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+    writes: ClassVar[bool] = True
+
+
+class SubmitOne(Write[int], frozen=True, tag="submit"):
+    """Submit a task and return its id. `arguments` is a JSON object.
+
+    With `again`, a token that was already accepted returns the id of the original task.
+    """
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
+    prechecked: ClassVar[bool] = True
+    creates_ledger: ClassVar[bool] = True
+    deduplicated: ClassVar[bool] = True
+    handler: str
+    arguments: bytes
+    options: dict[str, Any]
+    token: Token
+    again: bool = False
+
+
+class BatchOpen(Write[int], frozen=True, tag="batch_open"):
+    """Open a batch upload on this connection and return its handle.
+
+    Closing the connection aborts the upload. `key` identifies the batch for `BatchFind`.
+    """
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
+    creates_ledger: ClassVar[bool] = True
+    handler: str
+    options: dict[str, Any]
+    keep: bool
+    meta: dict[str, Any]
+    key: Token
+
+
+class BatchRows(Request[None], frozen=True, tag="batch_rows"):
+    """Add rows, each a JSON object, to an upload. The answer comes when there is room for more rows."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
+    prechecked: ClassVar[bool] = True
+    handle: Number
+    rows: list[bytes]
+
+
+class BatchSeal(Request[Batch], frozen=True, tag="batch_seal"):
+    """Complete an upload and return the accepted batch."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
+    handle: Number
+
+
+class BatchAbort(Request[None], frozen=True, tag="batch_abort"):
+    """Abort an upload and discard its rows."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
+    handle: Number
+
+
+class BatchFind(Read[Batch | None], frozen=True, tag="batch_find"):
+    """Return the batch that was opened with this key, or None if there is none or it was aborted."""
+
+    key: Token
+
+
+class BatchRelease(Write[None], frozen=True, tag="batch_release"):
+    """Let a batch that was opened with `keep` be pruned like any other."""
+
+    batch: Number
+
+
+class ResultOf(Wait[bytes], frozen=True, tag="result"):
+    """Wait for a task to finish and return its result as JSON."""
+
+    prechecked: ClassVar[bool] = True
+    task: Number
+
+
+class StatusOf(Read[Status], frozen=True, tag="status"):
+    """Return the status of a task."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
+    task: Number
+
+    def inspects(self) -> int:
+        """Return the task's id."""
+        return self.task
+
+
+class HistoryOf(Read[list[Transition]], frozen=True, tag="history"):
+    """Return all state transitions of a task."""
+
+    task: Number
+
+
+class WhyOf(Read[Why], frozen=True, tag="why"):
+    """Explain what a task is waiting for."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
+    task: Number
+
+    def inspects(self) -> int:
+        """Return the task's id."""
+        return self.task
+
+
+class ActOn(Write[str | int], frozen=True, tag="act"):
+    """Cancel, pause, resume or replay work. Return the state's name for a single task, otherwise a count."""
+
+    verb: Verb
+    scope: Scope
+    reason: str
+
+    def may_resend(self) -> bool:
+        """Return False for a replay: a second one would rerun what has failed again since the first."""
+        return self.verb != "replay"
+
+    def changes(self) -> Changes:
+        """Return which kind of existing work the scope covers."""
+        if self.verb in {"pause", "resume"} and self.scope.kind == "all":
+            # Pausing everything sets one flag, which also covers later work.
+            return ""
+        return "runs" if self.scope.kind == "run" else "tasks"
+
+
+class RunStart(Write[int], frozen=True, tag="run_start"):
+    """Start a workflow run and return its id.
+
+    Attributes:
+        definition: the workflow as canonical JSON; empty to run the one published under `name`.
+        input: a JSON object.
+    """
+
+    creates_ledger: ClassVar[bool] = True
+    deduplicated: ClassVar[bool] = True
+    definition: bytes
+    input: bytes
+    options: dict[str, Any]
+    token: Token
+    again: bool = False
+    name: str = ""
+
+
+class PublishOn(Write[int], frozen=True, tag="publish"):
+    """Publish a definition as the current version of its workflow name, and return its version number."""
+
+    creates_ledger: ClassVar[bool] = True
+    definition: bytes
+    note: str
+    who: str
+
+
+class RouteOn(Write[Published], frozen=True, tag="route"):
+    """Split new runs of a workflow between its versions. `shares` maps version numbers to percentages."""
+
+    creates_ledger: ClassVar[bool] = True
+    name: str
+    shares: dict[Number, Number]
+
+
+class PublishedOf(Read[Published], frozen=True, tag="published"):
+    """Return the published versions of a workflow name."""
+
+    name: str
+
+
+class ListPublished(Read[list[Published]], frozen=True, tag="all_published"):
+    """Return every published workflow, ordered by name."""
+
+
+class StartRollout(Write[Rollout], frozen=True, tag="rollout"):
+    """Start the staged rollout of a definition, which is canonical JSON."""
+
+    definition: bytes
+    options: RolloutOptions
+    note: str
+    who: str
+
+
+class RolloutOf(Read[Rollout | None], frozen=True, tag="rollout_of"):
+    """Return the latest rollout of a workflow."""
+
+    name: str
+
+
+class RunEnd(Wait[RunView], frozen=True, tag="run_end"):
+    """Wait for a run to finish and return its status."""
+
+    run: Number
+
+
+class RunResult(Wait[bytes], frozen=True, tag="run_result"):
+    """Wait for a run to finish and return its output as JSON."""
+
+    run: Number
+
+
+class RunStatus(Read[RunView], frozen=True, tag="run_status"):
+    """Return the status of a run."""
+
+    run: Number
+
+
+class RunSteps(Read[list[StepView]], frozen=True, tag="run_steps"):
+    """Return the status of every step of a run."""
+
+    run: Number
+
+
+class RunDefinition(Read[bytes], frozen=True, tag="run_definition"):
+    """Return the canonical JSON of a workflow version that a run uses."""
+
+    version: str
+
+
+class ListRuns(Read[list[RunView]], frozen=True, tag="runs"):
+    """List runs, newest first, in one of `states` (empty: any state) and with an id below `before` (0: any id).
+
+    `tenant` and `workflow` match any value if they are empty.
+    """
+
+    states: list[str]
+    before: Number
+    limit: int
+    tenant: str = ""
+    workflow: str = ""
+
+
+class SignalOn(Write[int], frozen=True, tag="signal"):
+    """Deliver an event to the steps that wait for it, and return how many accepted it.
+
+    `run`, `step` and `tenant` narrow the recipients; 0 and the empty string match any.
+    """
+
+    deduplicated: ClassVar[bool] = True
+    event: str
+    data: Any
+    run: Number = 0
+    step: str = ""
+    token: Token = ""
+    again: bool = False
+    tenant: str = ""
+
+    def changes(self) -> Changes:
+        """Return ``"runs"``: a signal advances the runs that wait for it."""
+        return "runs"
+
+
+class OrderBy(Write[Ordering], frozen=True, tag="order_by"):
+    """Set the ordering policy and fair sharing, and return the ordering in effect. None leaves a setting unchanged."""
+
+    policy: str | AnyPolicy | None = None
+    fair_share: bool | FairShare | None = None
+
+
+class LimitBy(Write[list[LimitView]], frozen=True, tag="limit"):
+    """Set these limits and return all limits in effect."""
+
+    limits: list[Limit] = []
+
+    def may_create_ledger(self) -> bool:
+        """Return whether there is a limit to store."""
+        return any(limit.bounds for limit in self.limits)
+
+
+class ApplyConfig(Write[ConfigVersion], frozen=True, tag="config_apply"):
+    """Put a configuration into force. `document` has its tables as JSON, without secrets."""
+
+    document: bytes
+    who: str
+    note: str
+
+
+class ListConfigVersions(Read[list[ConfigVersion]], frozen=True, tag="config_versions"):
+    """List the versions of the configuration with a number below `before` (0: any), newest first."""
+
+    before: Number
+    limit: int
+
+
+class BatchStatusOf(Read[BatchView], frozen=True, tag="batch_status"):
+    """Return the status of a batch."""
+
+    batch: Number
+
+
+class BatchResults(Read[list[RowResult]], frozen=True, tag="batch_results"):
+    """Return up to `limit` rows of a batch that follow the first `after`, in input order; none after the last row."""
+
+    batch: Number
+    after: Number
+    limit: int
+
+
+class BatchEnd(Wait[BatchView], frozen=True, tag="batch_end"):
+    """Wait for all rows of a batch to finish and return its status."""
+
+    batch: Number
+
+
+class FollowOpen(Read[int], frozen=True, tag="follow_open"):
+    """Open a completion stream for the tasks in these (first id, length) ranges, and return its handle."""
+
+    ranges: Ranges
+
+
+class FollowNext(Wait[Ranges], frozen=True, tag="follow_next"):
+    """Wait for the next page of a completion stream: 1 to `most` (id, state) pairs, or none at the end."""
+
+    prechecked: ClassVar[bool] = True
+    handle: Number
+    most: int
+
+
+class FollowEnd(Read[None], frozen=True, tag="follow_end"):
+    """Close a completion stream."""
+
+    handle: Number
+
+
+class ListBatches(Read[list[BatchView]], frozen=True, tag="batches"):
+    """List batches, newest first, with an id below `before`. A filter that is empty or 0 matches any value."""
+
+    limit: int
+    before: Number = 0
+    tenant: str = ""
+    handler: str = ""
+    states: list[str] = []
+
+
+class ListTasks(Read[list[Status]], frozen=True, tag="tasks"):
+    """List tasks in id order, in one of `states` (empty: any state) and with an id above `after`.
+
+    With `newest_first`, list those with an id below `after` instead. A filter that is empty or 0 matches any value.
+    """
+
+    states: list[Number]
+    after: Number
+    limit: int
+    tenant: str = ""
+    batch: Number = 0
+    handler: str = ""
+    newest_first: bool = False
+
+
+class GetUsage(Read[list[UsageRow]], frozen=True, tag="usage"):
+    """Sum up tokens and cost in the groups `by`, for one tenant (None: all) and one batch (0: all), from a UTC day."""
+
+    by: list[str] = []
+    tenant: str | None = None
+    batch: Number = 0
+    since: date | None = None
+
+
+class OverviewOf(Read[Overview], frozen=True, tag="overview"):
+    """Return summary counts for the whole ledger or for one `tenant`; with `live_only`, only of its live tasks.
+
+    Unless `sized`, a tenant's `size_bytes` is 0, which saves a scan of all tasks.
+    """
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
+    tenant: str = ""
+    live_only: bool = False
+    sized: bool = True
+
+
+class Flush(Request[None], frozen=True, tag="flush"):
+    """Wait until all earlier requests are committed."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+
+
+class ListAlerts(Read[AlertList], frozen=True, tag="alerts"):
+    """List the alerts that are firing, and up to `limit` resolved ones."""
+
+    limit: int
+
+
+class ListWorkers(Request[WorkerList], frozen=True, tag="workers"):
+    """List the workers of remote lanes."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+
+
+class DrainWorker(Request[WorkerView], frozen=True, tag="worker_drain"):
+    """Tell a worker to finish its calls and exit."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+    worker: str
+
+
+class DeclareTrigger(Write[TriggerView], frozen=True, tag="trigger"):
+    """Create a trigger, or replace the one with the same name."""
+
+    creates_ledger: ClassVar[bool] = True
+    spec: TriggerSpec
+
+
+class TriggerAct(Write[TriggerView], frozen=True, tag="trigger_act"):
+    """Pause, resume, remove or fire a trigger."""
+
+    verb: TriggerVerb
+    name: str
+
+    def may_resend(self) -> bool:
+        """Return whether the operation is idempotent; removing and firing are not."""
+        return self.verb in {"pause", "resume"}
+
+
+class ListTriggers(Write[list[TriggerView]], frozen=True, tag="triggers"):
+    """List all triggers, or the one called `name`.
+
+    It counts as a write because only the core knows their state: without an owner the client takes the ledger's lock.
+    """
+
+    name: str = ""
+
+
+class EmitEvent(Write[int], frozen=True, tag="emit"):
+    """Emit an event and return its id. See `EmittedEvent` for `tenant`."""
+
+    creates_ledger: ClassVar[bool] = True
+    deduplicated: ClassVar[bool] = True
+    name: str
+    data: Any
+    token: Token
+    again: bool = False
+    tenant: str = ""
+
+
+class CallComponent(Write[bytes], frozen=True, tag="component"):
+    """Call a method of the state or the relations, and return the JSON of its result.
+
+    A read counts as a write too, because only the owner has the components loaded.
+    """
+
+    call: ComponentCall
+
+    def may_create_ledger(self) -> bool:
+        """Return whether the method changes something."""
+        return self.call.writes
+
+    def may_resend(self) -> bool:
+        """Return whether the method only reads: a repeated write could undo a later one, or conflict with itself."""
+        return not self.call.writes
+
+
+class StateHistory(Read[bytes], frozen=True, tag="state_history"):
+    """Return the JSON of a state key's `StateChange` list, newest first."""
+
+    key: str
+
+
+class AddGoal(Write[GoalView], frozen=True, tag="goal_add"):
+    """Add a goal, or update the one with this description and tenant. None means the default."""
+
+    creates_ledger: ClassVar[bool] = True
+    desc: str
+    priority: int | None
+    cadence_s: float | None
+    tenant: str | None
+    options: dict[str, Any]
+
+
+class GoalAct(Write[GoalView], frozen=True, tag="goal_act"):
+    """Pause, resume or finish a goal. `reason` is shown for a pause."""
+
+    verb: GoalVerb
+    goal: str
+    reason: str = ""
+
+
+class ListGoals(Write[list[GoalView]], frozen=True, tag="goals"):
+    """List the goals of a tenant (empty: all), or the one with the id `goal`. It needs the core, like a write."""
+
+    goal: str = ""
+    tenant: str = ""
+
+
+class GoalCycles(Read[list[Cycle]], frozen=True, tag="goal_cycles"):
+    """List a goal's cycles with a number below `before` (0: any), newest first."""
+
+    goal: str
+    before: int
+    limit: int
+
+
+class LockAct(Write[int], frozen=True, tag="lock"):
+    """Acquire, renew or release a lock without waiting. Return the fencing token of `holder`, or 0 if it has none."""
+
+    creates_ledger: ClassVar[bool] = True
+    verb: Literal["acquire", "renew", "release"]
+    name: str
+    holder: Token
+    lease_s: float
+    tenant: str = ""
+
+
+class PutRecords(Write[None], frozen=True, tag="records_put"):
+    """Store and delete records in one commit."""
+
+    creates_ledger: ClassVar[bool] = True
+    edits: list[RecordChange]
+
+
+class GetRecords(Read[list[Record]], frozen=True, tag="records_get"):
+    """Return the records of a collection that have these keys."""
+
+    collection: str
+    keys: list[str]
+
+
+class ScanRecords(Read[list[Record]], frozen=True, tag="records_scan"):
+    """List the records of a collection whose key starts with `prefix` and follows `after` (empty: any key)."""
+
+    collection: str
+    prefix: str
+    after: str
+    limit: int
+    descending: bool
+
+
+TimedWait = ResultOf | BatchEnd | RunEnd | RunResult
+"""The waits for which a caller can give a timeout."""
+
+
+def _is_operation(kind: object) -> bool:
+    return isinstance(kind, type) and issubclass(kind, Request) and kind.__struct_config__.tag is not None
+
+
+if TYPE_CHECKING:
+    AnyRequest = Request[Any]
+else:
+    AnyRequest = reduce(or_, (kind for kind in tuple(globals().values()) if _is_operation(kind)))
+    """The union of all requests in this module, for decoding."""
+
+
+class Responder(Protocol):
+    """Anything that answers requests: a connection to the owner, or a dispatcher in this process."""
+
+    async def ask(self, request: Request[A]) -> A:
+        """Return the answer to a request, or raise its error."""
+
+
+Ask = Request
+"""Alias of `Request`; the public signatures of release 0.1.0 show this name."""

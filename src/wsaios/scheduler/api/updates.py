@@ -1,0 +1,119 @@
+"""Follow the state and progress of a task, a batch or a run, for any protocol."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+from contextlib import suppress
+from typing import Final, Literal
+
+import msgspec
+
+from wsaios.kernel.ids import decode
+from wsaios.kernel.states import ENDED
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.requests import Responder
+from wsaios.scheduler.runtime.change_feed import ChangeFeed
+
+Kind = Literal["task", "batch", "run"]
+FeedSource = Callable[[], ChangeFeed | None]
+"""Returns the owner's change feed, or None while this process does not own the ledger."""
+
+_PAUSE_S: Final = 0.05
+_FIRST_POLL_S: Final = 0.2
+_LONGEST_POLL_S: Final = 5.0
+_STEP_ENDED: Final = frozenset({"skipped", *(state.word for state in ENDED)})
+
+
+class Update(msgspec.Struct, frozen=True):
+    """The state of a task, a batch or a run.
+
+    `state` of a batch is running, paused, finished, staging or aborted. `progress` is from 0 to 1: what a task's
+    handler reported, or the share of finished rows or steps. `counts` has the finished rows, or all steps, by state.
+    The update with `ended` is the last.
+    """
+
+    id: str
+    state: str
+    ended: bool
+    progress: float | None = None
+    note: str = ""
+    counts: dict[str, int] = {}
+
+
+async def updates(
+    responder: Responder, feed: FeedSource, kind: Kind, number: int, idle_s: float | None = None
+) -> AsyncGenerator[Update | None, None]:
+    """Yield the current state, then each different one until the work has finished; None after `idle_s` without any.
+
+    Changes are coalesced: a consumer gets at most 20 updates a second, and a slow one skips to the latest. Without a
+    feed the state is polled, less often while it stays the same.
+
+    Raises:
+        UnknownTask, UnknownBatch, UnknownRun: there is no such work, or it was pruned.
+    """
+    changed = asyncio.Event()
+    clock = asyncio.get_running_loop().time
+    subscribed: ChangeFeed | None = None
+    numbers: set[int] = set()
+    wanted, last, poll_s, yielded_s = {number}, None, _FIRST_POLL_S, clock()
+    try:
+        while True:
+            if subscribed is not None:
+                subscribed.unsubscribe(numbers, changed.set)
+            subscribed, numbers = feed(), wanted
+            if subscribed is not None:
+                subscribed.subscribe(numbers, changed.set)
+            changed.clear()
+            update, wanted = await _read(responder, kind, number)
+            if update != last:
+                yield update
+                if update.ended:
+                    return
+                last, poll_s, yielded_s = update, _FIRST_POLL_S, clock()
+            if subscribed is None:
+                await asyncio.sleep(poll_s)
+                poll_s = min(_LONGEST_POLL_S, poll_s * 1.5)
+                if idle_s is not None and clock() - yielded_s >= idle_s:
+                    yielded_s = clock()
+                    yield None
+                continue
+            await asyncio.sleep(_PAUSE_S)
+            # A step's task that was not subscribed to may have changed since the read.
+            while wanted <= numbers and not await _is_set(changed, idle_s):
+                yield None
+    finally:
+        if subscribed is not None:
+            subscribed.unsubscribe(numbers, changed.set)
+
+
+async def _is_set(event: asyncio.Event, timeout_s: float | None) -> bool:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await event.wait()
+    return event.is_set()
+
+
+async def _read(responder: Responder, kind: Kind, number: int) -> tuple[Update, set[int]]:
+    """Return the current state, and the ids whose changes can change it."""
+    if kind == "task":
+        task = await responder.ask(requests.StatusOf(number))
+        progress = 1.0 if task.state == "succeeded" else task.progress
+        return Update(task.id, task.state, task.ended_at is not None, progress, task.note), {number}
+    if kind == "batch":
+        batch = await responder.ask(requests.BatchStatusOf(number))
+        state = "finished" if batch.finished else "paused" if batch.paused else batch.state
+        share = batch.done / batch.rows if batch.rows else float(batch.finished)
+        ended = state in {"finished", "aborted"}
+        return Update(batch.id, "running" if state == "sealed" else state, ended, share, counts=batch.ended), {number}
+    run = await responder.ask(requests.RunStatus(number))
+    steps = await responder.ask(requests.RunSteps(number))
+    counts: dict[str, int] = {}
+    done, numbers = 0.0, {number}
+    for step in steps:
+        counts[step.state] = counts.get(step.state, 0) + 1
+        if step.state in _STEP_ENDED:
+            done += 1
+        elif step.items:
+            done += step.done / step.items
+        elif step.task:
+            numbers.add(decode(step.task))
+    return Update(run.id, run.state, run.ended, done / max(1, len(steps)), counts=counts), numbers

@@ -1,0 +1,235 @@
+"""The `Executor` class, which combines shard windows, lane queues, timers, slots and limits."""
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from wsaios.kernel.limit import Limit
+from wsaios.kernel.policy import Facts, Fcfs, Multifactor, Ordering, Plain, Priority
+from wsaios.kernel.retry import SUSPECT_DEATHS
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Body, Effective, Flag, HandlerSpec, LaneSpec, Options, Shard, Task, effective
+from wsaios.scheduler.components.executor.forecast import Forecast
+from wsaios.scheduler.components.executor.limits.arbiter import LimitArbiter
+from wsaios.scheduler.components.executor.limits.backfill import first_end_us
+from wsaios.scheduler.components.executor.limits.wait_list import LIMIT
+from wsaios.scheduler.components.executor.ordering.fair_share import TenantShares
+from wsaios.scheduler.components.executor.ordering.lane_queue import LaneQueue
+from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
+from wsaios.scheduler.components.executor.preemption import Preemption
+from wsaios.scheduler.components.executor.prefetch import PrefetchAllowance
+from wsaios.scheduler.components.executor.ready_index import ReadyIndex
+from wsaios.scheduler.components.executor.yields import Yields
+
+_OPTIONS_KEPT: Final = 4096
+_READY: Final = int(State.READY)
+_RUNNING: Final = int(State.RUNNING)
+_TIMED: Final = frozenset({State.PENDING, State.RETRYING})
+_UNSTARTED: Final = frozenset({State.PENDING, State.READY, State.PAUSED})
+
+
+class Executor(ReadyIndex):
+    """The in-memory index of ready, delayed and running tasks, which decides what starts next.
+
+    Attributes:
+        ordering: The current ordering policy and fair-share settings.
+        arbiter: Decides which window may use a limit, and tracks those that wait.
+        prefetch: How many short calls may queue in a lane beyond its slots.
+        yields: Suspends and resumes calls at checkpoints.
+        preemption: Selects calls that must give their slots to more urgent tasks.
+        forecast: Estimates how long a task will wait.
+        due: Tasks that wait for their start or retry time.
+        expiring: Tasks that expire unless they start in time.
+        suspects: Quarantined ready tasks by id; each must run alone.
+    """
+
+    def __init__(self, ordering: Ordering) -> None:
+        super().__init__()
+        self.arbiter = LimitArbiter(self.slots.limiters, self.windows, self.options, self._slot_us)
+        self._choose(ordering)
+        self.prefetch = PrefetchAllowance()
+        self.yields = Yields(self, lambda: self.ordering)
+        self.preemption = Preemption(self, self.yields, self.arbiter, self.options)
+        self.forecast = Forecast(self)
+        self.due = TimerWindow(due_of, complete=True)
+        self.expiring = TimerWindow(expiry_of, complete=True)
+        self.suspects: dict[int, Task] = {}
+        self._effective: dict[tuple[Options | None, str], Effective] = {}
+
+    def lane(self, spec: LaneSpec, handlers: frozenset[str] | None = None) -> None:
+        """Add a lane, or update its slots and resources. A remote lane starts only tasks of its workers' `handlers`."""
+        self.slots.limit(spec.name, spec.slots, spec.reserved)
+        self.kinds[spec.name] = spec.kind
+        workers = spec.processes.count if spec.kind == "process" else None
+        self.queue_slots[spec.name] = 0 if workers is None else max(0, spec.slots - workers)
+        self._own(Limit(f"lane:{spec.name}", dict(spec.resources)))
+        if spec.name not in self.lanes:
+            self._numbers[spec.name] = len(self.lanes)
+            self.lanes[spec.name] = self._new_queue(spec.name)
+            self.settle(*(window for window in self.windows.values() if window.parked == "lane"))
+        if handlers is not None:
+            changed, self.remote[spec.name] = handlers ^ self.remote.get(spec.name, frozenset()), handlers
+            for name in sorted(changed & self.handlers.keys()):
+                self.handler(self.handlers[name])
+
+    def handler(self, spec: HandlerSpec) -> None:
+        """Register or update a handler, and unpark the windows that may now start."""
+        self.handlers[spec.name] = spec
+        self._effective.clear()
+        name = f"handler:{spec.name}"
+        self.slots.limiters.reserved_shares[name] = spec.reserved_share
+        self._own(Limit(name) if spec.limit is None else spec.limit)
+        windows = [window for window in self.windows.values() if window.shard.handler == spec.name]
+        for window in windows:
+            # The new spec may change what the window waits for.
+            self.arbiter.started(window)
+            if window.parked in {"fill", "key", LIMIT}:
+                window.parked = ""
+        self.settle(*windows)
+
+    def limit(self, limits: Iterable[Limit]) -> None:
+        """Add or replace limits. An empty limit removes the one with the same name."""
+        self.slots.limiters.set(limits)
+        self._clear_waits()
+
+    def _own(self, limit: Limit) -> None:
+        if self.slots.limiters.own(limit):
+            self._clear_waits()
+
+    def _clear_waits(self) -> None:
+        for window in self.arbiter.clear_waits():
+            self.unpark(window)
+
+    def _slot_us(self, lane: str, grade: int, now_us: int) -> int:
+        """Estimate when the lane has a free slot for the priority class; return `now_us` if it has one already."""
+        slots = self.slots
+        if slots.room(lane, grade) > 0:
+            return now_us
+        reservations = (reservation for ref in slots if (reservation := slots.reservation(ref)) is not None)
+        here = [reservation for reservation in reservations if reservation.lane == lane and not reservation.away]
+        if self.kinds[lane] != "async" and any(
+            reservation.turn is not None and reservation.turn.asked_us is not None for reservation in here
+        ):
+            # A preempted process ends immediately, so its slot is about to be free.
+            return now_us
+        return first_end_us(here, now_us, self.timings.run_us)
+
+    def order(self, ordering: Ordering) -> None:
+        """Switch to another ordering. Rebuild the lane queues if the fair-share settings changed."""
+        before = self.ordering
+        self._choose(ordering)
+        if ordering.fair == before.fair:
+            return
+        for name in self.lanes:
+            self.lanes[name] = self._new_queue(name)
+        for window in self.windows.values():
+            window.queued = None
+            self.awake(window)
+
+    def move(self, task: Task, shard: Shard, key: int) -> None:
+        """Change the sort key of an unfinished task of the shard."""
+        was, task.key = task.key, key
+        if task.state == State.READY:
+            self.offer(task, shard, was)
+
+    def _choose(self, ordering: Ordering) -> None:
+        self.ordering, self._plain = ordering, plain(ordering)
+        self.timings.shares = ordering.fair is not None
+        self.arbiter.waiting.share(None if ordering.fair is None else self._served)
+        self.timings.uses = isinstance(ordering.policy, Multifactor) and ordering.policy.share > 0
+
+    def _served(self, lane: str) -> Callable[[str], float]:
+        return (self.lanes[lane].shares or TenantShares({})).counter
+
+    def _new_queue(self, name: str) -> LaneQueue:
+        fair = self.ordering.fair
+        return LaneQueue(self.windows, name, None if fair is None else TenantShares(fair.weights))
+
+    def place(self, shard: Shard, body: Body, now_us: int) -> int:
+        """Compute a task's sort key from the policy and the measured run times."""
+        if self._plain is not None:
+            return self._plain(body.priority, body.accepted_us)
+        timings, handler = self.timings, shard.handler
+        measured = timings.run_us(handler), timings.cost(handler), body.depth, timings.share(shard.tenant, now_us)
+        facts = Facts(body.priority, body.accepted_us, body.deadline_us, *measured, 0, body.path_us, body.elapsed_us)
+        return self.ordering.policy.key(facts)
+
+    def lane_us(self, lane: str, handler: str = "") -> float | None:
+        """Return the recent mean time that a call holds a slot of the lane, or None if no call has finished.
+
+        Uses the handler's own mean if it has one in this lane.
+        """
+        return self.timings.lane_us(lane, handler)
+
+    def run_us(self, handler: str) -> int:
+        """Return the handler's recent mean run time, or 0 if none of its calls has finished."""
+        return self.timings.run_us(handler)
+
+    def options(self, task: Task, handler: str) -> Effective:
+        """Return the task's effective options: its own, merged with the handler's defaults."""
+        pair = (task.body.options, handler)
+        found = self._effective.get(pair)
+        if found is None:
+            if len(self._effective) > _OPTIONS_KEPT:
+                self._effective.clear()
+            spec = self.handlers.get(handler)
+            found = self._effective[pair] = effective(task.body.options, spec.options if spec else None)
+        return found
+
+    def offer(self, task: Task, shard: Shard, was: int | None = None) -> None:
+        """Index a task that became ready, or reindex a ready task whose previous sort key was `was`."""
+        if task.body.deaths and self.suspect(task):
+            return
+        window = self.windows.get(shard.id)
+        if window is None:
+            window = self.open(shard, complete=True)
+        if window.add(task, was):
+            self.touch(window)
+            if window.parked == LIMIT and (was is not None or window.head() is task):
+                self.arbiter.left(shard.id)
+            if window.parked == "fill" or (window.parked == "key" and window.head() is task):
+                window.parked = ""
+                self.awake(window)
+            elif window.queued is None or (task.key, task.id) < window.queued:
+                self.awake(window)
+        elif window.parked == "fill":
+            # The window was trimmed while it waited, so the rows that would fill the micro-batch are not in memory.
+            self.unpark(window)
+
+    def suspect(self, task: Task) -> bool:
+        """Quarantine a ready task that was in flight during `SUSPECT_DEATHS` or more scheduler crashes.
+
+        Return whether the task is a suspect. Suspects stay out of the windows and must run alone.
+        """
+        if task.body.deaths < SUSPECT_DEATHS or task.state != State.READY:
+            return False
+        self.suspects[task.id] = task
+        return True
+
+    def covers(self, task: Task) -> bool:
+        """Return whether the task must be kept in memory."""
+        state = task.state
+        if state == _RUNNING or task.id in self.suspects:
+            return True
+        if state == _READY:
+            window = self.windows.get(task.shard)
+            if window is not None and window.covers(task):
+                return True
+        return self.due.covers(task) or self.expiring.covers(task)
+
+
+def plain(ordering: Ordering) -> Plain | None:
+    """Return the policy's fast sort key function, or None if it needs more than priority and submit time."""
+    policy = ordering.policy
+    return policy.plain() if isinstance(policy, Fcfs | Priority) else None
+
+
+def due_of(task: Task) -> int | None:
+    """Return when a pending or retrying task is due, or None for any other task."""
+    return task.due_us if task.state in _TIMED else None
+
+
+def expiry_of(task: Task) -> int | None:
+    """Return when a task that has never started expires, or None if it does not."""
+    if task.state in _UNSTARTED and not task.body.flags & Flag.STARTED:
+        return task.expires_us
+    return None

@@ -1,0 +1,252 @@
+"""The runtime state of one limit: its usage, the calls that hold it and the shards that wait for it."""
+
+from collections import Counter
+from collections.abc import Callable, Collection
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.limit import MANY, MILLION, REQUESTS, TASKS, Limit, Rate, millionths
+from wsaios.kernel.task import Effective
+from wsaios.scheduler.components.executor.limits.adaptive import AdaptiveLimit
+from wsaios.scheduler.components.executor.limits.sliding_window import SlidingWindow, Used
+from wsaios.scheduler.components.executor.limits.token_bucket import TokenBucket
+from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.components.executor.values import AWAITING
+
+HOLD_US: Final = 1_000_000
+"""How long a task waits for a slot or another limit before its part of this limit is held for it."""
+GATHER_US: Final = 5_000_000
+"""A micro-batch waits for at most as many rows as a token bucket can pay for from this much refill time."""
+
+
+class LimitWait:
+    """The state of one shard's wait for a limit.
+
+    Attributes:
+        since_us: When the wait began.
+        promised_us: When the missing resources were expected to be free; None if unknown.
+        passed: A later task was allowed to backfill because it was expected to finish in time.
+        caution: The factor applied to the run times of backfill candidates. It doubles whenever one finishes late.
+        rows: How many rows are to start in one call.
+    """
+
+    __slots__ = ("caution", "passed", "promised_us", "rows", "since_us")
+
+    def __init__(self, since_us: int) -> None:
+        self.since_us = since_us
+        self.promised_us: int | None = None
+        self.passed = False
+        self.caution = self.rows = 1
+
+
+class Limiter:
+    """Counts the usage of one limit. Amounts are integers in millionths of a unit.
+
+    Attributes:
+        running: The number of calls that count as running.
+        used: The amount in use of each resource in `capacities`.
+        rates: The counter of each rate, by unit.
+        adaptive: The adaptive concurrency limit, if there is one.
+        queue: The shards that began to wait for this limit and have not started since, by id.
+        loose: The shards in `queue` that are not currently parked for this limit.
+        varied: Tasks may need different amounts of this limit.
+        returns: A call frees capacity when it finishes.
+        keyed: This is the limit of a concurrency key.
+    """
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.limit = Limit(name)
+        self.running = 0
+        self.used: dict[str, int] = {}
+        self.rates: dict[str, SlidingWindow | TokenBucket] = {}
+        self.adaptive: AdaptiveLimit | None = None
+        self.reservations: dict[Reservation, None] = {}
+        self.queue: dict[int, LimitWait] = {}
+        self.loose: dict[int, None] = {}
+        self.varied = self.returns = False
+        self.capacities: dict[str, int] = {}
+        self._tasks = MANY
+        self.keyed = name.startswith("key:")
+
+    def change(self, limit: Limit, stored: Callable[[str], Used | None]) -> None:
+        """Apply a new definition of the limit. `stored` returns the ledger's usage for a newly added rate, by unit."""
+        if limit == self.limit:
+            return
+        was, self.limit = self.limit, limit
+        self.capacities = {unit: millionths(most) for unit, most in limit.running.items() if unit != TASKS}
+        self.varied = bool(self.capacities) or bool(limit.rates.keys() - {REQUESTS})
+        self._tasks = int(limit.running.get(TASKS, MANY))
+        before, self.rates = self.rates, {}
+        for unit, rate in limit.rates.items():
+            used = before[unit].used() if unit in before else stored(unit)
+            self.rates[unit] = before[unit] if was.rates.get(unit) == rate else _counter(rate, used)
+        adaptive = None if limit.learn is None else AdaptiveLimit(limit.learn)
+        if adaptive is not None and self.adaptive is not None:
+            adaptive.inherit(self.adaptive)
+        self.adaptive = adaptive
+        self.returns = self._tasks < MANY or adaptive is not None or bool(self.capacities)
+
+    def forget(self, number: int) -> bool:
+        """Remove a shard from the queue; return whether it was in it."""
+        self.loose.pop(number, None)
+        return self.queue.pop(number, None) is not None
+
+    @property
+    def most(self) -> int:
+        """The number of calls that may run at once."""
+        return self._tasks if self.adaptive is None else min(self._tasks, self.adaptive.allowed)
+
+    def capacity(self, unit: str) -> int | None:
+        """Return the capacity of a resource, or None if this limit does not restrict it."""
+        return self.capacities.get(unit)
+
+    def rows(self, options: Effective, now_us: int, *, single: bool = True) -> int:
+        """Return how many tasks with these options may start now: one per call if `single`, else all in one call."""
+        if self.adaptive is not None and self.adaptive.closed_us > now_us:
+            return 0
+        calls, rows = self.most - self.running, MANY
+        for unit, amount in options.resources:
+            capacity = self.capacities.get(unit)
+            if capacity is not None:
+                calls = min(calls, (capacity - self.used.get(unit, 0)) // amount)
+        for unit, rate in self.rates.items():
+            cost, room = cost_of(options, unit), rate.room(now_us)
+            fit = room // cost if cost else MANY if room > 0 else 0
+            calls, rows = min(calls, fit), rows if unit == REQUESTS else min(rows, fit)
+        return calls if single or calls <= 0 else rows
+
+    def lacks(self, options: Effective, now_us: int) -> list[str]:
+        """Return the units of which too little is free for one task with these options."""
+        found = [TASKS] if self.running >= self.most else []
+        for unit, amount in options.resources:
+            capacity = self.capacities.get(unit)
+            if capacity is not None and self.used.get(unit, 0) + amount > capacity:
+                found.append(unit)
+        found += [unit for unit, rate in self.rates.items() if rate.room(now_us) < max(1, cost_of(options, unit))]
+        return found
+
+    def never(self, options: Effective) -> str | None:
+        """Return a unit of which a task with these options needs more than the total capacity, or None."""
+        if self._tasks < 1:
+            return TASKS
+        for unit, amount in options.resources:
+            if amount > self.capacities.get(unit, amount):
+                return unit
+        return next((unit for unit, rate in self.rates.items() if cost_of(options, unit) > rate.limit), None)
+
+    def when_us(self, options: Effective, now_us: int) -> int | None:
+        """Return the future time at which the rates and any requested wait allow such a task to start.
+
+        Return None if they allow it already, or if waiting alone is not enough.
+        """
+        times = [rate.when_us(max(1, cost_of(options, unit)), now_us) for unit, rate in self.rates.items()]
+        if self.adaptive is not None:
+            times.append(self.adaptive.closed_us)
+        known = [time for time in times if time is not None]
+        return max(known) if known and len(known) == len(times) and max(known) > now_us else None
+
+    def acquire(self, reservation: Reservation) -> None:
+        """Count a call and its resources against the limit."""
+        self.reservations[reservation] = None
+        self.running += _counted(self, reservation)
+        for unit, amount in reservation.options.resources:
+            if unit in self.capacities:
+                self.used[unit] = self.used.get(unit, 0) + amount
+
+    def pay(self, reservation: Reservation, now_us: int) -> None:
+        """Take the cost of a starting call from the rates."""
+        for unit, rate in self.rates.items():
+            cost = cost_of(reservation.options, unit)
+            if cost:
+                reservation.paid = reservation.paid or {}
+                reservation.paid[self.name, unit] = rate.take(cost, now_us), cost
+
+    def release(self, reservation: Reservation) -> None:
+        """Free a call's count and resources if its last attempt has finished."""
+        if reservation.left or reservation not in self.reservations:
+            return
+        self.running -= _counted(self, reservation)
+        del self.reservations[reservation]
+        for unit, amount in reservation.options.resources:
+            if unit in self.capacities:
+                self.used[unit] -= amount
+
+    def settle(self, reservation: Reservation, now_us: int | None) -> bool:
+        """Correct the rates by what a finished call really used; return whether the stored usage must be updated.
+
+        Pass `now_us=None` if the call never started, to refund everything.
+        """
+        changed = False
+        for unit, rate in self.rates.items():
+            cell, amount = (reservation.paid or {}).get((self.name, unit), (0, 0))
+            spent = 0 if now_us is None else (reservation.spent or {}).get(unit, amount)
+            if spent < amount:
+                rate.give_back(amount - spent, cell)
+            elif spent > amount and now_us is not None:
+                rate.take(spent - amount, now_us)
+            changed |= spent != amount
+        return changed
+
+    def set_released(self, reservation: Reservation, *, released: bool) -> None:
+        """Stop counting a call while it awaits other tasks (`released`), or count it again.
+
+        The limit of a concurrency key counts it throughout.
+        """
+        if reservation in self.reservations and not self.keyed:
+            self.running += -1 if released else 1
+
+
+def _counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:
+    amount, per_us = millionths(rate.amount), round(rate.per_s * MILLION)
+    return (
+        SlidingWindow(amount, per_us, used)
+        if rate.burst is None
+        else TokenBucket(millionths(rate.burst), amount, per_us, used)
+    )
+
+
+def _counted(limiter: Limiter, reservation: Reservation) -> int:
+    """Return 1 if the call counts as running under this limit, else 0."""
+    return 0 if reservation.away & AWAITING and not limiter.keyed else 1
+
+
+def gathered(limiter: Limiter, options: Effective, rows: int) -> Effective:
+    """Return the options with token bucket costs multiplied for a micro-batch of up to `rows` rows.
+
+    Without this, each row would start alone as soon as the bucket covered its own cost. The other rows may cost less or
+    be blocked by something else; `GATHER_US` bounds the time that this wastes.
+    """
+    if rows == 1 or not options.costs:
+        return options
+    costs = dict(options.costs)
+    buckets = {
+        unit: min(rate.limit - rate.held, rate.amount * GATHER_US // rate.per_us) // costs[unit]
+        for unit, rate in limiter.rates.items()
+        if isinstance(rate, TokenBucket) and costs.get(unit)
+    }
+    rows = max(1, min([rows, *buckets.values()]))
+    return msgspec.structs.replace(
+        options, costs=tuple((unit, cost * rows if unit in buckets else cost) for unit, cost in options.costs)
+    )
+
+
+def cost_of(options: Effective, unit: str) -> int:
+    """Return what one task with these options takes from a rate, in millionths."""
+    if unit == REQUESTS:
+        return MILLION
+    return next((amount for name, amount in options.costs if name == unit), 0)
+
+
+def fits_after(limiter: Limiter, options: Effective, over: Collection[object]) -> bool:
+    """Return whether a task with these options fits the limit once the calls in `over` have finished."""
+    stay, kept = [reservation for reservation in limiter.reservations if reservation not in over], Counter[str]()
+    for reservation in stay:
+        kept.update(dict(reservation.options.resources))
+    enough = all(kept[unit] + amount <= limiter.capacities.get(unit, MANY) for unit, amount in options.resources)
+    return (
+        enough
+        and limiter.never(options) is None
+        and sum(_counted(limiter, reservation) for reservation in stay) < limiter.most
+    )

@@ -1,0 +1,269 @@
+"""The registry of all limits: which apply to a task, and how much of each is in use."""
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final
+
+from wsaios.kernel.limit import EACH, MILLION, TASKS, Limit, LimitView
+from wsaios.kernel.task import CALLBACK_HANDLER, Shard
+from wsaios.scheduler.components.executor.limits.limiter import Limiter, cost_of
+from wsaios.scheduler.components.executor.limits.usage import Usage
+from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.components.executor.values import Ref
+
+_KEPT: Final = 4096
+_ROUNDING: Final = 1e-6
+Under = tuple[str, str, str, str]
+
+
+class Limiters:
+    """Holds all limits and applies each call to those that cover it.
+
+    Call and resource counts are exact: `recount` can rebuild them from the reservations at any time.
+
+    Attributes:
+        any: At least one limit is defined.
+        learns: At least one limit is adaptive.
+        limiters: The limiters by name, created on first use.
+        dirty: The names of the limits whose waiters must be checked because capacity may be free.
+        usage: The rate usage to store in the ledger.
+        reserved_shares: The share of its calls that a limit keeps free for the interactive class, by name.
+    """
+
+    def __init__(self, reservations: Mapping[Ref, Reservation], run_us: Callable[[str], int]) -> None:
+        """Start with no limits. `reservations` is the live map of running calls; `run_us` gives mean run times."""
+        self.any = False
+        self.learns = False
+        self.limiters: dict[str, Limiter] = {}
+        self.dirty: dict[str, None] = {}
+        self._reservations = reservations
+        self.run_us = run_us
+        self._set: dict[str, Limit] = {}
+        self._own: dict[str, Limit] = {}
+        self._former: dict[str, Limiter] = {}
+        self._of: dict[Under, tuple[Limiter, ...]] = {}
+        self.usage = Usage(self.limiters)
+        self.reserved_shares: dict[str, float] = {}
+
+    def set(self, limits: Iterable[Limit]) -> None:
+        """Add or replace limits. An empty limit removes the one with the same name."""
+        for limit in limits:
+            if limit.bounds:
+                self._set[limit.on] = limit
+            else:
+                self._set.pop(limit.on, None)
+        self._changed()
+
+    def own(self, limit: Limit) -> bool:
+        """Set the limit that a lane or handler declares for itself; return whether it changed.
+
+        A limit of the same name passed to `set` overrides it unit by unit.
+        """
+        if self._own.get(limit.on, Limit(limit.on)) == limit:
+            return False
+        self._own[limit.on] = limit
+        if not limit.bounds:
+            del self._own[limit.on]
+        self._changed()
+        return True
+
+    def of(self, shard: Shard, lane: str) -> tuple[Limiter, ...]:
+        """Return the limiters that apply to the shard's tasks in the lane.
+
+        Callbacks are exempt from their tenant's limit; otherwise a receiver that hangs would block the tenant's tasks.
+        """
+        under = lane, shard.handler, shard.tenant, shard.concurrency_key
+        found = self._of.get(under)
+        if found is None:
+            if len(self._of) >= _KEPT:
+                self._prune()
+            names = [f"lane:{lane}", f"handler:{shard.handler}"]
+            if shard.handler != CALLBACK_HANDLER:
+                names.append(f"tenant:{shard.tenant}")
+            if shard.concurrency_key:
+                names.append(f"key:{shard.concurrency_key}")
+            limiters = [self._limiter(name) for name in names]
+            found = self._of[under] = tuple(limiter for limiter in limiters if limiter is not None)
+        return found
+
+    def reserved(self, limiter: Limiter) -> int:
+        """Return how many calls the limit keeps free for the interactive class; never all of them."""
+        share = self.reserved_shares.get(limiter.name)
+        return min(int(limiter.most * share + _ROUNDING), limiter.most - 1) if share else 0
+
+    def timed(self, shard: Shard, lane: str) -> bool:
+        """Return whether a rate or an adaptive limit applies to the shard, so that the start time of a call matters."""
+        return any(limiter.rates or limiter.adaptive is not None for limiter in self.of(shard, lane))
+
+    def take(self, ref: Ref, now_us: int) -> None:
+        """Count the attempt's call against its limits as it starts."""
+        reservation = self._reservations[ref]
+        for limiter in self.of(reservation.shard, reservation.lane):
+            limiter.acquire(reservation)
+            if limiter.rates:
+                limiter.pay(reservation, now_us)
+                self.usage.paid[limiter.name] = None
+
+    def delay(self, ref: Ref, begins_us: int | None) -> None:
+        """Record that a call waits for a worker (`begins_us` is None) or starts at `begins_us`.
+
+        Rates count the call from its real start, and set its cost aside until then.
+        """
+        reservation = self._reservations.get(ref)
+        if reservation is None:
+            return
+        if not reservation.delayed:
+            for limiter in self.of(reservation.shard, reservation.lane):
+                limiter.settle(reservation, None)
+                _hold(limiter, reservation, 1)
+                if limiter.queue:
+                    self.dirty[limiter.name] = None
+            reservation.delayed, reservation.paid = True, None
+        if begins_us is not None:
+            self._release(reservation, begins_us)
+
+    def leave(self, reservation: Reservation, now_us: int | None) -> None:
+        """Release one attempt of a call. Pass `now_us=None` if it never started."""
+        if reservation.delayed and not reservation.left:
+            self._release(reservation, None)
+        for limiter in self.of(reservation.shard, reservation.lane):
+            limiter.release(reservation)
+            if limiter.rates and not reservation.left and limiter.settle(reservation, now_us):
+                self.usage.paid[limiter.name] = None
+            if limiter.queue and (limiter.returns or now_us is None or reservation.spent):
+                self.dirty[limiter.name] = None
+
+    def set_released(self, reservation: Reservation, *, released: bool) -> None:
+        """Stop counting a call while it awaits other tasks (`released`), or count it again."""
+        for limiter in self.of(reservation.shard, reservation.lane):
+            limiter.set_released(reservation, released=released)
+            if released and limiter.queue and limiter.returns:
+                self.dirty[limiter.name] = None
+
+    def record_outcome(self, ref: Ref, wait_us: int | None, now_us: int) -> None:
+        """Report to the adaptive limits that a call succeeded (`wait_us` is None) or was refused with that wait."""
+        reservation = self._reservations.get(ref)
+        if reservation is None or (wait_us is None and ref != reservation.refs[0]):
+            return
+        for limiter in self.of(reservation.shard, reservation.lane):
+            if limiter.adaptive is None:
+                continue
+            if wait_us is None:
+                limiter.adaptive.succeeded(limiter.running + self.reserved(limiter))
+            else:
+                limiter.adaptive.refused(reservation.since_us, now_us, wait_us)
+            if limiter.queue:
+                self.dirty[limiter.name] = None
+
+    def recount(self) -> None:
+        """Rebuild all call and resource counts from the reservations."""
+        for limiter in self.limiters.values():
+            limiter.running, limiter.used, limiter.reservations = 0, {}, {}
+            for rate in limiter.rates.values():
+                rate.held = 0
+        for reservation in dict.fromkeys(self._reservations.values()):
+            for limiter in self.of(reservation.shard, reservation.lane):
+                limiter.acquire(reservation)
+                if reservation.delayed:
+                    _hold(limiter, reservation, 1)
+
+    def views(self, now_us: int) -> list[LimitView]:
+        """Return a view of each defined limit and of each active instance of a wildcard limit, sorted by name."""
+        names = {
+            *self._set,
+            *self._own,
+            *(name for name, limiter in self.limiters.items() if limiter.reservations or limiter.queue),
+        }
+        return [self._view(name, now_us) for name in sorted(names)]
+
+    def inherit(self, old: "Limiters") -> None:
+        """Take over the rate usage and learned limits of a previous executor. `recount` rebuilds the rest."""
+        self.usage.inherit(old.usage, self._per_us)
+        # Handler limits are not registered yet, so keep the old limiters until they are.
+        self._former = {name: limiter for name, limiter in old.limiters.items() if limiter.reservations}
+        for name, limiter in old.limiters.items():
+            own = self._limiter(name)
+            if own is not None and own.adaptive is not None and limiter.adaptive is not None:
+                own.adaptive.inherit(limiter.adaptive)
+
+    def _release(self, reservation: Reservation, now_us: int | None) -> None:
+        """Charge the cost set aside for a delayed call or, if `now_us` is None, free it."""
+        reservation.delayed = False
+        for limiter in self.of(reservation.shard, reservation.lane):
+            _hold(limiter, reservation, -1)
+            if now_us is not None:
+                limiter.pay(reservation, now_us)
+            if limiter.rates:
+                self.usage.paid[limiter.name] = None
+            if limiter.queue:
+                self.dirty[limiter.name] = None
+
+    def _view(self, name: str, now_us: int) -> LimitView:
+        limit, limiter = self._limit(name) or Limit(name), None if name.endswith(f":{EACH}") else self._limiter(name)
+        if limiter is None:
+            return LimitView(limit)
+        counted = {
+            unit: limiter.used.get(unit, 0) / MILLION for unit in limit.running if limiter.capacity(unit) is not None
+        }
+        used = {unit: (rate.limit - rate.room(now_us)) / MILLION for unit, rate in limiter.rates.items()}
+        adaptive = limiter.adaptive
+        closed_us = 0 if adaptive is None else max(0, adaptive.closed_us - now_us)
+        allowed = None if adaptive is None else adaptive.allowed
+        return LimitView(
+            limit, {TASKS: limiter.running, **counted}, used, allowed, closed_us / MILLION, len(limiter.queue)
+        )
+
+    def _limit(self, name: str) -> Limit | None:
+        own, chosen = self._own.get(name), self._set.get(name)
+        if chosen is not None:
+            return chosen.over(own)
+        every = self._set.get(f"{name.partition(':')[0]}:{EACH}")
+        return every if own is None else own.over(every)
+
+    def _per_us(self, name: str, unit: str) -> int | None:
+        limit = self._limit(name)
+        rate = None if limit is None else limit.rates.get(unit)
+        return None if rate is None else round(rate.per_s * MILLION)
+
+    def _limiter(self, name: str) -> Limiter | None:
+        limit, limiter = self._limit(name), self.limiters.get(name)
+        if limit is None:
+            return None
+        if limiter is None:
+            limiter = self.limiters[name] = Limiter(name)
+        limiter.change(limit, lambda unit: self.usage.take(f"{name} {unit}"))
+        if (former := self._former.pop(name, None)) is not None:
+            _take_over(limiter, former)
+        return limiter
+
+    def _changed(self) -> None:
+        """Apply changed limit definitions and recount the running calls against them."""
+        self._of.clear()
+        for name in [name for name in self.limiters if self._limit(name) is None]:
+            del self.limiters[name]
+            self.dirty.pop(name, None)
+        limits = (*self._set.values(), *self._own.values())
+        self.any = bool(limits)
+        self.learns = any(limit.learn is not None for limit in limits)
+        self.recount()
+        self.dirty.update(dict.fromkeys(self.limiters))
+
+    def _prune(self) -> None:
+        """Drop the limiters that have no usage and no waiters. They are recreated on demand."""
+        self._of.clear()
+        for name, limiter in list(self.limiters.items()):
+            idle = not limiter.reservations and not limiter.queue and limiter.adaptive is None
+            if idle and not any(rate.used() for rate in limiter.rates.values()):
+                del self.limiters[name]
+
+
+def _take_over(limiter: Limiter, former: Limiter) -> None:
+    """Reuse unchanged token buckets: their stored form omits how much each running call may give back."""
+    for unit, rate in former.limit.rates.items():
+        if rate.burst is not None and limiter.limit.rates.get(unit) == rate:
+            former.rates[unit].held = limiter.rates[unit].held
+            limiter.rates[unit] = former.rates[unit]
+
+
+def _hold(limiter: Limiter, reservation: Reservation, times: int) -> None:
+    for unit, rate in limiter.rates.items():
+        rate.held += times * cost_of(reservation.options, unit)

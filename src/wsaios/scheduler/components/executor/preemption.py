@@ -1,0 +1,207 @@
+"""Selection of running calls that must give their slots to tasks of a higher priority class."""
+
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Final, NamedTuple
+
+from wsaios.kernel.task import Effective, Task
+from wsaios.scheduler.components.executor.limits.arbiter import LimitArbiter
+from wsaios.scheduler.components.executor.ordering.heads import Head
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.ready_index import ReadyIndex
+from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.components.executor.values import Ref, SlotClaim, YieldState
+from wsaios.scheduler.components.executor.yields import Yields
+
+_SLACK: Final = 64
+YIELD_TIMEOUT_US: Final = 100_000
+"""How long a preempted coroutine has to reach its next checkpoint before another call is preempted as well."""
+
+
+class _Candidate(NamedTuple):
+    """A call that may be preempted. Sorts in preemption order: lowest class first, then latest start."""
+
+    grade: int
+    since: int
+    ref: Ref
+    key: int
+
+    def below(self, claim: SlotClaim) -> bool:
+        """Return whether this call has both a lower class and a later sort key than `claim`."""
+        return self.grade < claim.grade and self.key > claim.key
+
+
+class Preemption:
+    """Tracks preemptible calls and selects the ones to preempt.
+
+    Attributes:
+        preemptible: The calls that may be preempted, by lane. Finished calls are removed lazily.
+    """
+
+    def __init__(
+        self, ready_index: ReadyIndex, yields: Yields, arbiter: LimitArbiter, options: Callable[[Task, str], Effective]
+    ) -> None:
+        self._arbiter = arbiter
+        self._options = options
+        self._ready_index = ready_index
+        self._yields = yields
+        self.preemptible: dict[str, dict[Ref, None]] = {}
+        self._again_us: int | None = None
+        self._found: list[_Candidate] = []
+        self._pending = self._soonest_us = 0
+
+    def inherit(self, old: "Preemption") -> None:
+        """Take over the preemptible calls of a previous executor."""
+        self.preemptible = old.preemptible
+
+    @property
+    def any(self) -> bool:
+        """Whether any preemptible call has been registered."""
+        return bool(self.preemptible)
+
+    def add(self, lane: str, ref: Ref, key: int) -> None:
+        """Register a preemptible call that has just started with sort key `key`."""
+        reservation = self._ready_index.slots.reservation(ref)
+        if reservation is not None:
+            reservation.turn = YieldState(key, reservation.shard.grade, reservation.shard.tenant)
+        reservations = self.preemptible.setdefault(lane, {})
+        reservations[ref] = None
+        if len(reservations) > _SLACK + 2 * self._ready_index.slots.slots(lane):
+            self.preemptible[lane] = {
+                ref: None for ref in reservations if self._ready_index.slots.reservation(ref) is not None
+            }
+
+    def next_us(self) -> int | None:
+        """Return when to preempt another call because a preempted one has not yielded, or None."""
+        return self._again_us
+
+    def waiting(self, lane: str, now_us: int) -> Iterator[ShardWindow]:
+        """Yield the lane's windows for which calls may have to be preempted, in start order.
+
+        If the caller parks a yielded window, the windows behind it are still yielded.
+        """
+        if not self._scan(lane, now_us):
+            return
+        queue = self._ready_index.lanes[lane]
+        first: Head | None = None
+        while (head := queue.best()) is not None and head != first:
+            first = head
+            yield self._ready_index.windows[head[2]]
+        # Only a class above that of the lowest candidate can preempt anything.
+        for other in sorted(queue.above(self._found[0].grade)) if first is not None and self._found else ():
+            if other != first:
+                yield self._ready_index.windows[other[2]]
+
+    def begin(self) -> None:
+        """Reset the recheck time before a new pass over all lanes."""
+        self._again_us = None
+
+    def victims(self, lane: str, window: ShardWindow, ahead: int, calls: int, now_us: int) -> tuple[list[Ref], bool]:
+        """Select the calls to preempt so that `calls` calls at the front of the window can start.
+
+        If a suspended call would resume before the window, select for that call instead: a freed slot must not go to a
+        call that is no more urgent than the preempted one. Free slots and calls that were recently preempted reduce the
+        number needed. The lowest class is chosen first, and within it the call that started last.
+
+        Args:
+            lane: The window's lane.
+            window: A window that `waiting` has just yielded.
+            ahead: How many calls get a slot before this window does.
+            calls: How many slots the window needs.
+            now_us: The current time.
+
+        Returns:
+            The selected calls, and whether they free enough slots for the window.
+        """
+        claim = self._yields.claim(lane, window)
+        if claim.suspended and ahead:
+            return [], False
+        room = max(0, self._ready_index.slots.room(lane, claim.grade))
+        wanted = ahead + (1 if claim.suspended else calls) - room - self._pending
+        chosen = self._choose(claim, wanted)
+        certain = self._ready_index.kinds[lane] != "async"
+        self._pending += len(chosen)
+        if chosen:
+            self._soonest_us = min(self._soonest_us or now_us + YIELD_TIMEOUT_US, now_us + YIELD_TIMEOUT_US)
+        if not certain and self._soonest_us and any(each.below(claim) for each in self._found):
+            self._again_us = min(self._again_us or self._soonest_us, self._soonest_us)
+        return [each.ref for each in chosen], not claim.suspended and len(chosen) >= wanted
+
+    def displaced(self, now_us: int) -> tuple[ShardWindow, list[tuple[str, Ref]]] | None:
+        """Find a window that waits for a limit and can start once some lower-class processes are killed.
+
+        Return the window and the (lane, ref) of those calls, or None. Only the first window that waits for each limit
+        is considered.
+        """
+        ready_index, arbiter = self._ready_index, self._arbiter
+        refs = (ref for lane, each in self.preemptible.items() if ready_index.kinds[lane] != "async" for ref in each)
+        reservations = [reservation for ref in refs if (reservation := ready_index.slots.reservation(ref)) is not None]
+        for limiter in dict.fromkeys(
+            limiter
+            for reservation in reservations
+            for limiter in arbiter.limiters.of(reservation.shard, reservation.lane)
+        ):
+            firsts = [
+                each
+                for queue in arbiter.waiting.lines(limiter)
+                for each in islice(filter(arbiter.is_eligible, queue), 1)
+            ]
+            window = min(firsts, key=lambda each: each.place() or each.bound, default=None)
+            if window is not None and (victims := self._blockers(window, reservations, now_us)):
+                return window, [(reservation.lane, reservation.refs[0]) for reservation in victims]
+        return None
+
+    def _blockers(self, window: ShardWindow, reservations: list[Reservation], now_us: int) -> list[Reservation]:
+        """Return the calls that must end, besides those already preempted, for the window's head to start.
+
+        Calls of higher classes, then older calls, are spared where possible.
+        """
+        head, shard, slots = window.head(), window.shard, self._ready_index.slots
+        if head is None:
+            return []
+        options, key = self._options(head, shard.handler), shard.concurrency_key
+        turns = [(reservation, reservation.turn) for reservation in reservations if reservation.turn is not None]
+        ending = [reservation for reservation, turn in turns if turn.asked_us is not None]
+        below = [reservation for reservation, turn in turns if turn.grade < shard.grade and turn.key > head.key]
+
+        def enough(victims: list[Reservation]) -> bool:
+            over = {*ending, *victims}
+            room = slots.room(window.lane, shard.grade) + sum(reservation.lane == window.lane for reservation in over)
+            return room > 0 and self._arbiter.fits(shard, window.lane, options, now_us, after=over)
+
+        if not below or (key and slots.key_room(key, options.concurrency_limit) <= 0) or not enough(below):
+            return []
+        for spared in sorted(below, key=lambda reservation: (-reservation.shard.grade, reservation.since_us)):
+            others = [reservation for reservation in below if reservation is not spared]
+            below = others if enough(others) else below
+        return below
+
+    def _scan(self, lane: str, now_us: int) -> bool:
+        """Collect the lane's candidates and count its pending preemptions; return whether it has preemptible calls."""
+        reservations, found, slots = self.preemptible.get(lane, {}), list[_Candidate](), self._ready_index.slots
+        # A preempted process is certain to end, but a coroutine may take long to reach its next checkpoint.
+        certain = self._ready_index.kinds[lane] != "async"
+        pending = list[int]()
+        for ref in list(reservations):
+            reservation = slots.reservation(ref)
+            if reservation is None:
+                del reservations[ref]
+            elif (turn := reservation.turn) is None or reservation.away:
+                continue
+            elif turn.asked_us is None:
+                found.append(_Candidate(turn.grade, -reservation.since_us, ref, turn.key))
+            elif certain or turn.asked_us + YIELD_TIMEOUT_US > now_us:
+                pending.append(turn.asked_us + YIELD_TIMEOUT_US)
+        self._found, self._pending = sorted(found), len(pending)
+        self._soonest_us = min(pending, default=0)
+        return bool(reservations)
+
+    def _choose(self, claim: SlotClaim, wanted: int) -> "list[_Candidate]":
+        """Remove and return up to `wanted` candidates that `claim` may preempt."""
+        chosen, at = list[_Candidate](), 0
+        while len(chosen) < wanted and at < len(self._found):
+            if self._found[at].below(claim):
+                chosen.append(self._found.pop(at))
+            else:
+                at += 1
+        return chosen

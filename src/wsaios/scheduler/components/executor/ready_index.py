@@ -1,0 +1,133 @@
+"""The index of ready tasks: one window per shard and one queue of windows per lane."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from wsaios.kernel.task import HandlerSpec, LaneKind, Shard, keyed, lane_of
+from wsaios.scheduler.components.executor.ordering.lane_queue import LaneQueue
+from wsaios.scheduler.components.executor.ordering.timings import Timings
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.slots import Slots
+from wsaios.scheduler.components.executor.suspended import SuspendedCalls
+from wsaios.scheduler.components.executor.values import Span
+
+ROOM: Final = 4096
+ROWS_IN_MEMORY: Final = 65_536
+
+
+class ReadyIndex:
+    """Holds the windows of all shards and picks the one that starts next in each lane.
+
+    Attributes:
+        handlers: The registered handlers by name.
+        windows: The windows by shard id.
+        lanes: The queue of each registered lane.
+        timings: Measured run times.
+        slots: Reservations of slots, concurrency keys and limits.
+        suspended: Calls that stopped at a checkpoint.
+        kinds: The kind of each lane.
+        remote: For each remote lane, the handlers that its workers have.
+        queue_slots: By lane, how many more slots than workers it has. A call in such a slot waits for a worker.
+    """
+
+    def __init__(self) -> None:
+        self.handlers: dict[str, HandlerSpec] = {}
+        self.windows: dict[int, ShardWindow] = {}
+        self.lanes: dict[str, LaneQueue] = {}
+        self.timings = Timings(self.lanes.get)
+        self.slots = Slots(self.timings)
+        self.suspended = SuspendedCalls()
+        self.kinds: dict[str, LaneKind] = {}
+        self.queue_slots: dict[str, int] = {}
+        self.remote: dict[str, frozenset[str]] = {}
+        self._touched: dict[int, ShardWindow] = {}
+        self._awake: set[str] = set()
+        self._numbers: dict[str, int] = {}
+
+    def open(self, shard: Shard, *, complete: bool) -> ShardWindow:
+        """Return the shard's window, creating it if needed. Pass `complete=False` if the ledger holds rows of it."""
+        window = self.windows.get(shard.id)
+        if window is None:
+            window = self.windows[shard.id] = ShardWindow(shard, complete=complete)
+            self._touched[shard.id] = window
+            self.settle(window)
+        return window
+
+    def awake(self, window: ShardWindow) -> None:
+        """Queue a window in its lane because it may have a task to start. Parked windows are ignored."""
+        if window.lane and not window.parked:
+            self.lanes[window.lane].push(window)
+            self._awake.add(window.lane)
+
+    def unpark(self, window: ShardWindow) -> None:
+        """Make a parked window eligible to start tasks again."""
+        window.parked = ""
+        self._touched[window.shard.id] = window
+        self.awake(window)
+
+    def touch(self, window: ShardWindow) -> None:
+        """Mark a window to be checked at the end of the step."""
+        self._touched[window.shard.id] = window
+
+    def touched(self) -> list[ShardWindow]:
+        """Return the marked windows and clear the marks."""
+        touched, self._touched = self._touched, {}
+        return list(touched.values())
+
+    def lanes_awake(self) -> list[str]:
+        """Return the lanes that may have a task to start or a call to resume, in order of registration."""
+        # There may be many idle lanes, and they must not add to the cost of a step.
+        self._awake = awake = set(filter(self.lanes.__getitem__, self._awake))
+        if self.suspended:
+            awake.update(self.suspended.lanes())
+        return sorted(awake, key=self._numbers.__getitem__) if len(awake) > 1 else list(awake)
+
+    def choose(self, lane: str) -> ShardWindow | None:
+        """Return the window whose head starts next in the lane, or None."""
+        queue = self.lanes[lane]
+        if queue.sole is not None and lane not in self.slots.reserved:
+            head = queue.sole.best()
+        else:
+            head = queue.best(self.room_of(lane))
+        return None if head is None else self.windows[head[2]]
+
+    def span(self, lane: str, handler: str) -> Span:
+        """Return how far the window just chosen stays first in its lane; `handler` is that window's handler."""
+        queue = self.lanes[lane]
+        if queue.sole is not None and lane not in self.slots.reserved:
+            return Span(queue.sole.after_best(), None)
+        return queue.span(partial(self.timings.expected_us, handler), self.room_of(lane))
+
+    def room_of(self, lane: str) -> Callable[[int], int] | None:
+        """Return a function from priority class to usable slots, or None if the lane reserves no slots."""
+        return partial(self.slots.room, lane) if lane in self.slots.reserved else None
+
+    def room(self) -> int:
+        """Return how many rows one window may hold. The number shrinks as the number of windows grows."""
+        count = len(self.windows)
+        return ROOM if count * ROOM <= ROWS_IN_MEMORY else max(64, ROWS_IN_MEMORY // count)
+
+    def drop(self, window: ShardWindow) -> None:
+        """Remove a window that has no ready tasks, in memory or in the ledger."""
+        self.windows.pop(window.shard.id, None)
+        self._touched.pop(window.shard.id, None)
+
+    def settle(self, *windows: ShardWindow) -> None:
+        """Resolve each window's lane and concurrency key; park those whose handler or lane is not registered."""
+        for window in windows:
+            spec = self.handlers.get(window.shard.handler)
+            lane = lane_of(window.shard, self.handlers)
+            if window.parked == "seal":
+                continue
+            if spec is None or (lane in self.remote and spec.name not in self.remote[lane]):
+                window.parked = "handler"
+            elif lane not in self.lanes:
+                window.parked = "lane"
+            else:
+                window.shard = keyed(window.shard, spec)
+                if window.lane != lane:
+                    window.lane, window.queued = lane, None
+                if window.parked in {"handler", "lane"}:
+                    window.parked = ""
+                self.awake(window)

@@ -1,0 +1,167 @@
+"""Suspension and resumption of calls that yield their slots at a checkpoint."""
+
+from collections.abc import Callable
+
+from wsaios.kernel.policy import Facts, Mlfq, Ordering
+from wsaios.kernel.task import Shard, Task
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.ready_index import ReadyIndex
+from wsaios.scheduler.components.executor.values import SUSPENDED, Ref, SlotClaim, Span, SuspendedCall, YieldState
+
+
+class Yields:
+    """Suspends calls at checkpoints and orders their resumption against tasks that have not started.
+
+    Attributes:
+        newly_suspended: Set when a call is suspended; the dispatch cycle clears it.
+        lifted: The original sort key of each call that has inherited a more urgent task's priority.
+    """
+
+    def __init__(self, ready_index: ReadyIndex, ordering: Callable[[], Ordering]) -> None:
+        self._ready_index = ready_index
+        self._ordering = ordering
+        self.newly_suspended = False
+        self.lifted: dict[Ref, int] = {}
+
+    def suspend(self, ref: Ref, task: Task, shard: Shard, now_us: int, *, used_up: bool) -> None:
+        """Suspend a call that stopped at a checkpoint: release its slot and queue it for another.
+
+        A call that `used_up` its time quantum drops one level; a preempted call keeps its sort key. `task` is the first
+        task that the call still runs for.
+        """
+        reservation = self._ready_index.slots.reservation(ref)
+        if reservation is None or reservation.away & SUSPENDED:
+            return
+        turn = reservation.turn
+        if turn is None:
+            turn = reservation.turn = YieldState(task.key, shard.grade, shard.tenant)
+        if used_up and self.quantum_us() is not None:
+            turn.level += 1
+            body, handler = task.body, shard.handler
+            facts = Facts(
+                body.priority, now_us, body.deadline_us, self._ready_index.timings.run_us(handler), level=turn.level
+            )
+            turn.key, turn.grade = self._ordering().policy.key(facts), shard.grade
+            self.lifted.pop(ref, None)
+        turn.asked_us, self.newly_suspended = None, True
+        self._ready_index.slots.set_released(ref, released=True, now_us=now_us, why=SUSPENDED)
+        self._enqueue(ref, turn)
+
+    def resume(self, ref: Ref, now_us: int) -> int | None:
+        """Give a suspended call a slot again; return its time quantum in µs, or None if it has none."""
+        slots = self._ready_index.slots
+        self._ready_index.suspended.leave(ref)
+        slots.set_released(ref, released=False, now_us=now_us, why=SUSPENDED)
+        reservation = slots.reservation(ref)
+        if reservation is None:
+            return None
+        queue = self._ready_index.lanes.get(reservation.lane)
+        if queue is not None and queue.shares is not None:
+            queue.shares.mark_served(reservation.shard.tenant)
+        return self.quantum_us(0 if reservation.turn is None else reservation.turn.level)
+
+    def renew(self, ref: Ref, key: int) -> None:
+        """Give a running call a new sort key, and reset it to the top level."""
+        self.lifted.pop(ref, None)
+        turn = self._reposition(ref, key)
+        if turn is not None:
+            turn.level = 0
+
+    def lift(self, ref: Ref, key: int, grade: int, tenant: str) -> None:
+        """Let a call inherit the sort key, priority class and tenant of a more urgent task until `unlift`."""
+        reservation = self._ready_index.slots.reservation(ref)
+        if reservation is not None and reservation.turn is not None:
+            self.lifted.setdefault(ref, reservation.turn.key)
+            self._reposition(ref, key, grade, tenant)
+
+    def unlift(self, ref: Ref) -> None:
+        """Restore the sort key, priority class and tenant that a call had before `lift`."""
+        self._reposition(ref, self.lifted.pop(ref))
+
+    def _reposition(self, ref: Ref, key: int, grade: int = 0, tenant: str = "") -> YieldState | None:
+        """Set a call's sort key, priority class (never below its own) and tenant (its own by default)."""
+        reservation = self._ready_index.slots.reservation(ref)
+        if reservation is None or reservation.turn is None:
+            return None
+        turn = reservation.turn
+        turn.key, turn.grade, turn.tenant = key, max(grade, reservation.shard.grade), tenant or reservation.shard.tenant
+        if ref in self._ready_index.suspended:
+            self._enqueue(ref, turn)
+        return turn
+
+    def inherit(self, old: "Yields") -> None:
+        """Take over the suspended calls of a previous executor and queue them by the current ordering."""
+        self.lifted = old.lifted
+        for ref in self._ready_index.slots:
+            reservation = self._ready_index.slots.reservation(ref)
+            if (
+                reservation is not None
+                and ref == reservation.refs[0]
+                and reservation.away & SUSPENDED
+                and reservation.turn is not None
+            ):
+                self._enqueue(ref, reservation.turn)
+
+    def returns(self, lane: str) -> SuspendedCall | None:
+        """Return the suspended call that takes the lane's next slot, or None if a ready task or no call does.
+
+        Within a priority class another tenant may go first. Between classes the position decides.
+        """
+        firsts = self._firsts(lane)
+        return self._next(lane, self._ready_index.choose(lane) if firsts else None, firsts)
+
+    def _next(self, lane: str, window: ShardWindow | None, firsts: dict[int, SuspendedCall]) -> SuspendedCall | None:
+        place = None if window is None else window.place()
+        if window is None or place is None:
+            return min(firsts.values(), default=None)
+        own = firsts.pop(window.shard.grade, None)
+        if own is not None and self._precedes(own, place, window.shard.tenant, lane):
+            return min((own, *firsts.values()))
+        other = min(firsts.values(), default=None)
+        return other if other is not None and other.place < place else None
+
+    def _precedes(self, call: SuspendedCall, place: tuple[int, int], tenant: str, lane: str) -> bool:
+        """Return whether a suspended call resumes before a task of the same class at `place` starts."""
+        reservation, shares = self._ready_index.slots.reservation(call.ref), self._ready_index.lanes[lane].shares
+        if shares is not None and reservation is not None and reservation.turn is not None:
+            served, other_served = shares.counter(reservation.turn.tenant), shares.counter(tenant)
+            if served != other_served:
+                return served < other_served
+        return call.place < place
+
+    def within(self, lane: str, span: Span) -> Span:
+        """Shorten a span so that it ends where the lane's first suspended call resumes."""
+        call = min(self._firsts(lane).values(), default=None)
+        if call is None:
+            return span
+        until, most = span
+        # With fair sharing, the next tenant may change after every task.
+        most = 1 if self._ready_index.lanes[lane].shares is not None else most
+        return Span(call.place if until is None else min(until, call.place), most)
+
+    def claim(self, lane: str, window: ShardWindow) -> SlotClaim:
+        """Return the candidate for the lane's next slot: a suspended call, or the window's head."""
+        call, head = self._next(lane, window, self._firsts(lane, free=False)), window.head()
+        if call is None:
+            return SlotClaim(window.shard.grade, 0 if head is None else head.key, suspended=False)
+        reservation = self._ready_index.slots.reservation(call.ref)
+        return SlotClaim(
+            0 if reservation is None or reservation.turn is None else reservation.turn.grade, call.key, suspended=True
+        )
+
+    def _firsts(self, lane: str, *, free: bool = True) -> dict[int, SuspendedCall]:
+        """Return the next call to resume in each class; with `free`, only in classes that have a free slot."""
+        shares = self._ready_index.lanes[lane].shares
+        served = None if shares is None else shares.counter
+        return self._ready_index.suspended.firsts(lane, self._ready_index.room_of(lane) if free else None, served)
+
+    def _enqueue(self, ref: Ref, turn: YieldState) -> None:
+        reservation = self._ready_index.slots.reservation(ref)
+        if reservation is not None:
+            tenant = turn.tenant if self._ordering().fair is not None else ""
+            self._ready_index.suspended.add(reservation.lane, turn.grade, tenant, SuspendedCall(turn.key, ref[0], ref))
+
+    def quantum_us(self, level: int = 0) -> int | None:
+        """Return how long a call at this level runs before it yields, or None if it yields only on request."""
+        policy = self._ordering().policy
+        return policy.quantum_us(level) if isinstance(policy, Mlfq) else None

@@ -1,0 +1,285 @@
+"""A priority queue of long-running goals."""
+
+import hashlib
+import heapq
+from collections.abc import Iterable
+from typing import Any, Final, TypedDict
+
+import msgspec
+
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownGoal
+from wsaios.kernel.expression import Expressions
+from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, Goal, GoalOptions, GoalState, GoalView, Progress
+from wsaios.kernel.ports.change import Change, Sink
+from wsaios.kernel.retry import LONGEST_WAIT_S
+from wsaios.kernel.task import NAME_LENGTH, PRIORITY_INPUT_MAX
+from wsaios.scheduler.components.goals.options import options_of
+
+_COMPACT_ABOVE: Final = 64
+
+
+class NextGoal(TypedDict):
+    """The goal that `GoalQueue.get_next` returns."""
+
+    id: str
+    desc: str
+    priority: int
+    done: bool
+
+
+def goal_id(desc: str, tenant: str = "default") -> str:
+    """Return the id of a goal. It depends only on the arguments, so every process computes the same one."""
+    digest = hashlib.blake2b(msgspec.json.encode([tenant, desc]), digest_size=10)
+    return f"goal_{digest.hexdigest()}"
+
+
+class GoalQueue:
+    """A queue of goals, ordered by descending priority and then by arrival.
+
+    If `sink` is given, it receives the whole goal, keyed by its id, after every change. `expressions` checks
+    the syntax of metrics.
+    """
+
+    component: Final = "goals"
+
+    def __init__(self, *, sink: Sink | None = None, expressions: Expressions | None = None) -> None:
+        self._sink = sink
+        self._expressions = expressions
+        self._progress: dict[str, Progress] = {}
+        self._loaded = False
+        self._goals: dict[str, Goal] = {}
+        self._order: list[tuple[int, int, str]] = []
+        self._finish_on_load: dict[str, None] = {}
+        self._next_seq = 0
+
+    def add(
+        self,
+        desc: str,
+        priority: int = DEFAULT_PRIORITY,
+        *,
+        cadence_s: float | None = None,
+        tenant: str = "default",
+        **options: Any,
+    ) -> str:
+        """Add a goal and return its id. The same description and tenant always give the same id.
+
+        Adding an open goal again updates it and keeps its order of arrival, its measurements and a pause. Adding a
+        finished goal reopens it, behind the other goals of the same priority.
+
+        Args:
+            desc: The description of the goal.
+            priority: Larger values go first.
+            cadence_s: The minimum number of seconds between two plans for the goal. None keeps the current value,
+                which is 1 s for a new goal.
+            tenant: The tenant that owns the goal and its actions.
+            **options: Any of the following. If any is given, they replace all earlier options of the goal.
+
+        - `metric`: a state key, or a CEL expression over `state`, `result`, `results`, `usage` and `params`.
+        - `direction` (``"up"`` or ``"down"``) and `target`: the goal is reached while the metric is at or past it.
+        - `strategies`: a list of ``{"actions": […], "params": {…}}`` or ``{"workflow": NAME, "params": {…}}``.
+        - `deadline`, and `budget` with `seconds`, `tokens` or `cost`: when the goal expires.
+        - `weight`, `time_weight`, `token_weight`, `cost_weight`, `cumulative`: how the reward is computed.
+        - `sampler` (``"ga"``, ``"tpe"``, ``"bandit"`` or ``"random"``) and `size`: how settings are searched.
+        - `settle_s`, `timeout_s`: how long to wait for a late change of the metric, and for a whole cycle.
+
+        Raises:
+            InvalidInput: the description is empty, the cadence or an option is invalid, or the priority or tenant is
+                not valid for a task.
+        """
+        _check(desc, priority, cadence_s, tenant)
+        parsed, key = options_of(options, self._expressions), goal_id(desc, tenant)
+        self._finish_on_load.pop(key, None)
+        self._upsert(Goal(key, desc, priority, cadence_s, tenant, done=False, seq=0, options=parsed))
+        return key
+
+    def get_next(self) -> NextGoal | None:
+        """Return the first active goal without removing it, or None if no goal is active."""
+        while self._order:
+            goal = self._goals.get(self._order[0][2])
+            if goal is not None and goal.state == "active" and _rank(goal) == self._order[0]:
+                return {"id": goal.id, "desc": goal.desc, "priority": goal.priority, "done": goal.done}
+            heapq.heappop(self._order)
+        return None
+
+    def finish(self, goal: str) -> None:
+        """Abandon the goal with this id. Finishing it again has no effect.
+
+        If the queue has a sink and `load` has not been called yet, an unknown id is remembered, and `load` finishes it.
+
+        Raises:
+            UnknownGoal: no goal has this id.
+        """
+        found = self._goals.get(goal)
+        if found is not None:
+            if not found.done:
+                self._put(msgspec.structs.replace(found, done=True, status="active", reason=""))
+        elif self._sink is not None and not self._loaded:
+            self._finish_on_load[goal] = None
+        else:
+            raise UnknownGoal(goal)
+
+    def pause(self, goal: str) -> None:
+        """Start no more cycles for a goal until `resume`. A cycle in progress completes.
+
+        Raises:
+            UnknownGoal: no goal has this id.
+            NotPossible: the goal has expired or was abandoned.
+        """
+        self.mark(self._unfinished(goal, "pause").id, "paused")
+
+    def resume(self, goal: str) -> None:
+        """End the pause of a goal. This has no effect on an open goal that is not paused.
+
+        Raises:
+            UnknownGoal: no goal has this id.
+            NotPossible: the goal has expired or was abandoned.
+        """
+        if self._unfinished(goal, "resume").state == "paused":
+            self.mark(goal, "active")
+
+    def get(self, goal: str) -> GoalView:
+        """Return a goal as a dict, with its `state`, the `reason` for it, the metric's `value` and the `best` setting.
+
+        Raises:
+            UnknownGoal: no goal has this id.
+        """
+        return _view(self._known(goal), self._progress.get(goal) or Progress())
+
+    def all(self) -> list[GoalView]:
+        """Return every goal as `get` does, in queue order, with the finished ones last."""
+        return [self.get(goal.id) for goal in sorted(self._goals.values(), key=lambda goal: (goal.done, _rank(goal)))]
+
+    def find(self, goal: str) -> Goal | None:
+        """Return the stored form of a goal, or None."""
+        return self._goals.get(goal)
+
+    def mark(self, goal: str, state: GoalState, reason: str = "") -> None:
+        """Set the state of an open goal and its reason. The goal loop calls this."""
+        found = self._known(goal)
+        if not found.done and (found.status, found.reason) != (state, reason):
+            self._put(
+                msgspec.structs.replace(found, done=state in {"expired", "abandoned"}, status=state, reason=reason)
+            )
+
+    def report(self, goal: str, progress: Progress) -> None:
+        """Set the progress that `get` shows. The goal loop calls this, and stores the progress itself."""
+        self._progress[goal] = progress
+
+    def open(self) -> list[Goal]:
+        """Return the active, paused and reached goals in queue order."""
+        return sorted((goal for goal in self._goals.values() if not goal.done), key=_rank)
+
+    def load(self, facts: Iterable[tuple[str, object]]) -> None:
+        """Load stored goals from (key, value) pairs.
+
+        The first call reapplies the goals added since construction on top of the stored ones and sends each to the sink
+        again, superseding the changes sent before. Later calls replace all goals with `facts`.
+
+        Raises:
+            UnknownGoal: an earlier `finish` named an id that is not among the stored goals either.
+        """
+        pending = [] if self._loaded else sorted(self._goals.values(), key=lambda goal: goal.seq)
+        self._goals = {key: msgspec.convert(value, Goal) for key, value in facts}
+        self._next_seq = max((goal.seq + 1 for goal in self._goals.values()), default=0)
+        self._compact()
+        self._loaded = True
+        for goal in pending:
+            self._upsert(goal, emit=True)
+            if goal.done:
+                self.finish(goal.id)
+            elif goal.state == "paused":
+                self.pause(goal.id)
+        finish, self._finish_on_load = self._finish_on_load, {}
+        for key in finish:
+            self.finish(key)
+
+    def _known(self, goal: str) -> Goal:
+        found = self._goals.get(goal)
+        if found is None:
+            raise UnknownGoal(goal)
+        return found
+
+    def _unfinished(self, goal: str, verb: str) -> Goal:
+        found = self._known(goal)
+        if found.done:
+            raise NotPossible(verb, goal, found.state, "add it again to reopen it")
+        return found
+
+    def _upsert(self, wanted: Goal, *, emit: bool = False) -> None:
+        found = self._goals.get(wanted.id)
+        cadence_s = found.cadence_s if found and wanted.cadence_s is None else wanted.cadence_s
+        seq = found.seq if found and not found.done else self._next_seq
+        self._next_seq = max(self._next_seq, seq + 1)
+        options = found.options if found and wanted.options == GoalOptions() else wanted.options
+        status, reason = (found.status, found.reason) if found and not found.done else ("active", "")
+        goal = msgspec.structs.replace(
+            wanted, cadence_s=cadence_s, done=False, seq=seq, options=options, status=status, reason=reason
+        )
+        if emit or goal != found:
+            self._put(goal)
+
+    def _put(self, goal: Goal) -> None:
+        self._goals[goal.id] = goal
+        if not goal.done:
+            heapq.heappush(self._order, _rank(goal))
+            if len(self._order) > 2 * len(self._goals) + _COMPACT_ABOVE:
+                self._compact()
+        if self._sink is not None:
+            self._sink(Change(self.component, goal.id, msgspec.to_builtins(goal)))
+
+    def _compact(self) -> None:
+        # Stale entries stay in the heap until they reach the top, so goals that change often would fill it.
+        self._order = [_rank(goal) for goal in self._goals.values() if not goal.done]
+        heapq.heapify(self._order)
+
+
+def _view(goal: Goal, progress: Progress) -> GoalView:
+    options = goal.options
+    current = progress if progress.metric == options.metric else Progress()
+    return {
+        "id": goal.id,
+        "desc": goal.desc,
+        "priority": goal.priority,
+        "tenant": goal.tenant,
+        "cadence_s": goal.interval_s,
+        "done": goal.done,
+        "state": goal.state,
+        "reason": goal.reason,
+        "metric": options.metric,
+        "direction": options.direction,
+        "target": options.target,
+        "weight": options.weight,
+        "value": current.value,
+        "cycles": progress.cycles,
+        "spent": {"seconds": progress.seconds, "tokens": progress.tokens, "cost": progress.cost},
+        "best": msgspec.to_builtins(current.best),
+        "options": msgspec.to_builtins(options),
+    }
+
+
+def _rank(goal: Goal) -> tuple[int, int, str]:
+    return (-goal.priority, goal.seq, goal.id)
+
+
+def _check(desc: object, priority: object, cadence_s: object, tenant: object) -> None:
+    for name, text in (("desc", desc), ("tenant", tenant)):
+        if not isinstance(text, str) or not text.strip():
+            raise InvalidInput(f"goal {name}", f"must be a non-blank string, not {text!r}")
+        checked(text, f"goal {name}")
+    # A goal's actions run as tasks with its priority and tenant, so the same rules apply.
+    if len(str(tenant)) > NAME_LENGTH or not str(tenant).isprintable():
+        raise InvalidInput("goal tenant", f"must be 1 to {NAME_LENGTH} printable characters, not {tenant!r:.80}")
+    if isinstance(priority, bool) or not isinstance(priority, int):
+        raise InvalidInput(
+            "goal priority", f"{priority!r} is not an int; larger goes first, and the default is {DEFAULT_PRIORITY}"
+        )
+    if not -PRIORITY_INPUT_MAX <= priority <= PRIORITY_INPUT_MAX:
+        raise InvalidInput(
+            "goal priority", f"must be from {-PRIORITY_INPUT_MAX} to {PRIORITY_INPUT_MAX}, like a task's priority"
+        )
+    if cadence_s is None:
+        return
+    if isinstance(cadence_s, bool) or not isinstance(cadence_s, (int, float)) or not 0 < cadence_s <= LONGEST_WAIT_S:
+        reason = f"must be a number of seconds above 0 and at most {LONGEST_WAIT_S:g}"
+        raise InvalidInput("goal cadence_s", reason)

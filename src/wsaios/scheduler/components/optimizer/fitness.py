@@ -1,0 +1,91 @@
+"""The objective of all goals, and estimates of it that allow for noise and drift."""
+
+import math
+from collections.abc import Sequence
+from itertools import pairwise
+from statistics import fmean
+from typing import Final
+
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import GoalOptions
+from wsaios.kernel.goals.space import setting_key
+from wsaios.kernel.ports.search import Estimate
+
+HALF_LIFE: Final = 30
+"""The number of cycles after which a measurement counts half."""
+_MIN_HISTORY: Final = 5
+_OUTLIERS: Final = 3
+_DEVIATIONS: Final = 3.0
+_MIN_SHIFT: Final = 0.1
+
+
+def score(cycles: Sequence[Cycle], options: GoalOptions, baseline: float | None) -> list[Estimate]:
+    """Set the gain and reward of the cycles, given oldest first, and return an estimate per setting, best first.
+
+    reward = weight × change of the metric − time_weight × seconds − token_weight × tokens − cost_weight × cost
+
+    The change of a cumulative metric is measured from the start of the cycle. Otherwise it is measured from `baseline`,
+    because the value at the start only reflects the setting that happened to run before. In the estimates, a failed
+    cycle counts as worse than any that succeeded, and cycles before the latest drift are left out.
+    """
+    keys = [setting_key(cycle.strategy, cycle.params) for cycle in cycles]
+    cumulative = _is_cumulative(cycles, keys) if options.cumulative is None else options.cumulative
+    for cycle in cycles:
+        start = (cycle.before if cumulative else baseline) or 0.0
+        cycle.gain = 0.0 if cycle.value is None else options.weight * options.sign * (cycle.value - start)
+        paid = options.time_weight * cycle.seconds + options.token_weight * cycle.tokens
+        cycle.reward = cycle.gain - paid - options.cost_weight * cycle.cost
+    good = [cycle.reward for cycle in cycles if not cycle.error] or [0.0]
+    spread = max(good) - min(good)
+    failed = min(good) - (_MIN_SHIFT * spread or 1.0)
+    rewards = [min(failed, cycle.reward) if cycle.error else cycle.reward for cycle in cycles]
+    places: dict[bytes, list[int]] = {}
+    for place in range(_latest_drift(keys, rewards, _MIN_SHIFT * spread), len(cycles)):
+        places.setdefault(keys[place], []).append(place)
+    estimates = [_estimate(cycles, rewards, each) for each in places.values()]
+    return sorted(estimates, key=lambda each: -each.reward)
+
+
+def _estimate(cycles: Sequence[Cycle], rewards: Sequence[float], places: list[int]) -> Estimate:
+    weights = [0.5 ** ((len(cycles) - 1 - place) / HALF_LIFE) for place in places]
+    own = [cycles[place] for place in places]
+    values = [cycle.value for cycle in own if cycle.value is not None and not cycle.error]
+    reward, numbers = fmean([rewards[place] for place in places], weights), [cycle.number for cycle in own]
+    value = fmean(values) if values else None
+    return Estimate(own[0].strategy, own[0].params, reward, sum(weights), numbers, value, rewards[places[-1]])
+
+
+def _is_cumulative(cycles: Sequence[Cycle], keys: Sequence[bytes]) -> bool:
+    """Return whether repeating a setting reproduces the metric's change more closely than its value."""
+    groups: dict[bytes, list[tuple[float, float]]] = {}
+    measured = []
+    for key, cycle in zip(keys, cycles, strict=True):
+        if cycle.value is not None and cycle.before is not None and not cycle.error:
+            measured.append((cycle.value, cycle.value - cycle.before))
+            groups.setdefault(key, []).append(measured[-1])
+    pairs = [pair for group in groups.values() for pair in pairwise(group)]
+    if not pairs:
+        # Until a setting is repeated, assume that a metric accumulates if it has only moved one way.
+        changes = [change for _, change in measured]
+        return bool(changes) and (min(changes) >= 0 or max(changes) <= 0)
+    return sum(abs(one[1] - other[1]) for one, other in pairs) < sum(abs(one[0] - other[0]) for one, other in pairs)
+
+
+def _latest_drift(keys: Sequence[bytes], rewards: Sequence[float], min_shift: float) -> int:
+    """Return the place from which the rewards of a much-measured setting last left their usual range, or 0."""
+    start = 0
+    usual: dict[bytes, tuple[int, float, float]] = {}
+    outliers: dict[bytes, list[int]] = {}
+    for place, (key, reward) in enumerate(zip(keys, rewards, strict=True)):
+        count, mean, squares = usual.get(key, (0, 0.0, 0.0))
+        if count >= _MIN_HISTORY and abs(reward - mean) > _DEVIATIONS * math.sqrt(squares / (count - 1)) + min_shift:
+            run = outliers.setdefault(key, [])
+            run.append(place)
+            if len(run) == _OUTLIERS:
+                start, usual, outliers = run[0], {}, {}
+            continue
+        outliers.pop(key, None)
+        # Welford's update of the mean and the sum of squared deviations.
+        moved = mean + (reward - mean) / (count + 1)
+        usual[key] = count + 1, moved, squares + (reward - mean) * (reward - moved)
+    return start

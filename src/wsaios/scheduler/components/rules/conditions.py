@@ -1,0 +1,137 @@
+"""Incremental evaluation of conditions: a rule is evaluated again only if something that it reads has changed."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.codec.json_value import JsonValue, same
+from wsaios.kernel.errors import ExpressionFailed
+from wsaios.kernel.ports.rules import RelationReader, StateReader
+from wsaios.scheduler.components.rules.rule import Rule
+
+TRANSITIVE_WEIGHT: Final = 0.7
+_Path = tuple[str, ...]
+
+
+class Results(msgspec.Struct):
+    """The rules that hold for one goal and those that failed, with the inputs of their last evaluation."""
+
+    state: StateReader
+    relations: RelationReader
+    fired: set[str] = set()
+    errors: dict[str, str] = {}
+    goal: dict[str, JsonValue] = {}
+    outcomes: JsonValue = None
+    state_mark: int | None = None
+    relations_revision: int | None = None
+
+
+class Conditions:
+    """The conditions of a fixed set of rules, indexed by the paths that they read, with their results by goal."""
+
+    def __init__(self, rules: Iterable[Rule]) -> None:
+        self._rules = {rule.name: rule for rule in rules}
+        self._reading_at: dict[_Path, list[str]] = {}
+        self._reading_below: dict[_Path, list[str]] = {}
+        self._results: dict[str, Results] = {}
+        for rule in self._rules.values():
+            for path in rule.reads:
+                self._reading_at.setdefault(path, []).append(rule.name)
+                for length in range(1, len(path)):
+                    self._reading_below.setdefault(path[:length], []).append(rule.name)
+
+    def results(
+        self,
+        goal: Mapping[str, Any],
+        outcomes: Sequence[Mapping[str, Any]],
+        state: StateReader,
+        relations: RelationReader,
+    ) -> Results:
+        """Bring the results for a goal up to date and return them."""
+        if not self._rules:
+            return Results(state, relations)
+        key, stale = str(goal.get("id", "")), set[str]()
+        results = self._results.get(key)
+        if results is None or results.state is not state or results.relations is not relations:
+            results = self._results[key] = Results(state, relations)
+            stale.update(self._rules)
+        for path in _advance(results, msgspec.to_builtins(dict(goal)), msgspec.to_builtins(list(outcomes))):
+            stale.update(self._reading_below.get(path, ()))
+            for length in range(1, len(path) + 1):
+                stale.update(self._reading_at.get(path[:length], ()))
+        graph = _Graph(relations)
+        for name in stale:
+            _evaluate(self._rules[name], results, graph)
+        return results
+
+    def forget(self, goal: str) -> None:
+        """Drop the results for the goal with this id."""
+        self._results.pop(goal, None)
+
+
+class _Graph:
+    """Builds the part of ``relations`` that a rule reads. Rules that read the same part share one query."""
+
+    def __init__(self, relations: RelationReader) -> None:
+        self._relations = relations
+        self._whole: dict[str, Any] | None = None
+        self._reach: dict[str, dict[str, float]] = {}
+
+    def view(self, paths: Iterable[_Path]) -> dict[str, Any]:
+        view: dict[str, Any] = {"entities": {}, "reach": {}}
+        for part, *rest in paths:
+            if part == "reach":
+                view[part][rest[0]] = self._reached(rest[0])
+            elif part == "entities" and rest:
+                if (entity := self._relations.entity(rest[0])) is not None:
+                    view[part][rest[0]] = entity
+            else:
+                self._whole = self._whole or self._relations.query()
+                view[part] = self._whole[part]
+        return view
+
+    def _reached(self, start: str) -> dict[str, float]:
+        if start not in self._reach:
+            closure = self._relations.closure(start)
+            # Round, so that 0.7 × 0.7 compares equal to the 0.49 that a rule is written with.
+            self._reach[start] = {eid: round(TRANSITIVE_WEIGHT ** (hops - 1), 12) for eid, hops in closure.items()}
+        return self._reach[start]
+
+
+def _advance(results: Results, goal: dict[str, JsonValue], outcomes: JsonValue) -> Iterator[_Path]:
+    """Store the current inputs in `results`, and yield the paths at which they differ from the last ones."""
+    last = results.goal
+    for name in last.keys() | goal.keys():
+        if name not in last or name not in goal or not same(last[name], goal[name]):
+            yield "goal", name
+    if not same(results.outcomes, outcomes):
+        yield ("outcomes",)
+    if results.relations_revision != results.relations.revision:
+        yield ("relations",)
+    results.goal, results.outcomes, results.relations_revision = goal, outcomes, results.relations.revision
+    results.state_mark, keys = results.state.changes_since(results.state_mark)
+    if keys is None:
+        yield ("state",)
+    else:
+        yield from (("state", *key.split(".")) for key in set(keys))
+
+
+def _evaluate(rule: Rule, results: Results, graph: _Graph) -> None:
+    context: dict[str, Any] = {
+        "goal": results.goal,
+        "outcomes": results.outcomes,
+        "state": results.state.view(path[1:] for path in rule.reads if path[0] == "state"),
+        "relations": graph.view(path[1:] for path in rule.reads if path[0] == "relations"),
+    }
+    results.fired.discard(rule.name)
+    results.errors.pop(rule.name, None)
+    try:
+        value = rule.when.evaluate(context)
+    except ExpressionFailed as error:
+        results.errors[rule.name] = str(error)
+        return
+    if value is True:
+        results.fired.add(rule.name)
+    elif value is not False:
+        results.errors[rule.name] = f"the condition must be true or false, not {value!r:.80}"

@@ -1,0 +1,208 @@
+"""The rule engine: the user's rules, transitive matches over links, and actions proposed by keywords in a goal."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import islice
+from typing import Any, Final, NotRequired, TypedDict
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.expression import Expressions
+from wsaios.kernel.ports.rules import RelationReader, StateReader, Verdict
+from wsaios.scheduler.components.rules.conditions import TRANSITIVE_WEIGHT, Conditions
+from wsaios.scheduler.components.rules.rule import Rule, compile_rule
+from wsaios.scheduler.components.rules.verdict import verdict_of
+
+MAX_MATCHES: Final = 10_000
+MAX_STEPS: Final = 100_000
+_SOURCES: Final = {"goal": "GoalQueue.get_next", "state": "StateStore.snapshot", "relations": "RelationStore.query"}
+
+# Each row: keywords, and the action proposed for a goal that contains any of them.
+_PROPOSALS: Final = ((("提升", "增加"), "analyze"), (("降低", "减少"), "audit"))
+
+
+class Match(TypedDict):
+    """Two entities connected by a chain of two links, with a weight from 0 to 1."""
+
+    src: str
+    dst: str
+    weight: float
+
+
+class ActionProposal(TypedDict):
+    """An action that the rules propose for a goal."""
+
+    name: str
+    priority: str
+
+
+class RulesResult(TypedDict):
+    """The result of `RuleEngine.run`. `truncated` is present, and True, only if a limit cut the matches short."""
+
+    matches: list[Match]
+    actions: list[ActionProposal]
+    score: float
+    truncated: NotRequired[bool]
+
+
+class RuleEngine:
+    """Evaluates the built-in rules and those that the user adds. Like handlers, rules are not stored in the ledger.
+
+    `revision` changes whenever the set of rules does, and then `changed` is called.
+    """
+
+    def __init__(self, *, expressions: Expressions | None = None, changed: Callable[[], None] = lambda: None) -> None:
+        self._expressions = expressions
+        self._changed = changed
+        self._rules: dict[str, Rule] = {}
+        self._conditions: Conditions | None = None
+        self.revision = 0
+
+    def add(self, name: str, *, when: str, then: Mapping[str, object]) -> None:
+        """Add a rule, or replace the one with this name.
+
+        Args:
+            name: The name under which goals record that it fired.
+            when: A CEL condition over ``goal``, ``state``, ``relations`` and ``outcomes``.
+            then: Any of ``propose``, ``forbid``, ``rank``, ``narrow`` and ``emit``.
+
+        Raises:
+            InvalidInput: the rule is invalid, or a file defines this name.
+            MissingExtra: the `workflows` extra, which evaluates CEL, is not installed.
+        """
+        rule = self._compile({"name": name, "when": when, "then": then}, "", 1)
+        self._rules[name] = rule
+        self._reindex()
+
+    def remove(self, name: str) -> bool:
+        """Remove a rule, and return whether it existed."""
+        if self._rules.pop(name, None) is None:
+            return False
+        self._reindex()
+        return True
+
+    def replace(self, source: str, rules: Iterable[object]) -> None:
+        """Replace all rules from `source`, such as a file, with these dicts of ``name``, ``when`` and ``then``.
+
+        Raises:
+            InvalidInput: a rule is invalid, or its name is taken. Nothing is changed.
+        """
+        compiled: dict[str, Rule] = {}
+        for number, given in enumerate(rules, start=1):
+            rule = self._compile(given, source, number)
+            if compiled.setdefault(rule.name, rule) is not rule:
+                raise InvalidInput(f"rule {rule.name!r}", "it is defined twice")
+        self._rules = {name: rule for name, rule in self._rules.items() if rule.source != source} | compiled
+        self._reindex()
+
+    def names(self) -> list[str]:
+        """Return the names of the rules that were added, sorted."""
+        return sorted(self._rules)
+
+    def advise(
+        self,
+        goal: Mapping[str, Any],
+        outcomes: Sequence[Mapping[str, Any]],
+        state: StateReader,
+        relations: RelationReader,
+        *,
+        fired_before: Iterable[str] = (),
+    ) -> Verdict:
+        """Return the verdict of all rules on a goal, given its last outcomes, newest first.
+
+        Only the rules that read something that changed since the last call for this goal's ``id`` are evaluated. A rule
+        in `fired_before` does not emit its event again. The built-in rules fire only for a goal with a ``metric``.
+        """
+        if self._conditions is None:
+            self._conditions = Conditions(self._rules.values())
+        results = self._conditions.results(goal, outcomes, state, relations)
+        fired = [self._rules[name] for name in sorted(results.fired)]
+        built_in = _keyword_actions(goal) if goal.get("metric") else []
+        return verdict_of(fired, built_in, frozenset(fired_before), results.errors)
+
+    def forget(self, goal: str) -> None:
+        """Drop the results that are cached for the goal with this id."""
+        if self._conditions is not None:
+            self._conditions.forget(goal)
+
+    def _compile(self, given: object, source: str, number: int) -> Rule:
+        if self._expressions is None:
+            raise InvalidInput("rules", "this engine was created without an expression language")
+        rule = compile_rule(given, source, number, self._expressions)
+        known = self._rules.get(rule.name, rule)
+        if known.source != source:
+            raise InvalidInput(f"rule {rule.name!r}", f"it is already defined in {known.source or 'the program'}")
+        return rule
+
+    def _reindex(self) -> None:
+        self._conditions = None
+        self.revision += 1
+        self._changed()
+
+    def run(
+        self, goal: Mapping[str, object], state: Mapping[str, object], relations: Mapping[str, object]
+    ) -> RulesResult:
+        """Evaluate only the built-in rules and return ``{"matches", "actions", "score"}``.
+
+        Links a → b and b → c between three different entities give the match a → c with weight 0.7. Each pair appears
+        once, in the order of the links. At most 100,000 pairs of links are examined and 10,000 matches returned; if
+        either limit is exceeded, the result also has ``"truncated": True``.
+
+        A goal that contains 提升 or 增加 proposes ``analyze``; one that contains 降低 or 减少 proposes ``audit``.
+        The score is 0.5 if any action is proposed, plus half the largest match weight: 0, 0.35, 0.5 or 0.85.
+
+        Args:
+            goal: A goal from `GoalQueue.get_next`. The rules read its ``desc``.
+            state: A snapshot from `StateStore.snapshot`. No built-in rule reads it.
+            relations: A result of `RelationStore.query`. The rules read its ``links``.
+
+        Raises:
+            InvalidInput: an argument is not a mapping.
+        """
+        for name, value in (("goal", goal), ("state", state), ("relations", relations)):
+            if not isinstance(value, Mapping):
+                raise InvalidInput(name, f"must be a mapping, as {_SOURCES[name]} returns, not {type(value).__name__}")
+        del state  # Part of the interface, but no built-in rule reads it.
+        matches, truncated = _transitive(_targets(relations))
+        actions: list[ActionProposal] = [{"name": name, "priority": "high"} for name in _keyword_actions(goal)]
+        strongest = max((match["weight"] for match in matches), default=0.0)
+        score = (0.5 if actions else 0.0) + strongest / 2
+        result: RulesResult = {"matches": matches, "actions": actions, "score": score}
+        if truncated:
+            result["truncated"] = True
+        return result
+
+
+def _keyword_actions(goal: Mapping[str, object]) -> list[str]:
+    desc = str(goal.get("desc", ""))
+    return [name for words, name in _PROPOSALS if any(word in desc for word in words)]
+
+
+def _targets(relations: Mapping[str, object]) -> dict[str, dict[str, None]]:
+    """Return the destinations of each source entity, ignoring link types and self-links."""
+    targets: dict[str, dict[str, None]] = {}
+    links = relations.get("links")
+    for link in links if isinstance(links, list) else ():
+        src, dst = link["src"], link["dst"]
+        if src != dst:
+            targets.setdefault(src, {})[dst] = None
+    return targets
+
+
+def _transitive(targets: dict[str, dict[str, None]]) -> tuple[list[Match], bool]:
+    # Many paths may lead to few pairs, so limit the number of paths as well as the number of pairs.
+    paths = ((src, dst) for src, middles in targets.items() for dst in _beyond(middles, targets))
+    pairs: dict[tuple[str, str], None] = {}
+    for src, dst in islice(paths, MAX_STEPS):
+        if src != dst:
+            pairs[src, dst] = None
+        if len(pairs) > MAX_MATCHES:
+            break
+    truncated = len(pairs) > MAX_MATCHES or next(paths, None) is not None
+    matches: list[Match] = [
+        {"src": src, "dst": dst, "weight": TRANSITIVE_WEIGHT} for src, dst in islice(pairs, MAX_MATCHES)
+    ]
+    return matches, truncated
+
+
+def _beyond(middles: dict[str, None], targets: dict[str, dict[str, None]]) -> Iterator[str]:
+    for middle in middles:
+        yield from targets.get(middle, ())

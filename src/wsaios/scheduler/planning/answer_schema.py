@@ -1,0 +1,121 @@
+"""The JSON Schema of a model's answer: how to ask for it, and how to find and validate the JSON in a text."""
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import lru_cache
+from itertools import islice
+from typing import Any, Final, NoReturn
+
+import msgspec
+
+from wsaios.kernel.codec.json_errors import json_type_name
+from wsaios.kernel.errors import InvalidInput, MissingExtra
+
+_THINKING: Final = re.compile(r"\A\s*<think>.*?(?:</think>|\Z)", re.DOTALL)
+_FENCED: Final = re.compile(r"```(?:json)?(.*?)```", re.DOTALL | re.IGNORECASE)
+_OPENING: Final = re.compile(r"[{\[]")
+_WORDS: Final = re.compile(r"[\w ]*[}\]]")
+_SHOWN_ERRORS: Final = 3
+_ERROR_CHARS: Final = 300
+
+
+class Mismatch(Exception):
+    """A text holds no JSON value that fits the schema. The message can be shown to the model."""
+
+
+def check_schema(field: str, schema: object) -> dict[str, Any]:
+    """Return `schema` if it is a valid JSON Schema that refers to no other file or URL.
+
+    Raises:
+        InvalidInput: it is not.
+        MissingExtra: jsonschema-rs is not installed.
+    """
+    if not isinstance(schema, dict):
+        raise InvalidInput(field, f"must be a JSON Schema object, not {json_type_name(schema)}")
+    if ("type" not in schema and "schema" in schema) or schema.get("type") == "json_schema":
+        raise InvalidInput(field, "looks like a response_format; give only the JSON Schema inside it")
+    try:
+        _validator(msgspec.json.encode(schema))
+    except (TypeError, ValueError) as error:
+        raise InvalidInput(field, f"is not a valid JSON Schema: {_first_line(error)}") from None
+    return schema
+
+
+def with_instruction(messages: list[dict[str, Any]], schema: dict[str, Any]) -> list[dict[str, Any]]:
+    """Add the schema to the last user message, since many servers ignore ``response_format``."""
+    text = f"Reply with only JSON that is valid against this JSON Schema:\n{msgspec.json.encode(schema).decode()}"
+    *earlier, last = messages
+    content = last.get("content")
+    if last["role"] != "user" or not isinstance(content, str | list):
+        return [*messages, {"role": "user", "content": text}]
+    longer = f"{content}\n\n{text}" if isinstance(content, str) else [*content, {"type": "text", "text": text}]
+    return [*earlier, {**last, "content": longer}]
+
+
+def with_correction(messages: list[dict[str, Any]], answer: str, mismatch: Mismatch) -> list[dict[str, Any]]:
+    """Continue a conversation with a wrong answer and the request to correct it."""
+    request = f"That reply is not valid: {mismatch}. Reply with only the corrected JSON."
+    return [*messages, {"role": "assistant", "content": answer or "(nothing)"}, {"role": "user", "content": request}]
+
+
+def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool) -> Any:
+    """Return the first JSON value in `text` that fits the schema. It may be in a code fence or among other words.
+
+    Raises:
+        Mismatch: there is none.
+    """
+    validator = _validator(msgspec.json.encode(schema))
+    problems = []
+    for value in _values(_THINKING.sub("", text)):
+        # The start of a number is also a number.
+        if cut_off and isinstance(value, int | float):
+            continue
+        if validator.is_valid(value):
+            return value
+        problems.append("; ".join(map(_describe, islice(validator.iter_errors(value), _SHOWN_ERRORS))))
+    raise Mismatch(problems[0] if problems else "it contains no complete JSON value")
+
+
+def _values(text: str) -> Iterator[Any]:
+    for piece in (text, *_FENCED.findall(text)):
+        with suppress(msgspec.MsgspecError, ValueError, RecursionError):
+            yield msgspec.json.decode(piece)
+    at = 0
+    while start := _OPENING.search(text, at):
+        try:
+            _, at = json.JSONDecoder().raw_decode(text, start.start())
+            yield msgspec.json.decode(text[start.start() : at])  # unlike json, it rejects NaN and lone surrogates
+        except json.JSONDecodeError:
+            # Only brackets around plain words are skipped. A part of broken JSON must not pass for the whole answer.
+            if not _WORDS.match(text, start.end()):
+                return
+            at = start.end()
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            return
+
+
+@lru_cache(maxsize=64)
+def _validator(schema: bytes) -> Any:
+    try:
+        from jsonschema_rs import validator_for  # noqa: PLC0415  # an optional dependency
+    except ImportError as error:
+        raise MissingExtra("jsonschema-rs, which validates structured output,", "schema") from error
+    return validator_for(msgspec.json.decode(schema), retriever=_refuse_reference)
+
+
+def _refuse_reference(_uri: str) -> NoReturn:
+    # A task's schema may come over the network, so it must not make the scheduler read a file or a URL.
+    raise ValueError("$ref can refer only to a part of the same schema")
+
+
+def _describe(error: Any) -> str:
+    path = "/".join(map(str, error.instance_path))
+    return f"{f'at /{path}, ' if path else ''}{_first_line(error)}"
+
+
+def _first_line(error: Exception) -> str:
+    line = str(error).partition("\n")[0]
+    # The reason follows the value, which may be long.
+    return line if len(line) <= _ERROR_CHARS else f"{line[: _ERROR_CHARS // 2]}…{line[-_ERROR_CHARS // 2 :]}"

@@ -1,0 +1,121 @@
+"""Validate the arguments of a model task, and turn them into the model's input."""
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.codec.json_errors import json_type_name
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.model import ModelInput
+from wsaios.scheduler.planning.answer_schema import check_schema, with_instruction
+
+_RESERVED: Final = ("model", "messages", "prompt", "input")
+_GENERATION_ARGUMENTS: Final = ("prompt", "messages", "system", "params", "schema")
+_SYSTEM_ROLES: Final = ("system", "developer")
+_ASCII_PER_TOKEN: Final = 4
+_TOKENS_PER_MESSAGE: Final = 4
+
+
+def model_input(
+    row: object, *, embeds: bool, system: str | None, params: Mapping[str, Any], schema: object = None
+) -> ModelInput:
+    """Build an input from a task's arguments, or from a string that the previous handler returned.
+
+    `system`, `params` and `schema` are the model's defaults. The task's own take precedence, and so does a system
+    message at the start of its `messages`.
+
+    Raises:
+        InvalidInput: an argument is missing, is unknown or has the wrong type.
+        MissingExtra: there is a schema, and jsonschema-rs is not installed.
+    """
+    main = "text" if embeds else "prompt"
+    if isinstance(row, str):
+        row = {main: row}
+    if not isinstance(row, dict):
+        raise InvalidInput("arguments", f"must be a string or an object with `{main}`, not {json_type_name(row)}")
+    merged = {**params, **check_params("params", row.get("params", {}))}
+    if embeds:
+        return ModelInput([{"role": "user", "content": check_text("text", row.get("text"))}], merged)
+    if unknown := row.keys() - _GENERATION_ARGUMENTS:
+        raise InvalidInput(min(unknown), f"no such argument; a model takes {', '.join(_GENERATION_ARGUMENTS)}")
+    if ("prompt" in row) == ("messages" in row):
+        raise InvalidInput("arguments", "give either `prompt` or `messages`")
+    if "prompt" in row:
+        messages = [{"role": "user", "content": check_text("prompt", row["prompt"])}]
+    else:
+        messages = check_messages("messages", row["messages"])
+    messages, schema = with_system(messages, row.get("system", system)), row.get("schema", schema)
+    if schema is None:
+        return ModelInput(messages, merged)
+    checked = check_schema("schema", schema)
+    return ModelInput(with_instruction(messages, checked), merged, schema=checked)
+
+
+def with_system(messages: list[dict[str, Any]], system: object) -> list[dict[str, Any]]:
+    """Return the messages after a system message, unless `system` is empty or they start with one."""
+    if system and messages[0]["role"] not in _SYSTEM_ROLES:
+        return [{"role": "system", "content": check_text("system", system)}, *messages]
+    return messages
+
+
+def check_text(field: str, value: object) -> str:
+    """Return `value`, or raise `InvalidInput` unless it is a string."""
+    if not isinstance(value, str):
+        raise InvalidInput(field, "is missing" if value is None else f"must be a string, not {json_type_name(value)}")
+    return value
+
+
+def check_messages(field: str, value: object) -> list[dict[str, Any]]:
+    """Return `value`, or raise `InvalidInput` unless it is a non-empty list of objects that have a role."""
+    if isinstance(value, list) and value and all(isinstance(each, dict) and each.get("role") for each in value):
+        return value
+    raise InvalidInput(field, 'must be a list of messages such as [{"role": "user", "content": "Hello"}]')
+
+
+def check_params(field: str, params: object) -> dict[str, Any]:
+    """Return `params` if they can be added to a request.
+
+    Raises:
+        InvalidInput: they are not an object, would replace the model or the input, or ask for several answers.
+    """
+    if not isinstance(params, dict):
+        raise InvalidInput(field, f"must be an object, not {json_type_name(params)}")
+    for name in _RESERVED:
+        if name in params:
+            raise InvalidInput(field, f"{name!r} cannot be a parameter, because WSAIOS sets it")
+    if params.get("n", 1) != 1:
+        raise InvalidInput(field, "'n' must be 1, because a task has one result; repeat the row instead")
+    return params
+
+
+def parse_params(items: Iterable[str]) -> dict[str, Any]:
+    """Parse ``NAME=VALUE`` strings. A value is read as JSON if possible, and otherwise as a string.
+
+    Raises:
+        InvalidInput: an item has another form or repeats a name, or `check_params` fails.
+    """
+    params: dict[str, Any] = {}
+    for item in items:
+        name, equals, text = item.partition("=")
+        name = name.strip()
+        if not (name and equals):
+            raise InvalidInput("--param", f"{item!r:.80} is not of the form NAME=VALUE, such as temperature=0")
+        if name in params:
+            raise InvalidInput("--param", f"{name!r} is given twice")
+        try:
+            params[name] = msgspec.json.decode(text)
+        except msgspec.MsgspecError as error:
+            if text.lstrip().startswith(("{", "[")):
+                hint = f"put it in single quotes for the shell; for a string, write {name}='{json.dumps(text)}'"
+                raise InvalidInput("--param", f"the value of {name!r} is not valid JSON; {hint}") from error
+            params[name] = text
+    return check_params("--param", params)
+
+
+def estimate_tokens(given: ModelInput) -> int:
+    """Estimate an input's tokens without a tokenizer: one per 4 ASCII characters or 1 other, and 4 per message."""
+    text = given.text
+    plain = len(text.encode("ascii", "ignore"))
+    return -(-plain // _ASCII_PER_TOKEN) + len(text) - plain + _TOKENS_PER_MESSAGE * len(given.messages)

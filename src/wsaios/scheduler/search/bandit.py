@@ -1,0 +1,43 @@
+"""Thompson sampling with a Gaussian posterior for each strategy and each value of each parameter."""
+
+import math
+import random
+from collections.abc import Sequence
+from statistics import fmean, pstdev
+from typing import Any, Final
+
+from wsaios.kernel.codec.json_value import same
+from wsaios.kernel.goals.space import Choices, Dimension
+from wsaios.kernel.ports.search import Estimate, Question
+
+_BINS: Final = 8
+
+
+def thompson(question: Question, rng: random.Random) -> tuple[str, dict[str, Any]]:
+    """Choose a strategy, then each of its parameters on its own. A range is divided into at most 8 arms."""
+    rewards = [each.reward for each in question.estimates]
+    prior, deviation = fmean(rewards), pstdev(rewards) or 1.0
+
+    def draw(arm: Sequence[Estimate]) -> float:
+        # The prior counts as one trial.
+        weight = 1 + sum(each.weight for each in arm)
+        mean = (prior + sum(each.weight * each.reward for each in arm)) / weight
+        return rng.gauss(mean, deviation / math.sqrt(weight))
+
+    tried = {one.key: [each for each in question.estimates if each.strategy == one.key] for one in question.strategies}
+    strategy = max(question.strategies, key=lambda each: draw(tried[each.key]))
+    params = {}
+    for name, dimension in strategy.space.items():
+        count = int(dimension.count if isinstance(dimension, Choices) else min(dimension.count, _BINS))
+        arms: list[list[Estimate]] = [[] for _ in range(count)]
+        for each in tried[strategy.key]:
+            arms[_arm_of(dimension, each.params[name], count)].append(each)
+        draws = [draw(arm) for arm in arms]
+        params[name] = dimension.at((draws.index(max(draws)) + rng.random()) / count)
+    return strategy.key, params
+
+
+def _arm_of(dimension: Dimension, value: Any, count: int) -> int:
+    if isinstance(dimension, Choices):
+        return next(arm for arm, choice in enumerate(dimension.choices) if same(choice, value))
+    return max(arm for arm in range(count) if not arm or dimension.at((arm + 1e-9) / count) <= value)

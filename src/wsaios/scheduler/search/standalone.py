@@ -1,0 +1,81 @@
+"""`Search`: a sampler with an ask-and-tell interface, for use without a scheduler."""
+
+import math
+import random
+from collections.abc import Mapping
+from statistics import fmean
+from typing import Any, get_args
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.goals.goal import SamplerName
+from wsaios.kernel.goals.space import Strategy, setting_key, space_of
+from wsaios.kernel.ports.search import Estimate, Question
+from wsaios.scheduler.search.suggest import sampler_of, suggest
+
+_MIN_SIZE = 2
+
+
+class Search:
+    """Searches a space for the parameters with the largest value. It avoids repeats until it has tried them all.
+
+    Args:
+        space: Each parameter's range, choices or constant, as in the `params` of a goal's strategy.
+        sampler: ``"ga"``, ``"tpe"``, ``"bandit"`` or ``"random"``.
+        size: The number of random trials at the start, and the population of the genetic algorithm.
+        seed: Makes the search repeatable.
+
+    Raises:
+        InvalidInput: the space, sampler or size is invalid.
+        MissingExtra: the sampler needs Optuna.
+    """
+
+    def __init__(
+        self, space: Mapping[str, Any], sampler: SamplerName = "ga", *, size: int = 10, seed: int | None = None
+    ) -> None:
+        if sampler not in get_args(SamplerName):
+            raise InvalidInput("sampler", f"must be one of {', '.join(get_args(SamplerName))}, not {sampler!r}")
+        if size < _MIN_SIZE:
+            raise InvalidInput("size", f"must be at least {_MIN_SIZE}, not {size!r}")
+        sampler_of(sampler)
+        self._strategy = Strategy("space", [], "", space_of(dict(space), "space"))
+        self._sampler: SamplerName = sampler
+        self._size = size
+        self._rng = random.Random(seed)  # noqa: S311  # not for secrets
+        self._asked: set[bytes] = set()
+        self._trials: list[tuple[dict[str, Any], float | None]] = []
+
+    def ask(self) -> dict[str, Any]:
+        """Return the parameters to try next. Their result may be told later, in any order, or never."""
+        question = Question([self._strategy], self._estimates(), self._sampler, self._size, repeats=False)
+        params = suggest(question, self._rng, self._asked).params
+        self._asked.add(setting_key(self._strategy.key, params))
+        return dict(params)
+
+    def tell(self, params: Mapping[str, Any], value: float | None) -> None:
+        """Record a result; None or a value that is not finite means that the trial failed.
+
+        Raises:
+            InvalidInput: the parameters are not in the space.
+        """
+        if not self._strategy.holds(params):
+            raise InvalidInput("params", f"{params!r:.200} is not in the space")
+        self._trials.append((dict(params), value if value is not None and math.isfinite(value) else None))
+
+    @property
+    def best(self) -> tuple[dict[str, Any], float] | None:
+        """The parameters with the largest mean value, and that value; None until a trial succeeds."""
+        return next(((dict(each.params), each.value) for each in self._estimates() if each.value is not None), None)
+
+    def _estimates(self) -> list[Estimate]:
+        key, trials = self._strategy.key, self._trials
+        good = [value for _, value in trials if value is not None] or [0.0]
+        failed = min(good) - (max(good) - min(good) or 1.0)
+        numbers: dict[bytes, list[int]] = {}
+        for number, (params, _) in enumerate(trials):
+            numbers.setdefault(setting_key(key, params), []).append(number)
+        found = []
+        for own in numbers.values():
+            values = [value for number in own if (value := trials[number][1]) is not None]
+            reward = fmean(values + [failed] * (len(own) - len(values)))
+            found.append(Estimate(key, trials[own[0]][0], reward, len(own), own, fmean(values) if values else None))
+        return sorted(found, key=lambda each: -each.reward)

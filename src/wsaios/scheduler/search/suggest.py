@@ -1,0 +1,111 @@
+"""The choice between repeating the best setting and exploring, which all samplers share."""
+
+import math
+import random
+from collections.abc import Callable, Collection
+from typing import Any, Final
+
+from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.goals.space import Strategy, setting_key
+from wsaios.kernel.ports.search import Question, Suggestion
+from wsaios.scheduler.search.bandit import thompson
+
+Setting = tuple[str, dict[str, Any]]
+Sampler = Callable[[Question, random.Random], Setting]
+
+MIN_EXPLORATION: Final = 0.15
+MAX_EXPLORATION: Final = 0.8
+_SAMPLER_TRIES: Final = 8
+_RANDOM_TRIES: Final = 100
+_NAMES: Final = {"ga": "the genetic algorithm", "tpe": "TPE", "bandit": "the bandit", "random": "random search"}
+
+
+def suggest(question: Question, rng: random.Random, pending: Collection[bytes] = ()) -> Suggestion:
+    """Choose the next setting. `pending` has the keys of settings whose results are still to come.
+
+    Raises:
+        MissingExtra: the sampler needs Optuna.
+    """
+    estimates = question.estimates
+    sampler = sampler_of(question.sampler) if any(map(_dimensions, question.strategies)) else None
+    if question.repeats and (first := _overdue(question, rng)):
+        return first
+    known = {setting_key(each.strategy, each.params) for each in estimates}.union(pending)
+    complete = len(known) >= sum(map(_count, question.strategies))
+    if question.repeats and (
+        (complete and len(known) == 1) or rng.random() >= _exploration(question, complete=complete)
+    ):
+        return Suggestion(estimates[0].strategy, estimates[0].params, "it has the best estimated reward")
+    if complete and estimates:
+        return _measure_again(question, rng)
+    if sampler is not None and len(estimates) >= question.size:
+        for _ in range(_SAMPLER_TRIES):
+            if setting_key(*(setting := sampler(question, rng))) not in known:
+                return Suggestion(*setting, f"{_NAMES[question.sampler]} proposed it")
+    for _ in range(_RANDOM_TRIES):
+        if setting_key(*(setting := _random(question, rng))) not in known:
+            break
+    return Suggestion(*setting, "it was drawn at random, to explore")
+
+
+def sampler_of(name: str) -> Sampler:
+    """Return a sampler by name.
+
+    Raises:
+        MissingExtra: it needs Optuna.
+    """
+    if name in {"bandit", "random"}:
+        return thompson if name == "bandit" else _random
+    try:
+        from wsaios.scheduler.search import optuna_samplers  # noqa: PLC0415  # optional, and slow to import
+    except ImportError as error:
+        raise MissingExtra(f"Optuna, which the sampler {name!r} needs,", "optimize") from error
+    return optuna_samplers.genetic if name == "ga" else optuna_samplers.tpe
+
+
+def _overdue(question: Question, rng: random.Random) -> Suggestion | None:
+    """Return a setting of an untried strategy, or one that seems to have improved, or None."""
+    estimates = question.estimates
+    tried = {each.strategy for each in estimates}
+    for strategy in question.strategies:
+        if strategy.key not in tried:
+            return Suggestion(*_random_setting(strategy, rng), "this strategy has no recent measurement")
+    for each in estimates[1:]:
+        if each.latest > max(estimates[0].reward, estimates[0].latest):
+            return Suggestion(each.strategy, each.params, "its latest result beat the best setting")
+    return None
+
+
+def _exploration(question: Question, *, complete: bool) -> float:
+    """Return the probability of exploring. It falls with the trials per parameter, but never to 0."""
+    if complete:
+        # Half of the bandit's turns go to the oldest measurement, which it would otherwise neglect.
+        return MIN_EXPLORATION * (2 if question.sampler == "bandit" else 1)
+    trials = sum(len(each.trials) for each in question.estimates)
+    wanted = question.size * max(1, sum(map(_dimensions, question.strategies)))
+    return min(MAX_EXPLORATION, max(MIN_EXPLORATION, wanted / trials))
+
+
+def _measure_again(question: Question, rng: random.Random) -> Suggestion:
+    """Choose a setting other than the best when all have been tried, because any of them may have improved."""
+    others = question.estimates[1:] or question.estimates
+    if question.sampler == "bandit" and rng.random() < 1 / 2:
+        return Suggestion(*thompson(question, rng), "the bandit proposed it")
+    oldest = min(others, key=lambda each: each.trials[-1])
+    return Suggestion(oldest.strategy, oldest.params, "its measurement is the oldest")
+
+
+def _random(question: Question, rng: random.Random) -> Setting:
+    return _random_setting(rng.choice(question.strategies), rng)
+
+
+def _random_setting(strategy: Strategy, rng: random.Random) -> Setting:
+    return strategy.key, {name: each.at(rng.random()) for name, each in strategy.space.items()}
+
+
+def _dimensions(strategy: Strategy) -> int:
+    return sum(each.count > 1 for each in strategy.space.values())
+
+
+def _count(strategy: Strategy) -> float:
+    return math.prod(float(each.count) for each in strategy.space.values())

@@ -1,0 +1,209 @@
+"""Turn the rows of a batch's input into arguments in constant memory, and validate all before anything runs."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.task import MAX_PAYLOAD_BYTES
+from wsaios.sdk.batch.rows.prompts import Prompts
+from wsaios.sdk.batch.rows.repeated_ids import IdHashes, repeat_among
+from wsaios.sdk.batch.rows.typed_cells import TypedCells
+from wsaios.tables.formats.mapping import ColumnMapping, listed, missing_column, row_id
+from wsaios.tables.formats.rows import Findings, Kind, Row
+
+MAX_ROWS: Final = 1_000_000_000
+_MAX_NOTED: Final = 100
+
+
+class RowSelection(msgspec.Struct, frozen=True):
+    """Specifies which rows of an input become tasks, and with which arguments.
+
+    Attributes:
+        source: the input's name in errors.
+        kind: the file format.
+        mapping: the column for each argument.
+        id_column: the column that holds row ids, or None to use row numbers.
+        limit: the number of rows to read from the start, or None for all.
+        required: the arguments that the handler requires.
+        accepted: the arguments that the handler accepts, or None if it accepts any.
+        prompts: builds a model's arguments from the mapped columns; None to pass the columns themselves.
+        decimal_comma: whether text such as ``1,300`` has a decimal comma; see `plain_number`.
+        cells: converts cells to the types of the handler's arguments; None to pass them as they are.
+    """
+
+    source: str
+    kind: Kind
+    mapping: ColumnMapping = ColumnMapping()
+    id_column: str | None = None
+    limit: int | None = None
+    required: frozenset[str] = frozenset()
+    accepted: frozenset[str] | None = None
+    prompts: Prompts | None = None
+    decimal_comma: bool = False
+    cells: TypedCells | None = None
+
+    def __post_init__(self) -> None:
+        if self.limit is not None and not 1 <= self.limit <= MAX_ROWS:
+            raise InvalidInput("--limit", f"must be a number of rows from 1 to {MAX_ROWS:,}, not {self.limit}")
+
+
+class InputEntry(msgspec.Struct, frozen=True, gc=False):
+    """A row ready to become a task: its number, its line, its id in the results, and the handler's arguments."""
+
+    number: int
+    line: int
+    id: str | int
+    arguments: dict[str, Any]
+
+
+class CheckedInput(msgspec.Struct, frozen=True):
+    """A validated input: the number of rows that become tasks, and the hex SHA-256 of the entire file."""
+
+    rows: int
+    digest: str
+
+
+def wanted_columns(
+    mapping: ColumnMapping,
+    id_column: str | None,
+    required: frozenset[str],
+    accepted: frozenset[str] | None,
+    prompts: Prompts | None,
+) -> tuple[str, ...]:
+    """Return the columns that a batch looks for, the main one first."""
+    if mapping.pairs:
+        names = [column for _, column in mapping.pairs]
+    elif prompts is None:
+        names = sorted(
+            accepted or required, key=lambda name: (name not in required, name not in {"prompt", "text"}, name)
+        )
+    elif prompts.template is not None:
+        names = list(prompts.template.columns)
+    else:
+        names = ["text" if prompts.embeds else "prompt"]
+    return tuple(dict.fromkeys(names if id_column is None else [*names, id_column]))
+
+
+def text_column(wanted: Sequence[str], id_column: str | None) -> str:
+    """Return the column that holds the lines of a text file: the main one of `wanted_columns`."""
+    names = [name for name in wanted if name != id_column] or wanted
+    return names[0] if names else "prompt"
+
+
+def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | None = None) -> Iterator[InputEntry]:
+    """Yield an entry for each row up to the limit. Ids are not checked for duplicates.
+
+    Without a mapping, columns that the handler does not take are left out and noted in `findings`.
+
+    Raises:
+        InputError: a column or id is missing, the arguments do not match the handler, or they exceed 1 MiB of JSON.
+    """
+    source, id_column, mapping = selection.source, selection.id_column, selection.mapping
+    required, accepted, cells = selection.required, selection.accepted, selection.cells
+    if mapping.pairs:
+        _check_arguments(mapping, selection)
+    encode = msgspec.json.Encoder().encode_into
+    payload = bytearray()
+    left_out = {id_column}
+    for row in islice(rows, selection.limit):
+        identity = row.number if id_column is None else row_id(row, id_column, source=source)
+        if selection.prompts is not None:
+            arguments = selection.prompts.arguments(_prompt_row(row, selection), source)
+        elif mapping.pairs:
+            arguments = mapping.apply(row, source=source)
+        else:
+            arguments = row.values
+            if accepted is not None and not arguments.keys() <= accepted:
+                arguments = {name: value for name, value in arguments.items() if name in accepted}
+                if len(row.values) - len(arguments) > (id_column is not None and id_column not in accepted):
+                    _leave_out(row, selection, left_out, findings)
+            if not arguments.keys() >= required:
+                lacking = min(required - arguments.keys())
+                raise missing_column(row, lacking, source, f"; use --map {lacking}=COLUMN to choose one")
+        if cells is not None:
+            arguments = _typed(arguments, cells, row, selection)
+        encode(arguments, payload)
+        if len(payload) > MAX_PAYLOAD_BYTES:
+            reason = f"the arguments are {len(payload):,} bytes as JSON; the limit is {MAX_PAYLOAD_BYTES:,}"
+            raise InputError(source, row.place, reason)
+        yield InputEntry(row.number, row.line, identity, arguments)
+
+
+def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findings: Findings | None = None) -> int:
+    """Check in one pass that every row up to the limit can become a task, and return their number.
+
+    Each call of `open_rows` must start at the first row. A second pass is made only to identify a duplicate id.
+
+    Raises:
+        InputError: for the first invalid row, for an id that appears in two rows, or if there are no rows.
+    """
+    count = 0
+    if selection.id_column is None:
+        for _ in entries(open_rows(), selection, findings):
+            count += 1
+    else:
+        hashes = IdHashes()
+        for entry in entries(open_rows(), selection, findings):
+            hashes.add(entry.id)
+            count += 1
+        suspects = hashes.suspects()
+        if suspects:
+            _refuse_repeat(open_rows(), selection, suspects)
+    if not count:
+        raise InputError(selection.source, "", "the file has no data rows")
+    return count
+
+
+def _typed(arguments: dict[str, Any], cells: TypedCells, row: Row, selection: RowSelection) -> dict[str, Any]:
+    try:
+        return cells.convert(arguments, decimal_comma=selection.decimal_comma)
+    except InvalidInput as error:
+        column = dict(selection.mapping.pairs).get(error.field, error.field)
+        place = f"{row.place}, column {column!r}" if column else row.place
+        raise InputError(selection.source, place, error.reason) from None
+
+
+def _prompt_row(row: Row, selection: RowSelection) -> Row:
+    values = selection.mapping.apply(row, source=selection.source)
+    if selection.kind == "xlsx":
+        # A spreadsheet stores a prompt such as 2024 as a number.
+        values = {name: value if type(value) is bool else str(value) for name, value in values.items()}
+    return Row(row.number, row.line, values)
+
+
+def _refuse_repeat(rows: Iterable[Row], selection: RowSelection, suspects: set[int]) -> None:
+    repeat = repeat_among(((entry.number, entry.id) for entry in entries(rows, selection)), suspects)
+    if repeat is not None:
+        reason = f"id {repeat.id!r} in column {selection.id_column!r} already appears in row {repeat.first}"
+        raise InputError(selection.source, f"row {repeat.second}", reason)
+
+
+def _check_arguments(mapping: ColumnMapping, selection: RowSelection) -> None:
+    given = {argument for argument, _ in mapping.pairs}
+    lacking = sorted(selection.required - given)
+    if lacking:
+        raise InvalidInput("--map", f"the handler also needs {listed(lacking)}; map a column to each")
+    unknown = [] if selection.accepted is None else sorted(given - selection.accepted)
+    if unknown:
+        raise InvalidInput(
+            "--map",
+            f"the handler has no argument {listed(unknown)}; it takes {listed(sorted(selection.accepted or ()))}",
+        )
+
+
+def _leave_out(row: Row, selection: RowSelection, left_out: set[str | None], findings: Findings | None) -> None:
+    """Note the columns that the handler does not take, and add them to `left_out`."""
+    accepted = selection.accepted or frozenset()
+    unknown = row.values.keys() - accepted
+    if accepted and len(unknown) == len(row.values) and not selection.required:
+        # Every argument would have its default, which is hardly what the file is for.
+        names = listed(sorted(unknown - {selection.id_column}))
+        reason = f"the handler has no argument {names}; choose what to pass with --map argument=column"
+        raise InputError(selection.source, row.place, reason)
+    if findings is not None and not unknown <= left_out and len(left_out) < _MAX_NOTED:
+        left_out |= unknown
+        names = listed(sorted(map(str, left_out - {selection.id_column})))
+        findings.add("unused", f"left out the columns that the handler does not take: {names}")

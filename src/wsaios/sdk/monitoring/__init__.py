@@ -1,1 +1,0 @@
-"""Connect the state machines of `wsaios.monitor` to a running scheduler."""

@@ -1,0 +1,448 @@
+"""The client transport for a PostgreSQL ledger.
+
+New work is written to the intake, and reads query the ledger directly. Requests that need the running scheduler are
+sent to it through a table.
+"""
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
+from secrets import token_hex
+from typing import Any, Final, TypeVar, cast
+
+import msgspec
+
+from wsaios.bootstrap.clock import SystemClock
+from wsaios.bootstrap.wiring import Wiring
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, NoOwner, NotRunning, WsaiosError
+from wsaios.ledger.location import locate
+from wsaios.ledger.postgres.async_reads import AsyncReads
+from wsaios.ledger.postgres.connection import SharedConnection
+from wsaios.scheduler.api.dispatcher import Dispatcher
+from wsaios.scheduler.api.errors import decode_error
+from wsaios.scheduler.api.messages import Done, Failed, answer_type, encode_request
+from wsaios.scheduler.api.requests import (
+    A,
+    AnsweredBy,
+    BatchOpen,
+    Flush,
+    FollowEnd,
+    FollowNext,
+    FollowOpen,
+    OverviewOf,
+    Ranges,
+    Request,
+    ResultOf,
+    SubmitOne,
+)
+from wsaios.scheduler.planning.callbacks import move_callback_to_batch
+from wsaios.scheduler.planning.calls import TaskBuilder
+from wsaios.scheduler.planning.intake import intake_task, intake_template
+from wsaios.scheduler.runtime.waiters import Waiters
+from wsaios.scheduler.service.id_set import IdSet
+from wsaios.scheduler.service.service import Service
+from wsaios.scheduler.service.submit import Limits
+from wsaios.scheduler.service.wait import result_of
+from wsaios.sdk.transport.offline import OfflineAccess
+from wsaios.sdk.transport.postgres.batch_upload import PostgresBatchUpload
+from wsaios.sdk.transport.postgres.completions import CompletionListener
+from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
+from wsaios.sdk.transport.postgres.intake_writer import IntakeWriter
+from wsaios.sdk.transport.postgres.notify import Notifier
+from wsaios.sdk.transport.postgres.results import Results
+from wsaios.sdk.transport.retry import ConnectionLost, RetryState, already_applied
+
+T = TypeVar("T")
+_PAGE: Final = 2000
+_SHORT_WAIT_S: Final = 0.05
+_POLL_S: Final = 1.0
+_FINAL_POLLS: Final = 3
+
+
+class RemoteLoop:
+    """A stand-in for the `Loop` of a scheduler in another process. It reports completions but accepts no events.
+
+    As a context manager, it raises `InvalidInput` if the client is closed before the block, or if closing it made the
+    block fail with `LedgerUnavailable`.
+    """
+
+    core = None
+    ended = None
+
+    def __init__(self, waiters: Waiters) -> None:
+        self.waiters = waiters
+        self._open = True
+
+    def __enter__(self) -> None:
+        self.check()
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
+        if isinstance(error, LedgerUnavailable):
+            self.check()
+
+    def running(self) -> bool:
+        """Return whether the client is open. `PostgresClient` itself ends waits when no owner is running."""
+        return self._open
+
+    def not_running(self) -> InvalidInput:
+        """Return the error that waits and requests get once the client is closed."""
+        return InvalidInput("client", "it is closed; create a new one")
+
+    def check(self) -> None:
+        """Raise `InvalidInput` if the client is closed."""
+        if not self._open:
+            raise self.not_running()
+
+    def close(self) -> None:
+        """Mark the client as closed and fail all waits."""
+        self._open = False
+        self.waiters.fail(self.not_running())
+
+    def rebuilding(self) -> bool:
+        """Return False: the state of a remote core is unknown here, and the ledger can always be queried."""
+        return False
+
+
+class PostgresClient:
+    """A client of one PostgreSQL ledger.
+
+    Attributes:
+        expects_owner: keep waiting when no scheduler is running, because one is going to start.
+    """
+
+    def __init__(self, url: str, retry_s: float) -> None:
+        """Prepare the client. `retry_s` is how long an operation is retried while the database or owner is away.
+
+        Raises:
+            InvalidInput: `url` is not a valid ledger URL.
+            MissingExtra: the driver is not installed.
+        """
+        self.name = locate(url).name
+        self.retry_s = retry_s
+        self.session = token_hex(8)
+        self.expects_owner = False
+        limits, self._clock, waiters = Limits(), SystemClock(), Waiters()
+        self._completions = CompletionListener(url, waiters, retry_s)
+        self._link = link = self._completions.link
+        reads: Any = AsyncReads(link)
+        self._remote_loop = RemoteLoop(waiters)
+        self._dispatcher = Dispatcher(Service(cast("Any", self._remote_loop), reads, _awaited, self._clock, limits))
+        self._calls = TaskBuilder(limits.payload_bytes)
+        self._results = Results(link, waiters)
+        self._notifier = Notifier(lambda: link.ring("in"))
+        self._writer = IntakeWriter(link, retry_s, self._notifier.notify)
+        self._withdrawing: set[asyncio.Task[None]] = set()
+        self._creating = asyncio.Lock()
+        self._created = False
+        self._url = url
+        self.offline = OfflineAccess(url, self.name, lambda: self.name, self._admit_intake)
+        self._replies: msgspec.msgpack.Decoder[Done | Failed] = msgspec.msgpack.Decoder(Done | Failed)
+
+    async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:
+        """Route a request and return its answer. With `no_deadline`, wait for an owner without a time limit.
+
+        Raises:
+            Unacknowledged: it is unknown whether a write took effect.
+            NoOwner: the request needs a scheduler and none is running.
+            LedgerOwned: the running scheduler does not answer clients.
+            LedgerUnavailable: the database is unreachable.
+            InvalidInput: the client was closed before or during the request.
+        """
+        with self._remote_loop:
+            if isinstance(request, SubmitOne):
+                return cast("A", await self._submit(request))
+            if request.answered_by is AnsweredBy.OWNER:
+                return await self._send_to_owner(request)
+            if isinstance(request, OverviewOf):
+                # An overview counts everything, which is slow on a large ledger, so the owner gets more time.
+                found = await self._prefer_owner(request, self.retry_s)
+                return cast("A", msgspec.structs.replace(found, owned=await self._completions.owner() is not None))
+            if request.answered_by is AnsweredBy.OWNER_OR_LEDGER:
+                return await self._prefer_owner(request, _POLL_S)
+            if request.waits:
+                return await self._await(request, no_deadline=no_deadline)
+            return await self._read(request)
+
+    async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
+        """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once.
+
+        Raises:
+            NoOwner: some tasks are unfinished and no scheduler is running.
+            InvalidInput: the client was closed before or during the iteration.
+        """
+        pending, dispatcher = IdSet(ranges), self._dispatcher
+        with self._remote_loop:
+            async with self._enter_with_retry(self._completions.listening):
+                handle = await dispatcher.ask(FollowOpen(ranges))
+                try:
+                    while pending.left:
+                        self._remote_loop.check()
+                        page = await self._while_owned(
+                            lambda: dispatcher.ask(FollowNext(handle, _PAGE)),
+                            lambda: f"{pending.left} of the tasks have not ended",
+                        )
+                        fresh = [each for each in page if pending.mark(each[0])]
+                        if fresh:
+                            yield fresh
+                        if not page:
+                            return
+                finally:
+                    await dispatcher.ask(FollowEnd(handle))
+
+    async def upload(self, request: BatchOpen) -> PostgresBatchUpload:
+        """Start the upload of a batch.
+
+        Raises:
+            InvalidInput: an option is not allowed for a batch.
+        """
+        meta: Any = checked(request.meta, "meta")
+        template = intake_template(self._calls, request.handler, request.options)
+        return PostgresBatchUpload(
+            self._writer,
+            self.name,
+            template,
+            self._with_ledger,
+            keep=request.keep,
+            meta=move_callback_to_batch(template.task, meta),
+            key=request.key or None,
+        )
+
+    async def flush(self) -> None:
+        """Wait until everything that the owner has received is committed; return at once if there is no owner."""
+        with self._remote_loop:
+            if await self._completions.owner(now=True) is not None:
+                await self.ask(Flush())
+
+    async def close(self) -> None:
+        """Fail all waits and close the connections. Submitted work is not affected."""
+        if not self._remote_loop.running():
+            return
+        # Fail the waits and completion streams first: the rest can be slow if the database is unreachable.
+        self._remote_loop.close()
+        self._completions.fail_replies()
+        await asyncio.gather(*self._withdrawing, return_exceptions=True)
+        await self._writer.close()
+        await self._notifier.close()
+        await self._completions.close()
+        await self.offline.close()
+        await self._link.close()
+
+    async def _submit(self, request: SubmitOne) -> int:
+        task = intake_task(self._calls, request.handler, request.arguments, request.options)
+        return await self._with_ledger(lambda: self._writer.submit(task))
+
+    async def _send_to_owner(self, request: Request[A]) -> A:
+        if request.may_create_ledger():
+            return await self._with_ledger(lambda: self._retry_over_restarts(request))
+        return await self._retry_over_restarts(request)
+
+    async def _await(self, request: Request[A], *, no_deadline: bool) -> A:
+        if isinstance(request, ResultOf):
+            # The task may have finished already, and then there is no need to listen.
+            closed = await self._retry(lambda: self._results.ended(request.task))
+            if closed is not None:
+                return cast("A", result_of(closed))
+
+        async def work() -> Any:
+            if isinstance(request, ResultOf):
+                return await self._retry(lambda: self._results.awaited(request.task))
+            return await self._retry(lambda: self._dispatcher.ask(request))
+
+        async with self._enter_with_retry(self._completions.listening):
+            if no_deadline or self.expects_owner:
+                return cast("A", await work())
+            return cast("A", await self._while_owned(work, lambda: "the requested work has not finished"))
+
+    async def _read(self, request: Request[A]) -> A:
+        """Answer a request by querying the ledger."""
+        return await self._retry(lambda: self._dispatcher.ask(request))
+
+    async def _while_owned(self, work: Callable[[], Awaitable[T]], what: Callable[[], str]) -> T:
+        """Await work that needs an owner, and raise `NoOwner` if none is running for too long.
+
+        `what` describes the unfinished work for the error message.
+        """
+        task: asyncio.Future[T] = asyncio.ensure_future(work())
+        try:
+            # Most waits end almost at once, which saves the check for an owner.
+            await asyncio.wait((task,), timeout=None if self.expects_owner else _SHORT_WAIT_S)
+            if task.done():
+                return task.result()
+            async with self._enter_with_retry(self._completions.abandoned) as no_owner:
+                await asyncio.wait((task, no_owner), return_when=asyncio.FIRST_COMPLETED)
+            if not task.done():
+                raise NoOwner(self.name, what())
+            return task.result()
+        finally:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+
+    async def _prefer_owner(self, request: Request[A], within_s: float) -> A:
+        """Return the owner's answer, which is more detailed, if it arrives in time; otherwise query the ledger."""
+        with suppress(ConnectionLost, NotRunning, LedgerOwned, LedgerUnavailable):
+            if await self._completions.owner(now=True) is not None:
+                return await self._round_trip(request, within_s)
+        return await self._read(request)
+
+    async def _retry_over_restarts(self, request: Request[A]) -> A:
+        """Send a request to the owner, retrying across restarts. Without an owner, answer it offline."""
+        retry = RetryState(self.name, self.retry_s, writes=request.writes)
+        while True:
+            try:
+                if await self._retry(partial(self._completions.owner, now=True)) is None:
+                    return await self._without_owner(request)
+                return await self._retry(partial(self._round_trip, request, self.retry_s, no_deadline=True))
+            except (ConnectionLost, WsaiosError) as error:
+                wanted = already_applied(request, error) if retry.lost else None
+                if wanted is not None:
+                    return cast("A", wanted)
+                if isinstance(error, LedgerOwned):
+                    retry.expect_owner()
+                await retry.backoff(error, again=request.may_resend())
+                request = request.resent()
+
+    async def _without_owner(self, request: Request[A]) -> A:
+        """Answer a request in this process, taking temporary ownership if needed.
+
+        Raises:
+            NoOwner: the request needs a running scheduler.
+            NotRunning: it needs one and a standby is about to take over, so the caller should retry.
+        """
+        try:
+            return await self.offline.ask(request)
+        except NoOwner as error:
+            if await self._retry(self._completions.has_standby):
+                raise NotRunning from error
+            raise
+
+    async def _round_trip(self, request: Request[A], within_s: float, *, no_deadline: bool = False) -> A:
+        """Send a request to the owner and return its answer.
+
+        With `no_deadline`, a running owner that has picked up the request may take longer than `within_s`.
+
+        Raises:
+            ConnectionLost: the owner may or may not have received the request, which is no longer queued.
+            LedgerUnavailable: the request was not sent.
+        """
+        async with self._completions.listening():
+            return await self._exchange(request, within_s, no_deadline=no_deadline)
+
+    async def _exchange(self, request: Request[A], within_s: float, *, no_deadline: bool) -> A:
+        """Insert the request and await the reply. If the caller is cancelled, withdraw it, even during the insert."""
+        number = (await self._writer.lease(1)).first
+        insert = asyncio.ensure_future(self._link.change("ask", question=number, body=encode_request(request)))
+        try:
+            await asyncio.shield(insert)
+            reply = self._replies.decode(await self._await_reply(number, within_s, no_deadline=no_deadline))
+        except LedgerUnavailable as error:
+            await self._retract(number)
+            raise ConnectionLost(str(error)) from error
+        except BaseException:
+            withdrawing = asyncio.get_running_loop().create_task(self._withdraw(number, insert), name="wsaios-withdraw")
+            self._withdrawing.add(withdrawing)
+            withdrawing.add_done_callback(self._withdrawing.discard)
+            raise
+        if isinstance(reply, Failed):
+            raise decode_error(reply.fault)
+        found: A = msgspec.msgpack.decode(reply.value, type=answer_type(type(request)))
+        return found
+
+    async def _await_reply(self, number: int, within_s: float, *, no_deadline: bool) -> bytes:
+        answers = self._completions.answers
+        reply: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        answers[number] = reply
+        if not self._remote_loop.running():
+            self._completions.fail_replies()
+        self._notifier.notify()
+        until_s, polls = time.monotonic() + within_s, 0
+        try:
+            while not (await asyncio.wait((reply,), timeout=min(_POLL_S, within_s)))[0]:
+                owner = await self._completions.owner()
+                if owner is not None and time.monotonic() < until_s:
+                    continue
+                if not await self._link.change("withdraw", question=number):
+                    if no_deadline and owner is not None and await self._link.rows("in_hand", question=number):
+                        continue
+                    polls += 1
+                    if no_deadline and polls < _FINAL_POLLS:
+                        # The answer may have been written just now.
+                        continue
+                    raise ConnectionLost("the scheduler received the request but did not answer")
+                if owner is None:
+                    raise NotRunning
+                raise LedgerOwned(self.name, owner.described(), "it is not responding; check whether it is hung")
+        finally:
+            answers.pop(number, None)
+        return reply.result()
+
+    async def _withdraw(self, number: int, insert: "asyncio.Future[int]") -> None:
+        with suppress(WsaiosError):
+            await insert
+            await self._link.change("withdraw", question=number)
+
+    async def _retract(self, number: int) -> None:
+        """Withdraw a request whose insert may still reach the database over a lost connection."""
+
+        async def withdraw(*, again: bool) -> None:
+            del again
+            await self._link.settle()
+            await self._link.change("withdraw", question=number)
+
+        with suppress(WsaiosError):
+            await self._writer.retry(withdraw, writes=False)
+
+    async def _retry(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Run `work`, retrying for up to `retry_s` after a lost connection, since the database may be restarting."""
+        until_s = time.monotonic() + self.retry_s
+        while True:
+            self._remote_loop.check()
+            try:
+                return await work()
+            except LedgerUnavailable as error:
+                if time.monotonic() > until_s or error.unmade or not self._link.doubtful:
+                    raise
+            await asyncio.sleep(_SHORT_WAIT_S)
+
+    @asynccontextmanager
+    async def _enter_with_retry(self, block: Callable[[], AbstractAsyncContextManager[T]]) -> AsyncIterator[T]:
+        """Enter a context manager, retrying after a lost connection as `_retry` does."""
+        async with AsyncExitStack() as stack:
+            yield await self._retry(lambda: stack.enter_async_context(block()))
+
+    async def _with_ledger(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Run `work`. If the ledger does not exist, create it and run `work` again."""
+        try:
+            return await work()
+        except LedgerUnavailable as error:
+            if not error.unmade:
+                raise
+            async with self._creating:
+                if not self._created:
+                    with suppress(LedgerOwned):
+                        await self.offline.run_as_owner(_nothing)
+                    self._created = True
+            return await work()
+
+    async def _admit_intake(self, wiring: Wiring) -> None:
+        """Admit everything in the intake, so that an offline change to tasks covers those submitted earlier.
+
+        This process does not know their handlers, so these tasks do not get the handlers' default options.
+        """
+        link = SharedConnection(self._url)
+        try:
+            reader = IntakeReader(link, wiring.loop, wiring.settings.limits.payload_bytes)
+            while await reader.admit_round():
+                pass
+        finally:
+            await link.close()
+
+
+def _awaited(read: Callable[..., Awaitable[Any]], *given: object) -> Awaitable[Any]:
+    return read(*given)
+
+
+async def _nothing(_: object) -> None:
+    """Do nothing: taking ownership is enough to create the ledger."""

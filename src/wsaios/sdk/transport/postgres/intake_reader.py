@@ -1,0 +1,292 @@
+"""Admission of work from the intake of a PostgreSQL ledger into its scheduler."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.errors import InvalidInput, NotRunning
+from wsaios.kernel.ids import IdRange
+from wsaios.kernel.intake import LANE_OF, IntakeKind, IntakeRecord
+from wsaios.kernel.ports.events import AdmitBatch, AdmitTasks, Barrier, Scope
+from wsaios.kernel.task import Batch, NewTask, lane_of
+from wsaios.ledger.postgres.connection import SharedConnection
+from wsaios.ledger.postgres.intake import batch_of, records_of, tasks_of, template_tasks
+from wsaios.scheduler.planning.intake import task_from_intake
+from wsaios.scheduler.planning.lanes import check_kind
+from wsaios.scheduler.runtime.loop import Loop
+
+_ROWS: Final = 512
+_TASKS: Final = 5000
+_BYTES: Final = 16 << 20
+_TURN_ROWS: Final = 4
+_OUT_OF_TURN: Final = 4
+
+
+class IntakeReader:
+    """Reads intake rows in order and posts them to the core. The commit that admits a row also deletes it.
+
+    When there is a backlog, single tasks and the first rows of batches go first, and newer batches take turns alongside
+    the oldest: they may be urgent, and their clients may be waiting. Running batches that are about to run out of rows
+    get more out of turn. As a result, the work that the policy prefers is admitted first.
+
+    Attributes:
+        unread: the reason for each row that this version cannot decode, by position. Such rows stay in the intake for a
+            version that can.
+    """
+
+    def __init__(self, link: SharedConnection, loop: Loop, max_payload_bytes: int) -> None:
+        self._link = link
+        self._loop = loop
+        self._max_payload_bytes = max_payload_bytes
+        self.unread: dict[int, str] = {}
+        self._awaited: list[tuple[int, asyncio.Future[None]]] = []
+        # The first and last id of each undecodable row.
+        self._unreadable_ids: list[tuple[int, int]] = []
+        self._stopped = False
+        self._urgent: list[int] = []
+        # The position after which the backlog has not been searched for single tasks; 0 if there is no backlog.
+        self._seen = 0
+        # The batch that had the last turn.
+        self._turn = 0
+
+    async def admit_round(self) -> bool:
+        """Admit one round of rows, up to a few thousand tasks, and return whether there were any.
+
+        Raises:
+            NotRunning: the scheduler is stopping.
+            LedgerUnavailable: the database is unreachable.
+        """
+        if self._urgent:
+            ahead, self._urgent = self._urgent, []
+            await self._admit(await self._unblocked(await self._with_parents(ahead)))
+            await self._release_admitted()
+        if self._seen:
+            single = await self._waiting(self._seen, single=True)
+            self._seen = single[-1].place if single else self._seen
+            await self._admit(await self._unblocked(single))
+        rows = await self._waiting()
+        await self._admit(rows)
+        full = len(rows) == _ROWS or sum(each.length for each in rows) >= _TASKS
+        full = full or sum(len(each.body) for each in rows) >= _BYTES
+        if full and self._seen:
+            await self._take_turn(rows[-1].batch)
+            await self._supply(self._running_low())
+        self._seen = max(self._seen, rows[-1].place) if full else 0
+        if self._awaited:
+            await self._release_admitted()
+        return bool(rows)
+
+    async def _take_turn(self, oldest: int) -> None:
+        for after in dict.fromkeys((self._turn, 0)):
+            unread = list(self.unread)
+            if found := await self._link.rows("intake_turn", after=after, but=oldest, rows=_TURN_ROWS, unread=unread):
+                self._turn = found[-1][0]
+                await self._admit(await self._with_parents([first for _, first in found]))
+                return
+
+    def _running_low(self) -> list[int]:
+        """Return the batches that have finished rows and all their waiting rows in memory, fewest waiting first."""
+        core, waiting = self._loop.core, dict[int, int]()
+        if core is None:
+            return []
+        for window in core.executor.windows.values():
+            batch = core.table.batches.get(window.shard.batch)
+            if batch is not None and batch.ended and window.complete and window.shard.handler == batch.handler:
+                waiting[batch.id] = len(window)
+        return sorted(waiting, key=waiting.__getitem__)
+
+    async def _supply(self, batches: list[int]) -> None:
+        if batches:
+            asked = {"most": _OUT_OF_TURN, "rows": _TURN_ROWS, "unread": list(self.unread)}
+            found = await self._link.rows("intake_supply", batches=batches, **asked)
+            await self._admit(await self._with_parents([first for (first,) in found]))
+
+    async def _waiting(self, after: int = 0, *, single: bool = False) -> list[IntakeRecord]:
+        unread = list(self.unread)
+        found = await self._link.rows(
+            "intake_waiting", rows=_ROWS, most=_TASKS, bytes=_BYTES, unread=unread, after=after, single=single
+        )
+        return records_of(found)
+
+    async def _with_parents(self, ids: list[int]) -> list[IntakeRecord]:
+        """Return the intake rows that hold these ids or their dependencies, in order with batch headers first."""
+        found: dict[int, IntakeRecord] = {}
+        while ids:
+            rows = records_of(await self._link.rows("intake_ahead", ids=ids, unread=list(self.unread)))
+            ids = list({parent for row in rows if row.place not in found for parent in _parents(row)})
+            found.update((row.place, row) for row in rows)
+        return sorted(found.values(), key=lambda row: (row.kind != IntakeKind.BATCH, row.place))
+
+    async def mark_cancelled(self, link: SharedConnection, scope: Scope, reason: str) -> int:
+        """Mark the intake rows of a lane, a batch or everything to be cancelled on admission; return the task count.
+
+        Raises:
+            LedgerUnavailable: the database is unreachable.
+            NotRunning, Unacknowledged: the scheduler is stopping or cannot commit; no row was marked.
+        """
+        if scope.kind == "lane":
+            await self._core_ready()
+        core = self._loop.core if scope.kind == "lane" else None
+        if core is not None and scope.name not in core.executor.lanes:
+            return 0
+        reason = reason or "cancelled"
+        found = records_of(await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason))
+        # Count each task only for the first cancellation that covers it.
+        rows = [
+            row
+            for row in found
+            if not {"all:*", f"batch:{row.batch}", scope.key}.intersection(before for before, _ in row.called_off[:-1])
+        ]
+        if core is None:
+            return sum(row.length for row in rows if row.kind != IntakeKind.BATCH)
+        # Mark the rows by handler too: the process that admits them may not know the handler's lane.
+        for name, places in _by_handler(found, core.table.batches).items():
+            if (spec := core.executor.handlers.get(name)) is not None and spec.lane == scope.name:
+                await link.change("intake_call_off_at", scope=LANE_OF + name, reason=reason, places=places)
+        # All rows of a batch share a lane. If its header is already admitted, its shards give that lane.
+        lanes = {shard.batch: lane_of(shard, core.executor.handlers) for shard in core.table.shards.values()}
+        count = 0
+        for row in sorted(rows, key=lambda row: row.kind):
+            tasks = template_tasks(row)
+            if row.kind == IntakeKind.BATCH:
+                lanes.update((row.batch, lane_of(task, core.executor.handlers)) for task in tasks)
+            elif row.kind == IntakeKind.ROWS:
+                count += row.length * (lanes.get(row.batch) == scope.name)
+            else:
+                count += sum(lane_of(task, core.executor.handlers) == scope.name for task in tasks)
+        return count
+
+    async def _core_ready(self) -> None:
+        """Wait until the core has taken a step. Before that, a rebuilt core knows no lanes or handlers."""
+        while self._loop.running():
+            token: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            self._loop.post(Barrier(token))
+            await token
+            if self._loop.core is not None:
+                return
+        raise self._loop.not_running()
+
+    async def _unblocked(self, rows: list[IntakeRecord]) -> list[IntakeRecord]:
+        """Return, in order, the rows that depend on nothing that would remain in the intake after their admission."""
+        parents = {row.place: _parents(row) for row in rows}
+        ids = list({parent for each in parents.values() for parent in each})
+        left = {number for (number,) in await self._link.rows("intake_left", ids=ids, unread=[])} if ids else set()
+        free = []
+        for row in rows:
+            if left.isdisjoint(parents[row.place]):
+                free.append(row)
+                last = IdRange(row.first, row.length).last
+                left = {number for number in left if not row.first <= number <= last}
+        return free
+
+    def admitted(self, number: int) -> "asyncio.Future[None]":
+        """Return a future that completes when this task or batch has left the intake, or the reader has stopped.
+
+        The task or batch is admitted ahead of the rows that it does not depend on.
+        """
+        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        if self._stopped:
+            future.set_result(None)
+        else:
+            self._awaited.append((number, future))
+            self._urgent.append(number)
+        return future
+
+    def end(self) -> None:
+        """Stop admitting and release all waiters. The remaining rows stay for the next owner."""
+        self._stopped = True
+        self._release(set())
+
+    async def _release_admitted(self) -> None:
+        ids = [number for number, _ in self._awaited]
+        # The query says nothing about waiters that are added while it runs, so they keep waiting.
+        asked = set(ids)
+        left = {number for (number,) in await self._link.rows("intake_left", ids=ids, unread=list(self.unread))}
+        self._release(left | {number for number, _ in self._awaited if number not in asked})
+
+    def _release(self, left: set[int]) -> None:
+        awaited, self._awaited = self._awaited, []
+        for number, future in awaited:
+            if number in left:
+                self._awaited.append((number, future))
+            elif not future.done():
+                future.set_result(None)
+
+    async def _admit(self, rows: list[IntakeRecord]) -> None:
+        # A row that was not committed, for any reason, is still there at the next poll.
+        outcomes = await asyncio.gather(*(self._admit_record(record) for record in rows), return_exceptions=True)
+        for each in outcomes:
+            if isinstance(each, NotRunning):
+                raise each
+        if any(isinstance(each, BaseException) for each in outcomes):
+            await asyncio.sleep(0.05)
+
+    async def _admit_record(self, record: IntakeRecord) -> None:
+        try:
+            needs = {record.batch, *_parents(record)} if self._unreadable_ids else ()
+            if any(first <= number <= last for number in needs for first, last in self._unreadable_ids):
+                self._skip(record, "its batch or one of its dependencies cannot be decoded")
+                return
+            token = self._post(record)
+        except (msgspec.DecodeError, msgspec.ValidationError) as error:
+            self._skip(record, str(error))
+        else:
+            await token
+
+    def _skip(self, record: IntakeRecord, reason: str) -> None:
+        self.unread[record.place] = reason
+        self._unreadable_ids.append((record.first, IdRange(record.first, record.length).last))
+
+    def _post(self, record: IntakeRecord) -> "asyncio.Future[Any]":
+        if not self._loop.running():
+            raise NotRunning
+        token: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        if record.kind == IntakeKind.BATCH:
+            self._loop.post(AdmitBatch(token, record.place, batch_of(record)))
+            return token
+        tasks, refused = self._build_tasks(record)
+        event = AdmitTasks(token, record.place, tasks, record.at_us, record.batch, refused, record.called_off)
+        self._loop.post(event, len(tasks), sum(len(task.payload) for task in tasks))
+        return token
+
+    def _build_tasks(self, record: IntakeRecord) -> tuple[list[NewTask], dict[int, str]]:
+        core = self._loop.core
+        handlers, lanes = ({}, {}) if core is None else (core.executor.handlers, core.executor.kinds)
+        tasks, refused = [], {}
+        for number, left in tasks_of(record):
+            new = left.task
+            try:
+                spec = handlers.get(new.handler)
+                new = task_from_intake(left, spec, self._max_payload_bytes, record.at_us)
+                if core is not None and new.lane not in core.executor.remote:
+                    check_kind(new.lane, spec, lanes)
+            except InvalidInput as error:
+                refused[number] = str(error)
+            except msgspec.DecodeError as error:
+                refused[number] = str(InvalidInput("arguments", f"must be a JSON object: {error}"))
+            new.id = number
+            tasks.append(new)
+        return tasks, refused
+
+
+def _by_handler(rows: list[IntakeRecord], batches: Mapping[int, Batch]) -> dict[str, list[int]]:
+    """Return the positions of the rows that hold each handler's tasks. `batches` are those already admitted."""
+    of_batch = {number: {batch.handler} for number, batch in batches.items()}
+    places: dict[str, list[int]] = {}
+    for row in sorted(rows, key=lambda row: row.kind):
+        names = {task.handler for task in template_tasks(row)}
+        for name in of_batch.setdefault(row.batch, names) if row.batch else names:
+            places.setdefault(name, []).append(row.place)
+    return places
+
+
+def _parents(record: IntakeRecord) -> set[int]:
+    """Return the ids on which the tasks of a row depend."""
+    if record.kind != IntakeKind.TASKS:
+        return set()
+    try:
+        return {parent for _, left in tasks_of(record) for parent in left.task.depends_on}
+    except msgspec.MsgspecError:
+        return set()

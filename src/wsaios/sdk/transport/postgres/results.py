@@ -1,0 +1,45 @@
+"""Task results for a client of a PostgreSQL ledger."""
+
+from typing import Any
+
+from wsaios.kernel.ports.events import Closed
+from wsaios.ledger.postgres.async_reads import AsyncReads
+from wsaios.ledger.postgres.connection import SharedConnection
+from wsaios.scheduler.runtime.waiters import Waiters
+from wsaios.scheduler.service.result_loader import ResultLoader
+from wsaios.scheduler.service.wait import result_of
+
+
+class Results:
+    """Looks up the outcomes of tasks in the ledger, and waits for unfinished tasks."""
+
+    def __init__(self, link: SharedConnection, waiters: Waiters) -> None:
+        reads: Any = AsyncReads(link)
+        self._waiters = waiters
+        self._loader = ResultLoader(reads, lambda read, *given: read(*given))
+
+    async def ended(self, number: int) -> Closed | None:
+        """Return the outcome of a task, or None if it has not finished.
+
+        Raises:
+            UnknownTask: the task does not exist.
+            LedgerUnavailable: the database is unreachable.
+        """
+        return await self._loader.of(number)
+
+    async def awaited(self, number: int) -> bytes:
+        """Wait for a task to finish and return its result as JSON. A `CompletionListener` must be listening.
+
+        Raises:
+            TaskFailed: the task did not succeed.
+            UnknownTask: the task does not exist.
+            LedgerUnavailable: the database is unreachable.
+        """
+        while True:
+            future = self._waiters.task(number)
+            try:
+                closed = await self.ended(number) or await future
+            finally:
+                self._waiters.drop(number, future)
+            if closed is not None:
+                return result_of(closed)

@@ -1,0 +1,192 @@
+"""Upload of a batch to a SQLite ledger: streamed to the owner, or spooled and delivered at the end if there is none."""
+
+import asyncio
+import tempfile
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.errors import Interrupted, LedgerOwned, NotRunning, Unacknowledged
+from wsaios.kernel.task import Batch, BatchState
+from wsaios.scheduler.api.requests import BatchAbort, BatchFind, BatchOpen, BatchRows, BatchSeal, Responder
+from wsaios.sdk.transport.retry import ConnectionLost, RetryState
+from wsaios.sdk.transport.unix.client import SocketClient
+
+_IN_MEMORY_BYTES: Final = 8 << 20
+_ROWS: Final = msgspec.msgpack.Decoder(list[bytes])
+_PREFIX: Final = 4
+
+
+class SocketBatchUpload:
+    """Uploads rows in chunks, with one chunk in flight while the caller builds the next. `seal` accepts all or none."""
+
+    def __init__(self, client: SocketClient, request: BatchOpen) -> None:
+        """Prepare the upload. `request.key` must be unique, because it finds the batch after a lost answer."""
+        self._client = client
+        self._request = request
+        self._target: _Sender | _Spool = _Spool()
+        self._rows = 0
+
+    async def start(self) -> None:
+        """Open the batch with the owner if one is running; otherwise rows will be spooled."""
+        try:
+            connection = await self._client.connect()
+            if connection is not None:
+                sender = _Sender(connection)
+                await sender.open(self._request)
+                self._target = sender
+        except (ConnectionLost, NotRunning):
+            # Keep spooling. `seal` delivers the rows to the process that owns the ledger by then.
+            return
+
+    async def add(self, rows: list[bytes]) -> None:
+        """Add a chunk of rows, and wait until there is room for the next.
+
+        Raises:
+            InvalidInput: a row was refused.
+            Interrupted: the owner went away; no row is kept.
+        """
+        self._rows += len(rows)
+        if isinstance(self._target, _Spool):
+            self._target.put(rows)
+            return
+        try:
+            await self._target.add(rows)
+        except (ConnectionLost, NotRunning, Unacknowledged) as error:
+            raise Interrupted(self._client.name, self._rows) from error
+
+    async def seal(self) -> Batch:
+        """Complete the upload and return the batch, which is accepted exactly once.
+
+        Raises:
+            Interrupted: the owner went away before it sealed the batch; no row is kept.
+            Unacknowledged: the answer was lost, and no owner came back to confirm the outcome.
+        """
+        if isinstance(self._target, _Spool):
+            with closing(self._target):
+                return await self._deliver(self._target)
+        try:
+            return await self._target.seal()
+        except NotRunning as error:
+            raise Interrupted(self._client.name, self._rows) from error
+        except (ConnectionLost, Unacknowledged) as error:
+            found = await self._find_sealed(error)
+            if found is None:
+                raise Interrupted(self._client.name, self._rows) from error
+            return found
+
+    async def abort(self) -> None:
+        """Discard the upload. Safe to call in any state."""
+        if isinstance(self._target, _Spool):
+            self._target.close()
+            return
+        with suppress(ConnectionLost, NotRunning):
+            await self._target.abort()
+
+    async def _deliver(self, spool: "_Spool") -> Batch:
+        retry = RetryState(self._client.name, self._client.retry_s, writes=True)
+        error: Exception = NotRunning()
+        while True:
+            try:
+                found = await self._find_sealed(error) if retry.lost else None
+                if found is not None:
+                    return found
+                connection = await self._client.connect()
+                if connection is not None:
+                    return await self._push(connection, spool)
+                return await self._client.offline.run_as_owner(lambda dispatcher: self._push(dispatcher, spool))
+            except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
+                error = again
+            await retry.backoff(error)
+
+    async def _push(self, responder: Responder, spool: "_Spool") -> Batch:
+        sender = _Sender(responder)
+        await sender.open(self._request)
+        try:
+            for rows in spool.chunks():
+                await sender.add(rows)
+            return await sender.seal()
+        except BaseException:
+            with suppress(ConnectionLost, NotRunning):
+                await sender.abort()
+            raise
+
+    async def _find_sealed(self, cause: Exception) -> Batch | None:
+        """Look the batch up after a lost answer. Return it if it was sealed, or None if it never will be."""
+        retry = RetryState(self._client.name, self._client.retry_s, writes=True)
+        find = BatchFind(self._request.key)
+        while True:
+            error = cause
+            try:
+                connection = await self._client.connect()
+                if connection is None:
+                    # Holding the lock guarantees that no owner is about to seal the batch.
+                    found = await self._client.offline.run_as_owner(lambda dispatcher: dispatcher.ask(find))
+                    return found if found is not None and found.state == BatchState.SEALED else None
+                found = await connection.ask(find)
+                if found is None or found.state == BatchState.SEALED:
+                    return found
+            except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
+                error = again
+            await retry.backoff(error)
+
+
+class _Sender:
+    """Sends the chunks of one batch to a `Responder`, in order."""
+
+    def __init__(self, responder: Responder) -> None:
+        self._responder = responder
+        self._handle = 0
+        self._in_flight: asyncio.Task[None] | None = None
+
+    async def open(self, request: BatchOpen) -> None:
+        self._handle = await self._responder.ask(request)
+
+    async def add(self, rows: list[bytes]) -> None:
+        await self._await_in_flight()
+        self._in_flight = asyncio.get_running_loop().create_task(self._responder.ask(BatchRows(self._handle, rows)))
+
+    async def seal(self) -> Batch:
+        await self._await_in_flight()
+        return await self._responder.ask(BatchSeal(self._handle))
+
+    async def abort(self) -> None:
+        last, self._in_flight = self._in_flight, None
+        if last is not None:
+            last.cancel()
+            await asyncio.gather(last, return_exceptions=True)
+        if self._handle:
+            await self._responder.ask(BatchAbort(self._handle))
+
+    async def _await_in_flight(self) -> None:
+        last, self._in_flight = self._in_flight, None
+        if last is not None:
+            await last
+
+
+class _Spool:
+    """Stores chunks of rows in order: in memory up to 8 MiB, then in an anonymous temporary file."""
+
+    def __init__(self) -> None:
+        self._file: tempfile.SpooledTemporaryFile[bytes] | None = None
+        self._encode = msgspec.msgpack.Encoder().encode
+
+    def put(self, rows: list[bytes]) -> None:
+        if self._file is None:
+            self._file = tempfile.SpooledTemporaryFile(_IN_MEMORY_BYTES)  # noqa: SIM115  # closed by `close`
+        data = self._encode(rows)
+        self._file.write(len(data).to_bytes(_PREFIX, "big") + data)
+
+    def chunks(self) -> Iterator[list[bytes]]:
+        file = self._file
+        if file is None:
+            return
+        file.seek(0)
+        while prefix := file.read(_PREFIX):
+            yield _ROWS.decode(file.read(int.from_bytes(prefix, "big")))
+
+    def close(self) -> None:
+        if self._file is not None:
+            self._file.close()

@@ -1,0 +1,121 @@
+"""One identity's view of the scheduler: the checks that the rules and the gateways share."""
+
+from collections.abc import Mapping
+from hashlib import blake2b
+from typing import Any, Final, Literal
+
+from wsaios.kernel.errors import Forbidden, UnknownBatch, UnknownRun, UnknownTask
+from wsaios.kernel.ids import encode
+from wsaios.kernel.task import CALLBACK_HANDLER, DEFAULT_TENANT, PRIORITY_MAX, HandlerSpec
+from wsaios.scheduler.api.requests import BatchStatusOf, Request, Responder, RunStatus, StatusOf
+from wsaios.server.access.identity import Identity, Role
+from wsaios.server.access.quotas import Quotas
+
+Kind = Literal["task", "batch", "run"]
+Owners = dict[tuple[Kind, int], str]
+"""The tenants of recently seen work, which never change."""
+_OWNERS_KEPT: Final = 100_000
+_STATUS: Final[dict[Kind, Any]] = {"task": StatusOf, "batch": BatchStatusOf, "run": RunStatus}
+_UNKNOWN: Final = {"task": UnknownTask, "batch": UnknownBatch, "run": UnknownRun}
+
+
+class Caller:
+    """Checks what one identity may see and name.
+
+    Attributes:
+        forward: answers a request without any check. Only the rules may use it.
+        uploads: the open batch uploads by handle. A responder may be shared, so other handles are refused.
+        streams: the handles of the open completion streams.
+    """
+
+    def __init__(
+        self, identity: Identity, responder: Responder, specs: Mapping[str, HandlerSpec], quotas: Quotas, owners: Owners
+    ) -> None:
+        self.identity = identity
+        self.is_global = identity.is_global
+        self.forward = responder.ask
+        self.specs = specs
+        self.quotas = quotas
+        self.uploads: dict[int, Any] = {}
+        self.streams: set[int] = set()
+        self._owners = owners
+
+    def require(self, role: Role) -> None:
+        """Raise `Forbidden` unless the caller has at least this role."""
+        if self.identity.role < role:
+            raise Forbidden(f"this needs the role {role.word}, and the credential has {self.identity.role.word}")
+
+    def require_global(self) -> None:
+        """Raise `Forbidden` unless the caller may see and change what all tenants share."""
+        if not self.is_global:
+            raise Forbidden(f"this concerns all tenants, so it needs an admin of the tenant {DEFAULT_TENANT!r}")
+
+    def offers(self, handler: str) -> bool:
+        """Return whether a handler may be named over the network.
+
+        Two registered kinds may not: functions that were imported only because a local workflow or trigger names them,
+        and the callback handler, which would sign any payload.
+        """
+        spec = self.specs.get(handler)
+        return spec is not None and not spec.implicit and handler != CALLBACK_HANDLER
+
+    @property
+    def max_priority(self) -> int:
+        """The highest priority that the tenant's quota allows."""
+        highest = self.quotas.of(self.identity.tenant).max_priority
+        return PRIORITY_MAX if highest is None else highest
+
+    async def check_task(self, number: int) -> None:
+        """Raise `UnknownTask` if the task belongs to another tenant."""
+        await self.check("task", number)
+
+    async def check_batch(self, number: int) -> None:
+        """Raise `UnknownBatch` if the batch belongs to another tenant."""
+        await self.check("batch", number)
+
+    async def check_run(self, number: int) -> None:
+        """Raise `UnknownRun` if the run belongs to another tenant."""
+        await self.check("run", number)
+
+    async def check(self, kind: Kind, number: int) -> None:
+        """Raise the same error for another tenant's work as for work that does not exist."""
+        if not self.is_global and self._owners.get((kind, number)) != self.identity.tenant:
+            await self.status(kind, number)
+
+    async def status(self, kind: Kind, number: int) -> Any:
+        """Return the status of a task, batch or run, unless it belongs to another tenant."""
+        request: Request[Any] = _STATUS[kind](number)
+        view = await self.forward(request)
+        if not self.is_global and view.tenant != self.identity.tenant:
+            raise _UNKNOWN[kind](encode(number, kind))
+        self.remember(kind, number)
+        return view
+
+    def remember(self, kind: Kind, number: int) -> None:
+        """Note that the work is this tenant's, which saves a ledger query when its result is requested."""
+        if not self.is_global:
+            if len(self._owners) >= _OWNERS_KEPT:
+                self._owners.clear()
+            self._owners[kind, number] = self.identity.tenant
+
+    def tenant_filter(self, asked: str) -> str:
+        """Return the tenant to which a query is limited; empty for all tenants.
+
+        Raises:
+            Forbidden: the caller asked for a tenant that is not its own.
+        """
+        if self.is_global:
+            return asked
+        if asked and asked != self.identity.tenant:
+            raise Forbidden(f"the credential belongs to the tenant {self.identity.tenant!r}, not to {asked!r:.80}")
+        return self.identity.tenant
+
+    def token(self, token: str) -> str:
+        """Return a client's token or batch key in a form that no other tenant or local client can produce."""
+        text = f"{self.identity.tenant}\0{token}".encode(errors="surrogatepass")
+        return token and blake2b(text, digest_size=20).hexdigest()
+
+    @property
+    def prefix(self) -> str:
+        """What precedes the stored names of this caller's workflows, triggers and concurrency keys."""
+        return "" if self.is_global else f"{self.identity.tenant}:"

@@ -1,0 +1,152 @@
+"""`Access`: what a server calls for each request, to authenticate it, limit its rate and get its guard."""
+
+import asyncio
+import hmac
+import os
+import time
+from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from wsaios.config.access import AccessConfig, request_rate
+from wsaios.kernel.errors import RateLimited, Unauthenticated
+from wsaios.kernel.task import DEFAULT_TENANT, HandlerSpec
+from wsaios.scheduler.api.requests import Responder
+from wsaios.server.access.audit import AuditLog
+from wsaios.server.access.caller import Owners
+from wsaios.server.access.goal_quotas import enforcing
+from wsaios.server.access.guard import Guard
+from wsaios.server.access.identity import Identity, Role
+from wsaios.server.access.keys import CACHE_S, KEY, Keys
+from wsaios.server.access.quotas import Quotas
+from wsaios.server.access.request_limit import LocalWindows, RedisWindows
+
+if TYPE_CHECKING:
+    from wsaios.server.access.jwt_verifier import JwtVerifier
+
+KEY_VARIABLE: Final = "WSAIOS_API_KEY"
+_ENVIRONMENT_ADMIN: Final = Identity(KEY_VARIABLE, DEFAULT_TENANT, Role.ADMIN)
+_JWT_CACHE_S: Final = 10.0
+_MAX_CACHED: Final = 10_000
+_MAX_CREDENTIAL_CHARS: Final = 8192
+
+
+class Access:
+    """The access control of one server. Use it on one event loop."""
+
+    def __init__(
+        self, responder: Responder, specs: Mapping[str, HandlerSpec], config: AccessConfig | None = None
+    ) -> None:
+        """Read the secrets from the environment, without any other I/O.
+
+        Args:
+            responder: answers requests without checks.
+            specs: the registered handlers; later additions to the mapping are seen.
+            config: the ``[access]`` table.
+
+        Raises:
+            InvalidInput: an environment variable that the configuration names is not usable.
+            MissingExtra: a library that the configuration needs is not installed.
+        """
+        config = config or AccessConfig()
+        self.keys = Keys(responder)
+        self._responder = responder
+        self._specs = specs
+        self._quotas = Quotas(responder, config.quotas)
+        self._log = AuditLog(responder)
+        self._owners: Owners = {}
+        self._verified: dict[str, tuple[Identity, float]] = {}
+        self._admin_key = os.fsencode(os.environ.get(KEY_VARIABLE, "").strip())
+        self._jwt: JwtVerifier | None = None
+        if config.jwt is not None:
+            from wsaios.server.access import jwt_verifier  # noqa: PLC0415  # PyJWT is optional
+
+            self._jwt = jwt_verifier.JwtVerifier(config.jwt)
+        self.identify: Callable[[str], Identity] | None = None
+        """Returns the identity of a client certificate, if the configuration lists SPIFFE IDs."""
+        if config.spiffe:
+            from wsaios.server.access import spiffe  # noqa: PLC0415  # cryptography is optional
+
+            self.identify = partial(spiffe.identity_of, workloads=config.spiffe)
+        self.set_quotas(config)
+        self._local = LocalWindows()
+        variable = config.redis_url_env
+        self._redis = None if variable is None else RedisWindows(variable, os.environ.get(variable, ""))
+
+    def set_quotas(self, config: AccessConfig) -> None:
+        """Apply the quotas and the request limit of `config` from now on."""
+        limits = [config.request_limit, *(quota.request_limit for quota in config.quotas.values())]
+        self._rates = {text: request_rate("request_limit", text) for text in limits if text}
+        self._config = config
+        self._quotas.replace(config.quotas)
+
+    async def authenticate(self, credential: str | None, certificate: str | None = None) -> Identity:
+        """Return the identity of an API key or a JWT, or without one, of a PEM certificate that TLS has verified.
+
+        Raises:
+            Unauthenticated: it is missing, unknown, expired or revoked.
+        """
+        if not credential and certificate and self.identify is not None:
+            return self.identify(certificate)
+        if not credential:
+            raise Unauthenticated("no credential; send an API key or a JWT as `Authorization: Bearer …`")
+        now_s, known = time.monotonic(), self._verified.get(credential)
+        if known is not None and now_s < known[1]:
+            return known[0]
+        given = credential.encode(errors="surrogatepass")
+        if self._admin_key and hmac.compare_digest(given, self._admin_key):
+            return _ENVIRONMENT_ADMIN
+        if self._jwt is None or KEY.fullmatch(credential) or len(credential) > _MAX_CREDENTIAL_CHARS:
+            (identity, expires_s), cache_s = await self.keys.verify(credential), CACHE_S
+        else:
+            (identity, expires_s), cache_s = await self._jwt.verify(credential), _JWT_CACHE_S
+        if len(self._verified) >= _MAX_CACHED:
+            self._verified.clear()
+        self._verified[credential] = identity, now_s + min(cache_s, expires_s - time.time())
+        return identity
+
+    async def throttle(self, identity: Identity) -> None:
+        """Count one request of this credential.
+
+        Raises:
+            RateLimited: it is over its request limit; the error says when to retry.
+        """
+        limit = self._quotas.of(identity.tenant).request_limit or self._config.request_limit
+        if limit is None:
+            return
+        subject, rate = f"{identity.tenant}/{identity.subject}", self._rates[limit]
+        redis = self._redis
+        wait_s = self._local.hit(subject, rate, time.monotonic()) if redis is None else await redis.hit(subject, rate)
+        if wait_s:
+            raise RateLimited(limit, wait_s)
+
+    def guard(self, identity: Identity, responder: Responder | None = None) -> Guard:
+        """Return a responder that checks each request for this identity, and passes it to `responder`."""
+        return Guard(identity, responder or self._responder, self._specs, self._quotas, self._owners, self._log)
+
+    def enforcing_quotas(self) -> AbstractAsyncContextManager[None]:
+        """Return a block during which the goals of a tenant are paused when its quota is used up."""
+        return enforcing(self._responder, self._quotas)
+
+    async def check_child(self, tenant: str, depth: int) -> None:
+        """Raise `QuotaExceeded` if the tenant may not start a child run at this depth, from 1.
+
+        A run's own children are as many as its steps, which may exceed `waiting`. Those below them multiply.
+        """
+        if depth == 1:
+            await self._quotas.check_usage(tenant)
+        else:
+            await self._quotas.charge(tenant, 1, 0, asyncio.sleep, 0)  # the caller starts the run itself
+
+    async def ensure_key(self) -> str | None:
+        """Create and return a global admin's key if no credential could be accepted otherwise."""
+        if self._admin_key or self._jwt or any(key.state == "active" for key in await self.keys.list()):
+            return None
+        server = Identity("wsaios serve", DEFAULT_TENANT, Role.ADMIN)
+        return await self.keys.create(DEFAULT_TENANT, Role.ADMIN, by=server, name="first key")
+
+    async def close(self) -> None:
+        """Close the connections to Redis, if any."""
+        if self._redis is not None:
+            await self._redis.close()

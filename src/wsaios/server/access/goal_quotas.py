@@ -1,0 +1,39 @@
+"""Pausing the goals of tenants whose quotas are used up. A goal submits its own tasks, so no request checks them."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from typing import Final
+
+from wsaios.kernel.errors import QuotaExceeded, WsaiosError
+from wsaios.scheduler.api import requests
+from wsaios.server.access.quotas import Quotas
+
+_INTERVAL_S: Final = 1.0
+
+
+@asynccontextmanager
+async def enforcing(responder: requests.Responder, quotas: Quotas) -> AsyncIterator[None]:
+    """Check the tenants of the active goals every second during the block, while any has a quota on usage."""
+    task = asyncio.ensure_future(_enforce(responder, quotas))
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+async def _enforce(responder: requests.Responder, quotas: Quotas) -> None:
+    while True:
+        # The owner may be changing, or a goal may have just finished. The next round tries again.
+        with suppress(WsaiosError):
+            goals = await responder.ask(requests.ListGoals()) if quotas.bounds_usage else []
+            for goal in goals:
+                if goal["state"] != "active":
+                    continue
+                try:
+                    await quotas.check_usage(goal["tenant"])
+                except QuotaExceeded as error:
+                    reason = f"its tenant's quota of {error.quota} is used up; resume it when there is room again"
+                    await responder.ask(requests.GoalAct("pause", goal["id"], reason))
+        await asyncio.sleep(_INTERVAL_S)

@@ -1,0 +1,72 @@
+"""The rules for requests about goals. A goal belongs to its tenant, and may name only what that tenant may run."""
+
+import re
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.kernel.errors import Forbidden, InvalidInput
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalOptions, GoalView
+from wsaios.kernel.goals.space import strategy_of
+from wsaios.scheduler.api import requests
+from wsaios.server.access.caller import Caller
+from wsaios.server.access.options import check_call, run_options
+from wsaios.server.access.workflows import stored_name
+
+_CHECKED: Final = ("metric", "strategies", "weight")
+_STATE: Final = re.compile(r"(?<![\w.])state\b|(?<![\w)\]])\.state\b")
+"""Matches the variable `state` in an expression, but not a field of that name."""
+
+
+async def add(caller: Caller, request: requests.AddGoal) -> GoalView:
+    """Add a goal whose actions are offered over the network. The state and the templates need a global admin."""
+    own = run_options(caller, {"tenant": request.tenant, "priority": request.priority})
+    highest = caller.quotas.of(own["tenant"]).max_priority
+    priority = DEFAULT_PRIORITY if highest is None else min(DEFAULT_PRIORITY, highest)
+    try:
+        named = {name: value for name in _CHECKED if (value := request.options.get(name)) is not None}
+        given = msgspec.convert(named, GoalOptions)
+    except msgspec.ValidationError as error:
+        raise InvalidInput("goal", str(error)) from None
+    if highest is not None and given.weight > 1:
+        # The weight multiplies the share of busy workers that the priority gives.
+        raise Forbidden(f"the tenant {own['tenant']!r} has a max_priority, so a goal's weight may be at most 1")
+    if not caller.is_global:
+        if not given.strategies:
+            raise Forbidden("all tenants share the optimizer's templates; give the goal its own `strategies`")
+        if given.state_key or _STATE.search(given.metric or ""):
+            raise Forbidden("all tenants share the state; give a metric over `result` or `results` instead")
+    strategies = [await _strategy(caller, each, number) for number, each in enumerate(given.strategies, start=1)]
+    options = request.options | {"strategies": strategies} if strategies else request.options
+    priority = priority if request.priority is None else request.priority
+    await caller.quotas.check_usage(own["tenant"])
+    return await caller.forward(replace(request, tenant=own["tenant"], priority=priority, options=options))
+
+
+async def act(caller: Caller, request: requests.GoalAct) -> GoalView:
+    """Pause, resume or finish one of the tenant's goals."""
+    goal = await _check(caller, request.goal)
+    if request.verb == "resume":
+        await caller.quotas.check_usage(goal["tenant"])
+    return await caller.forward(replace(request, reason=""))
+
+
+async def cycles(caller: Caller, request: requests.GoalCycles) -> list[Cycle]:
+    """List the cycles of one of the tenant's goals."""
+    await _check(caller, request.goal)
+    return await caller.forward(request)
+
+
+async def _check(caller: Caller, goal: str) -> GoalView:
+    if not goal:
+        raise InvalidInput("goal", "must be the id of a goal")
+    (found,) = await caller.forward(requests.ListGoals(goal, caller.tenant_filter("")))
+    return found
+
+
+async def _strategy(caller: Caller, given: dict[str, Any], number: int) -> dict[str, Any]:
+    strategy = strategy_of(given, f"strategy {number}")
+    check_call(caller, strategy.actions, {})
+    return given | {"workflow": await stored_name(caller, strategy.workflow)} if strategy.workflow else given

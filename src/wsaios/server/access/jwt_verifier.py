@@ -1,0 +1,87 @@
+"""Verification of JSON Web Tokens with one fixed algorithm, following RFC 8725."""
+
+import asyncio
+import os
+import time
+from typing import Any, Final
+
+from wsaios.config.access import JwtConfig
+from wsaios.kernel.errors import InvalidInput, MissingExtra, Unauthenticated
+from wsaios.server.access.identity import Identity, check_tenant, role_of
+
+try:
+    import jwt
+except ImportError as error:
+    raise MissingExtra("PyJWT, which verifies JWTs,", "server") from error
+
+LEEWAY_S: Final = 30
+_KEYS_MAX_AGE_S: Final = 300.0
+_FETCH_INTERVAL_S: Final = 10.0
+"""The shortest time between two downloads of the key set, however many tokens name an unknown key."""
+
+
+class JwtVerifier:
+    """Turns a JWT into an identity. Keys come only from the configuration, never from an address in the token."""
+
+    def __init__(self, config: JwtConfig) -> None:
+        """Read the secret, if the algorithm uses one.
+
+        Raises:
+            InvalidInput: the secret is missing or shorter than the algorithm's hash.
+        """
+        self._config = config
+        self._secret = b""
+        if config.secret_env is not None:
+            self._secret = os.fsencode(os.environ.get(config.secret_env, ""))
+            shortest = int(config.algorithm[2:]) // 8
+            if len(self._secret) < shortest:
+                raise InvalidInput(config.secret_env, f"must be set to a secret of at least {shortest} bytes")
+        self._keys: dict[str | None, Any] = {}
+        self._fault = ""
+        self._fetched_s = self._tried_s = float("-inf")
+        self._lock = asyncio.Lock()
+
+    async def verify(self, token: str) -> tuple[Identity, float]:
+        """Return the token's identity, and the Unix time at which it expires.
+
+        Raises:
+            Unauthenticated: the token is invalid or expired, or lacks a claim.
+        """
+        config = self._config
+        try:
+            key = self._secret or await self._key(jwt.get_unverified_header(token).get("kid"))
+            claims = jwt.decode(
+                token,
+                key,
+                algorithms=[config.algorithm],
+                issuer=config.issuer,
+                audience=config.audience,
+                leeway=LEEWAY_S,
+                options={"require": ["exp", "sub", config.tenant_claim, config.role_claim]},
+            )
+            tenant, role = check_tenant(claims[config.tenant_claim]), role_of(claims[config.role_claim])
+            return Identity(f"jwt:{claims['sub']}", tenant, role), float(claims["exp"]) + LEEWAY_S
+        except (jwt.PyJWTError, ValueError, TypeError, OverflowError, RecursionError) as error:
+            raise Unauthenticated(f"the token is not valid: {error!s:.200}") from None
+
+    async def _key(self, key_id: str | None) -> Any:
+        if key_id not in self._keys or time.monotonic() - self._fetched_s > _KEYS_MAX_AGE_S:
+            async with self._lock:
+                if time.monotonic() - self._tried_s >= _FETCH_INTERVAL_S:
+                    await asyncio.to_thread(self._fetch)
+        if key_id not in self._keys:
+            raise Unauthenticated(f"the token is not valid: {self._fault or 'its signing key is unknown'}")
+        return self._keys[key_id]
+
+    def _fetch(self) -> None:
+        """Download the key set. If that fails, the previous keys stay in use."""
+        client = jwt.PyJWKClient(self._config.jwks_url or "", cache_jwk_set=False, timeout=5)
+        try:
+            keys = [key for key in client.get_jwk_set().keys if key.public_key_use in {"sig", None}]
+        except (jwt.PyJWTError, OSError, ValueError):
+            self._fault = "the signing keys cannot be downloaded from jwks_url"
+        else:
+            only: dict[str | None, Any] = {None: keys[0].key} if len(keys) == 1 else {}
+            self._keys = {**only, **{key.key_id: key.key for key in keys}}
+            self._fetched_s, self._fault = time.monotonic(), ""
+        self._tried_s = time.monotonic()

@@ -1,0 +1,64 @@
+"""Checks of the handlers and options in a task, batch, run, workflow step or trigger."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from wsaios.kernel.errors import Forbidden, UnknownHandler
+from wsaios.scheduler.planning.calls import check_name, stages_of
+from wsaios.server.access.caller import Caller
+
+
+def call_options(caller: Caller, handler: str, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Check the handlers that a task names, and return its options as they apply for this caller.
+
+    Raises:
+        UnknownHandler: a handler is not offered over the network.
+        Forbidden, InvalidInput: an option is not allowed.
+    """
+    then = options.get("then")
+    handlers = [handler] if then is None else [handler, *(stage.handler for stage in stages_of(handler, then))]
+    found = run_options(caller, options)
+    check_call(caller, handlers, found)
+    return found
+
+
+def run_options(caller: Caller, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options with the caller's tenant, and with a priority that its quota allows.
+
+    Raises:
+        Forbidden: they name another tenant, or the priority is too high.
+    """
+    found, asked = dict(options), options.get("tenant")
+    tenant = caller.identity.tenant if asked is None else caller.tenant_filter(check_name("tenant", asked))
+    found["tenant"] = tenant
+    highest, priority = caller.quotas.of(tenant).max_priority, options.get("priority")
+    if highest is not None:
+        if isinstance(priority, int) and priority > highest:
+            raise Forbidden(f"priority {priority} is above {highest}, the highest for the tenant {tenant!r}")
+        if priority is None and highest < 0:
+            found["priority"] = highest
+    return found
+
+
+def check_call(caller: Caller, handlers: Sequence[str], options: dict[str, Any]) -> None:
+    """Check that the handlers are offered, and move the concurrency key in `options` into the tenant's namespace.
+
+    Raises:
+        UnknownHandler: a handler is not offered over the network.
+        Forbidden: an option would replace what a handler declares for the limits that tenants share.
+    """
+    for handler in handlers:
+        if not caller.offers(handler):
+            raise UnknownHandler(handler[:200])
+    if caller.is_global:
+        return
+    for option in ("resources", "costs", "concurrency_key", "concurrency_limit"):
+        if option not in options:
+            continue
+        for handler in handlers:
+            spec = caller.specs[handler]
+            shared_key = option.startswith("concurrency") and "concurrency_key" in spec.calls
+            if shared_key or (option in {"resources", "costs"} and getattr(spec.options, option)):
+                raise Forbidden(f"the handler {handler!r} sets {option}; leave that option out")
+    if options.get("concurrency_key") is not None:
+        options["concurrency_key"] = caller.prefix + check_name("concurrency_key", options["concurrency_key"])

@@ -1,0 +1,147 @@
+"""The rule for each request: the lowest role that may make it, and how it is limited to the caller's tenant."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, NamedTuple
+
+from msgspec.structs import replace
+
+from wsaios.kernel.errors import Forbidden
+from wsaios.kernel.ids import encode
+from wsaios.scheduler.api import requests
+from wsaios.server.access import goals, settings, tasks, triggers, workflows
+from wsaios.server.access.caller import Caller, Kind
+from wsaios.server.access.identity import Role
+
+Answer = Callable[[Caller, Any], Awaitable[Any]]
+
+
+class Rule(NamedTuple):
+    """How a request is checked.
+
+    Attributes:
+        role: the lowest role that may make it.
+        answer: checks the request, forwards it, and removes from the answer what the caller may not see.
+        audit: returns the (action, target) to log if an operator or admin makes it, or None if it changes nothing.
+    """
+
+    role: Role
+    answer: Answer
+    audit: Callable[[Any], tuple[str, str] | None] | None = None
+
+
+def owned(kind: Kind) -> Answer:
+    """Return the check for a request whose field `kind` is the id of a task, batch or run."""
+
+    async def answer(caller: Caller, request: Any) -> Any:
+        await caller.check(kind, getattr(request, kind))
+        return await caller.forward(request)
+
+    return answer
+
+
+async def of_tenant(caller: Caller, request: Any) -> Any:
+    """Forward a query with its field `tenant` set to the caller's. A global admin may ask for any or all."""
+    return await caller.forward(replace(request, tenant=caller.tenant_filter(request.tenant)))
+
+
+async def only_global(caller: Caller, request: Any) -> Any:
+    """Forward a request that concerns all tenants, if the caller is a global admin."""
+    caller.require_global()
+    return await caller.forward(request)
+
+
+async def _usage(caller: Caller, request: requests.GetUsage) -> Any:
+    if request.batch:
+        await caller.check_batch(request.batch)
+    return await caller.forward(replace(request, tenant=caller.tenant_filter(request.tenant or "") or None))
+
+
+async def _refuse(_: Caller, request: Any) -> None:
+    raise Forbidden(f"{type(request).__name__} is not available over the network")
+
+
+def _acted(request: requests.ActOn) -> tuple[str, str]:
+    scope = request.scope
+    if scope.kind == "all" or scope.kind == "lane":  # noqa: PLR1714  # narrows the type
+        return request.verb, "all" if scope.kind == "all" else scope.key
+    return request.verb, encode(scope.number, scope.kind)
+
+
+def _ordered(request: requests.OrderBy) -> tuple[str, str] | None:
+    given = f"policy={request.policy!r} fair_share={request.fair_share!r}"
+    return ("set policy", given) if settings.changes_order(request) else None
+
+
+def _called(request: requests.CallComponent) -> tuple[str, str] | None:
+    call = request.call
+    return (f"{call.component}.{call.method}", call.subject()) if call.writes else None
+
+
+def _limited(request: requests.LimitBy) -> tuple[str, str] | None:
+    return ("set limit", ", ".join(map(repr, request.limits))) if request.limits else None
+
+
+NEVER: Final = Rule(Role.VIEWER, _refuse)
+"""The rule for requests that only the server itself may make. It also applies to a request without a rule."""
+
+RULES: Final[dict[type, Rule]] = {
+    requests.SubmitOne: Rule(Role.SUBMITTER, tasks.submit),
+    requests.ResultOf: Rule(Role.VIEWER, owned("task")),
+    requests.StatusOf: Rule(Role.VIEWER, lambda caller, request: caller.status("task", request.task)),
+    requests.HistoryOf: Rule(Role.VIEWER, owned("task")),
+    requests.WhyOf: Rule(Role.VIEWER, tasks.why),
+    requests.ListTasks: Rule(Role.VIEWER, of_tenant),
+    requests.ActOn: Rule(Role.SUBMITTER, tasks.act, _acted),
+    requests.FollowOpen: Rule(Role.VIEWER, tasks.open_stream),
+    requests.FollowNext: Rule(Role.VIEWER, tasks.read_stream),
+    requests.FollowEnd: Rule(Role.VIEWER, tasks.close_stream),
+    requests.BatchOpen: Rule(Role.SUBMITTER, tasks.open_batch),
+    requests.BatchRows: Rule(Role.SUBMITTER, tasks.add_rows),
+    requests.BatchSeal: Rule(Role.SUBMITTER, tasks.seal_batch),
+    requests.BatchAbort: Rule(Role.SUBMITTER, tasks.abort_batch),
+    requests.BatchFind: Rule(Role.VIEWER, tasks.find_batch),
+    requests.BatchStatusOf: Rule(Role.VIEWER, lambda caller, request: caller.status("batch", request.batch)),
+    requests.BatchEnd: Rule(Role.VIEWER, owned("batch")),
+    requests.BatchResults: Rule(Role.VIEWER, owned("batch")),
+    requests.ListBatches: Rule(Role.VIEWER, of_tenant),
+    requests.RunStart: Rule(Role.SUBMITTER, workflows.start),
+    requests.RunStatus: Rule(Role.VIEWER, workflows.run_status),
+    requests.RunEnd: Rule(Role.VIEWER, workflows.run_end),
+    requests.RunResult: Rule(Role.VIEWER, owned("run")),
+    requests.RunSteps: Rule(Role.VIEWER, owned("run")),
+    requests.RunDefinition: Rule(Role.VIEWER, workflows.definition_of),
+    requests.ListRuns: Rule(Role.VIEWER, workflows.runs),
+    requests.SignalOn: Rule(Role.SUBMITTER, workflows.signal),
+    requests.PublishOn: Rule(Role.OPERATOR, workflows.publish, lambda each: ("publish", workflows.name_in(each))),
+    requests.RouteOn: Rule(Role.OPERATOR, workflows.route, lambda each: ("route", f"{each.name} {each.shares}")),
+    requests.StartRollout: Rule(Role.ADMIN, workflows.roll_out, lambda each: ("roll out", workflows.name_in(each))),
+    requests.RolloutOf: Rule(Role.ADMIN, only_global),
+    # A configuration names classes and environment variables, so applying one runs code and reads secrets.
+    requests.ApplyConfig: NEVER,
+    requests.ListConfigVersions: Rule(Role.ADMIN, only_global),
+    requests.PublishedOf: Rule(Role.VIEWER, workflows.published),
+    requests.ListPublished: Rule(Role.VIEWER, workflows.all_published),
+    requests.DeclareTrigger: Rule(Role.OPERATOR, triggers.declare, lambda each: ("declare trigger", each.spec.name)),
+    requests.TriggerAct: Rule(Role.OPERATOR, triggers.act, lambda each: (f"{each.verb} trigger", each.name)),
+    requests.ListTriggers: Rule(Role.VIEWER, triggers.views),
+    requests.EmitEvent: Rule(Role.SUBMITTER, triggers.emit),
+    requests.AddGoal: Rule(Role.OPERATOR, goals.add, lambda each: ("add goal", each.desc[:200])),
+    requests.GoalAct: Rule(Role.OPERATOR, goals.act, lambda each: (f"{each.verb} goal", each.goal)),
+    requests.ListGoals: Rule(Role.VIEWER, of_tenant),
+    requests.GoalCycles: Rule(Role.VIEWER, goals.cycles),
+    requests.OrderBy: Rule(Role.VIEWER, settings.order_by, _ordered),
+    requests.LimitBy: Rule(Role.VIEWER, settings.limit, _limited),
+    requests.OverviewOf: Rule(Role.VIEWER, of_tenant),
+    requests.BatchRelease: NEVER,
+    requests.CallComponent: Rule(Role.ADMIN, only_global, _called),
+    requests.StateHistory: Rule(Role.ADMIN, only_global),
+    requests.LockAct: Rule(Role.SUBMITTER, of_tenant),
+    requests.GetRecords: NEVER,
+    requests.ScanRecords: NEVER,
+    requests.PutRecords: NEVER,
+    requests.GetUsage: Rule(Role.VIEWER, _usage),
+    requests.ListAlerts: Rule(Role.ADMIN, only_global),
+    requests.ListWorkers: Rule(Role.ADMIN, only_global),
+    requests.DrainWorker: Rule(Role.ADMIN, only_global, lambda each: ("drain worker", each.worker)),
+    requests.Flush: Rule(Role.VIEWER, lambda caller, request: caller.forward(request)),
+}

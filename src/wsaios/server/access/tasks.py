@@ -1,0 +1,179 @@
+"""The rules for requests about tasks and batches."""
+
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.kernel.errors import InvalidInput, UnknownTask
+from wsaios.kernel.ids import IdRange
+from wsaios.kernel.ports.trace_context import continued
+from wsaios.kernel.stage import THEN
+from wsaios.kernel.task import Batch, NewTask
+from wsaios.kernel.views import UNOWNED, Why
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.planning.calls import set_option
+from wsaios.server.access.caller import Caller
+from wsaios.server.access.identity import Role
+from wsaios.server.access.options import call_options
+
+_MAX_CHECKED: Final = 10_000
+_SHARED_CAUSES: Final = {
+    "slot": "waits for a free slot",
+    "order": "waits for its turn",
+    "limit": "waits for a limit",
+    "alone": "waits while tasks that may have crashed the scheduler run alone",
+}
+"""What `why` says in place of a detail that can name other tenants' tasks or count them."""
+
+
+class _Upload(msgspec.Struct):
+    tenant: str
+    key: str
+    rows: int = 0
+
+
+async def submit(caller: Caller, request: requests.SubmitOne) -> int:
+    """Submit a task for the caller's tenant, within its quota."""
+    options = call_options(caller, request.handler, continued(request.options))
+    if options.get("depends_on") is not None:
+        await _check_dependencies(caller, options["depends_on"])
+    checked = requests.SubmitOne(
+        request.handler, request.arguments, options, caller.token(request.token), request.again
+    )
+    number = await caller.quotas.charge(options["tenant"], 1, len(request.arguments), caller.forward, checked)
+    caller.remember("task", number)
+    return number
+
+
+async def _check_dependencies(caller: Caller, given: object) -> None:
+    new = NewTask("", b"")
+    set_option(new, "depends_on", given, 0)
+    try:
+        for parent in new.depends_on:
+            await caller.check_task(parent)
+    except UnknownTask as error:
+        raise InvalidInput("depends_on", str(error)) from None
+
+
+async def open_batch(caller: Caller, request: requests.BatchOpen) -> int:
+    """Open a batch upload for the caller's tenant."""
+    options = call_options(caller, request.handler, continued(request.options))
+    for key in (THEN, "callback"):
+        # The scheduler keeps a batch's stages and callback under these keys.
+        if key in request.meta:
+            raise InvalidInput("meta", f"the key {key!r} is reserved")
+    handle = await caller.forward(replace(request, options=options, key=caller.token(request.key)))
+    caller.uploads[handle] = _Upload(options["tenant"], request.key)
+    return handle
+
+
+async def add_rows(caller: Caller, request: requests.BatchRows) -> None:
+    """Add rows to an upload, or abort it if they are refused, so that a part of it cannot be sealed."""
+    upload = _upload(caller, request.handle)
+    upload.rows += len(request.rows)
+    try:
+        caller.quotas.check_batch(upload.tenant, upload.rows)
+        size = sum(map(len, request.rows))
+        await caller.quotas.charge(upload.tenant, len(request.rows), size, caller.forward, request)
+    except Exception:
+        await abort_batch(caller, requests.BatchAbort(request.handle))
+        raise
+
+
+async def seal_batch(caller: Caller, request: requests.BatchSeal) -> Batch:
+    """Complete an upload that this caller opened."""
+    upload = _upload(caller, request.handle)
+    batch = await caller.forward(request)
+    caller.uploads.pop(request.handle, None)
+    return replace(batch, key=upload.key or None)
+
+
+async def abort_batch(caller: Caller, request: requests.BatchAbort) -> None:
+    """Abort an upload, if this caller opened it."""
+    if caller.uploads.pop(request.handle, None) is not None:
+        await caller.forward(request)
+
+
+def _upload(caller: Caller, handle: int) -> _Upload:
+    if handle not in caller.uploads:
+        raise _not_open(handle)
+    upload: _Upload = caller.uploads[handle]
+    return upload
+
+
+def _not_open(handle: int) -> InvalidInput:
+    return InvalidInput("handle", f"{handle} is not open on this connection")
+
+
+async def find_batch(caller: Caller, request: requests.BatchFind) -> Batch | None:
+    """Find a batch among those that the caller's tenant opened."""
+    batch = await caller.forward(requests.BatchFind(caller.token(request.key)))
+    visible = batch is not None and (caller.is_global or batch.tenant == caller.identity.tenant)
+    return replace(batch, key=request.key) if batch is not None and visible else None
+
+
+async def open_stream(caller: Caller, request: requests.FollowOpen) -> int:
+    """Open a completion stream, if all tasks in its ranges are the caller's."""
+    left = _MAX_CHECKED
+    for first, length in () if caller.is_global else request.ranges:
+        ids = IdRange(first, length)
+        if length > 1 and await _within_one_batch(caller, ids):
+            continue
+        left -= length
+        if left < 0:
+            raise InvalidInput("ranges", f"at most {_MAX_CHECKED} tasks outside batches can be followed at once")
+        for number in ids.span(0, length):
+            await caller.check_task(number)
+    handle = await caller.forward(request)
+    caller.streams.add(handle)
+    return handle
+
+
+async def _within_one_batch(caller: Caller, ids: IdRange) -> bool:
+    if ids.last > requests.MAX_NUMBER:
+        return False
+    first, last = await caller.status("task", ids.first), await caller.status("task", ids.last)
+    return bool(first.row and last.row and first.batch == last.batch and last.row - first.row == ids.length - 1)
+
+
+async def read_stream(caller: Caller, request: requests.FollowNext) -> requests.Ranges:
+    """Read from a completion stream that this caller opened."""
+    if request.handle not in caller.streams:
+        raise _not_open(request.handle)
+    return await caller.forward(request)
+
+
+async def close_stream(caller: Caller, request: requests.FollowEnd) -> None:
+    """Close a completion stream, if this caller opened it."""
+    if request.handle in caller.streams:
+        caller.streams.discard(request.handle)
+        await caller.forward(request)
+
+
+async def why(caller: Caller, request: requests.WhyOf) -> Why:
+    """Explain a task's wait without naming or counting the tasks of other tenants."""
+    await caller.check_task(request.task)
+    found = await caller.forward(request)
+    if caller.is_global:
+        return found
+    own = (UNOWNED, f"limit 'tenant:{caller.identity.tenant}'", f"concurrency key '{caller.prefix}")
+    detail = found.detail if found.detail.startswith(own) else _SHARED_CAUSES.get(found.waits_for, found.detail)
+    return replace(found, detail=detail, ahead=None)
+
+
+async def act(caller: Caller, request: requests.ActOn) -> Any:
+    """Cancel the tenant's work or, as an operator, pause, resume or replay it. Lanes and "all" are global."""
+    scope = request.scope
+    if request.verb != "cancel":
+        caller.require(Role.OPERATOR)
+    if scope.kind == "all" or scope.kind == "lane":  # noqa: PLR1714  # narrows the type
+        caller.require_global()
+        return await caller.forward(request)
+    await caller.check(scope.kind, scope.number)
+    if scope.name and scope.kind != "run":
+        # A name takes the place of the number in the key under which a pause is stored.
+        raise InvalidInput("scope", f"a {scope.kind} is given by its number only")
+    if request.verb == "replay":
+        return await caller.quotas.charge(caller.identity.tenant, 1, 0, caller.forward, request)
+    return await caller.forward(request)

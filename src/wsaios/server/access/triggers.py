@@ -1,0 +1,73 @@
+"""The rules for requests about triggers and events. A tenant's triggers are stored under ``TENANT:NAME``."""
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from wsaios.kernel.errors import UnknownTrigger
+from wsaios.kernel.trigger import OnChange, Start, StartWorkflow, TriggerView
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.planning.calls import check_name
+from wsaios.server.access.caller import Caller
+from wsaios.server.access.options import call_options, run_options
+from wsaios.server.access.workflows import stored_name
+
+
+async def declare(caller: Caller, request: requests.DeclareTrigger) -> TriggerView:
+    """Declare a trigger that receives only the tenant's events, and whose target is never imported."""
+    spec, start = request.spec, request.spec.start
+    if isinstance(spec.when, OnChange):
+        # All tenants share the state store.
+        caller.require_global()
+    if isinstance(start, StartWorkflow):
+        workflow = await stored_name(caller, start.workflow)
+        start = replace(start, workflow=workflow, options=run_options(caller, start.options))
+    else:
+        start = replace(start, options=call_options(caller, start.handler, start.options))
+    name = caller.prefix + check_name("trigger name", spec.name)
+    checked = replace(spec, name=name, start=start, owner=caller.identity.tenant)
+    return _shown(caller, await caller.forward(requests.DeclareTrigger(checked)))
+
+
+async def act(caller: Caller, request: requests.TriggerAct) -> TriggerView:
+    """Pause, resume, remove or fire one of the tenant's triggers."""
+    if not caller.is_global:
+        await views(caller, requests.ListTriggers(check_name("trigger name", request.name)))
+    checked = replace(request, name=caller.prefix + request.name)
+    if request.verb == "fire":
+        return _shown(caller, await caller.quotas.charge(caller.identity.tenant, 1, 0, caller.forward, checked))
+    return _shown(caller, await caller.forward(checked))
+
+
+async def views(caller: Caller, request: requests.ListTriggers) -> list[TriggerView]:
+    """List the tenant's triggers, or the one with the given name."""
+    if caller.is_global:
+        return await caller.forward(request)
+    own = [
+        _shown(caller, view)
+        for view in await caller.forward(requests.ListTriggers())
+        if view.spec.owner == caller.identity.tenant and view.name.startswith(caller.prefix)
+    ]
+    found = [view for view in own if request.name in {"", view.name}]
+    if request.name and not found:
+        raise UnknownTrigger(request.name, [view.name for view in own])
+    return found
+
+
+def _shown(caller: Caller, view: TriggerView) -> TriggerView:
+    """Return the view without the tenant's prefixes, so that its spec can be declared again as it is."""
+    prefix = caller.prefix
+    options: dict[str, Any] = dict(view.spec.start.options)
+    if options.get("concurrency_key"):
+        options["concurrency_key"] = options["concurrency_key"].removeprefix(prefix)
+    start: Start = replace(view.spec.start, options=options)
+    if isinstance(start, StartWorkflow):
+        start = replace(start, workflow=start.workflow.removeprefix(prefix))
+    name = view.name.removeprefix(prefix)
+    return replace(view, name=name, spec=replace(view.spec, name=name, start=start))
+
+
+async def emit(caller: Caller, request: requests.EmitEvent) -> int:
+    """Send an event to the tenant's triggers and waiting steps."""
+    checked = replace(request, token=caller.token(request.token), tenant=caller.tenant_filter(request.tenant))
+    return await caller.quotas.charge(caller.identity.tenant, 0, 0, caller.forward, checked)

@@ -1,0 +1,39 @@
+"""Manage a ledger's API keys and read its audit log, with or without a running scheduler."""
+
+import asyncio
+import getpass
+import os
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from wsaios.bootstrap.ledgers import ledger_url
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.ledger.location import is_service
+from wsaios.scheduler.api.requests import Responder
+from wsaios.sdk.embedded.responder import SchedulerResponder
+from wsaios.sdk.remote.client import AsyncClient
+from wsaios.server.access.identity import Identity, Role
+
+T = TypeVar("T")
+
+
+def on_ledger(ledger: str | None, operation: Callable[[Responder], Awaitable[T]]) -> T:
+    """Connect to the ledger, and return the result of an operation on it."""
+    if is_service(ledger_url(ledger)):
+        raise InvalidInput("ledger", "this needs the ledger itself; a service has /api/v1/keys and /api/v1/audit")
+
+    async def run() -> T:
+        async with AsyncClient(ledger) as client:
+            return await operation(SchedulerResponder(client))
+
+    return asyncio.run(run())
+
+
+def local_user() -> Identity:
+    """Return this process's user as the audit log names it. Anyone who can open the ledger may do anything."""
+    try:
+        name = getpass.getuser()
+    except (KeyError, OSError):
+        name = str(os.getuid())
+    return Identity(f"local:{name}", DEFAULT_TENANT, Role.ADMIN)

@@ -1,0 +1,121 @@
+"""Assemble the ASGI app."""
+
+from collections.abc import Sequence
+from typing import Any, Final, Literal
+
+from fastapi import FastAPI
+from fastapi_offline import FastAPIOffline
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.types import Lifespan, Scope
+from typing_extensions import TypedDict
+
+from wsaios.kernel.version import __version__
+from wsaios.scheduler.api import http_frames
+from wsaios.server.rest import openapi, problems
+from wsaios.server.rest.gateway import Gateway
+from wsaios.server.rest.openai import app as openai_api
+from wsaios.server.rest.routes import (
+    accounts,
+    alerts,
+    batch_uploads,
+    batches,
+    config,
+    control,
+    goals,
+    relations,
+    services,
+    settings,
+    state,
+    tasks,
+    triggers,
+    workers,
+    workflows,
+)
+from wsaios.server.rest.routing import Routes
+
+ROUTES: Final = (
+    tasks.routes,
+    batch_uploads.routes,
+    batches.routes,
+    workflows.routes,
+    control.routes,
+    triggers.routes,
+    goals.routes,
+    settings.routes,
+    services.routes,
+    config.routes,
+    state.routes,
+    relations.routes,
+    accounts.routes,
+    workers.routes,
+    alerts.routes,
+    *openai_api.ROUTES,
+)
+"""The routes under /api/v1 and /v1. They are matched in this order, so the busiest come first."""
+
+
+class Health(TypedDict):
+    """The process answers."""
+
+    status: Literal["ok"]
+
+
+class Readiness(TypedDict):
+    """The scheduler accepts work, as the ledger's owner or as a standby."""
+
+    role: str
+
+
+def build_app(
+    gateway: Gateway, groups: Sequence[Routes], lifespan: Lifespan[FastAPI] | None = None, tracer_provider: Any = None
+) -> FastAPI:
+    """Return an app with these routes. Only the probes and the API's own documentation need no credential."""
+    app = FastAPIOffline(
+        title="WSAIOS",
+        version=__version__,
+        summary="A durable scheduler for AI work.",
+        redoc_url=None,
+        static_url="/docs/static",
+        # Swagger UI would otherwise send the document's address to an outside validator.
+        swagger_ui_parameters={"validatorUrl": None},
+        redirect_slashes=False,
+        lifespan=lifespan,
+        telemetry={"tracer_provider": tracer_provider, "exclude": _untraced},
+        exception_handlers={HTTPException: _answer_error},
+    )
+    unready = {"description": "It is starting, stopping or has failed.", "content": {problems.MEDIA_TYPE: {}}}
+
+    @app.get("/healthz", tags=["probes"], operation_id="healthz")
+    async def healthz() -> Health:
+        """Check that the process answers."""
+        return {"status": "ok"}
+
+    @app.get("/readyz", tags=["probes"], operation_id="readyz", responses={503: unready})
+    async def readyz() -> Readiness:
+        """Check that the scheduler accepts work."""
+        role = None if gateway.waits.closed else gateway.role()
+        if role is None:
+            raise HTTPException(503, "the scheduler is not running", {"Retry-After": "1"})
+        return {"role": role}
+
+    app.router.routes.extend(route for group in groups for route in group.bind(gateway))
+    generate = app.openapi
+
+    def document() -> dict[str, Any]:
+        return app.openapi_schema or openapi.describe(generate(), groups)
+
+    app.openapi = document  # type: ignore[method-assign]  # FastAPI's documented way to extend it
+    return app
+
+
+def _untraced(scope: Scope) -> bool:
+    """Leave out probes, scrapes and static files, and the Python client, which sends its span with each submission."""
+    return "/v1/" not in scope["path"] or scope["path"].endswith(http_frames.PATH)
+
+
+async def _answer_error(request: Request, error: Exception) -> Response:
+    if openai_api.serves(request):
+        return openai_api.error_response(error)
+    return problems.problem_response(error)

@@ -1,0 +1,95 @@
+"""Read request bodies within the limits on size and depth, and decode them."""
+
+from collections.abc import AsyncGenerator
+from functools import cached_property
+from itertools import accumulate
+from typing import Any, Final
+
+import msgspec
+from starlette.datastructures import FormData
+from starlette.exceptions import HTTPException
+from starlette.formparsers import MultiPartException, MultiPartParser
+from starlette.requests import Request
+
+from wsaios.kernel.codec.json_value import MAX_DEPTH
+from wsaios.kernel.errors import InvalidInput
+from wsaios.server.access.catalog import Schema, refuse
+
+BODY_BYTES: Final = 2 << 20
+LARGE_BODY_BYTES: Final = 16 << 20
+UPLOAD_BYTES: Final = 256 << 20
+_MAX_FIELDS: Final = 200
+_NOT_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
+_DEPTH_CHANGE: Final = dict(zip(b"[{]}", (1, 1, -1, -1), strict=True))
+
+
+async def chunks(request: Request, limit_bytes: int) -> AsyncGenerator[bytes, None]:
+    """Yield the body. Raise a 413 as soon as its announced or its received size exceeds the limit."""
+    announced = request.headers.get("content-length", "")
+    size_bytes = 0
+    if not announced.isdecimal() or int(announced) <= limit_bytes:
+        async for chunk in request.stream():
+            size_bytes += len(chunk)
+            if size_bytes > limit_bytes:
+                break
+            yield chunk
+        else:
+            return
+    raise HTTPException(413, f"the body may have at most {limit_bytes:,} bytes", {"Connection": "close"})
+
+
+async def read(request: Request, limit_bytes: int) -> bytes:
+    """Return the whole body; see `chunks`."""
+    return b"".join([chunk async for chunk in chunks(request, limit_bytes)])
+
+
+async def form(request: Request, limit_bytes: int) -> FormData:
+    """Parse a multipart body with one file, which goes to disk if it is large. The caller closes the form."""
+    if not request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
+        raise HTTPException(400, "the body must be multipart/form-data, as `curl -F file=@NAME` sends it")
+    body = chunks(request, limit_bytes)
+    try:
+        return await MultiPartParser(request.headers, body, max_files=1, max_fields=_MAX_FIELDS).parse()
+    except (MultiPartException, ValueError) as error:
+        raise HTTPException(400, f"the form is malformed: {getattr(error, 'message', error)}") from error
+
+
+class BodyType:
+    """Decodes JSON bodies of one type, whatever their Content-Type says."""
+
+    def __init__(self, kind: Any) -> None:
+        self.kind = kind
+        self._decode = msgspec.json.Decoder(kind).decode
+
+    def decode(self, data: bytes) -> Any:
+        """Decode a body; an empty one counts as ``{}``.
+
+        Raises:
+            HTTPException: it is not JSON.
+            InvalidInput: it is nested too deeply, or does not fit the type. The error lists every wrong path.
+        """
+        data = data or b"{}"
+        check_depth(data)
+        try:
+            try:
+                return self._decode(data)
+            except msgspec.ValidationError as error:
+                # msgspec is fast, but stops at the first error.
+                refuse(self._schema.violations(msgspec.json.decode(data)))
+                raise InvalidInput("body", str(error)) from error
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise HTTPException(400, f"the body is not valid JSON: {error}") from error
+
+    @cached_property
+    def _schema(self) -> Schema:
+        return Schema(msgspec.json.schema(self.kind))
+
+
+def check_depth(data: bytes) -> None:
+    """Refuse deep nesting before any recursive code sees it."""
+    if data.count(b"[") + data.count(b"{") <= MAX_DEPTH:
+        return
+    outside_strings = b"".join(data.replace(b"\\\\", b"").replace(b'\\"', b"").split(b'"')[::2])
+    depths = accumulate(map(_DEPTH_CHANGE.__getitem__, outside_strings.translate(None, _NOT_BRACKETS)))
+    if MAX_DEPTH + 1 in depths:
+        raise InvalidInput("body", f"is nested more than {MAX_DEPTH} levels deep")

@@ -1,0 +1,71 @@
+"""Send the updates of a task, a batch or a run as Server-Sent Events."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import Final
+
+import msgspec
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from wsaios.kernel.errors import WsaiosError
+from wsaios.scheduler.api.updates import Kind, Update, updates
+from wsaios.server.rest.problems import problem_of
+from wsaios.server.rest.routing import Call
+
+MEDIA_TYPE: Final = "text/event-stream"
+PRODUCES: Final = {MEDIA_TYPE: str}
+_KEEP_ALIVE_S: Final = 15.0
+# X-Accel-Buffering stops nginx from holding events back.
+HEADERS: Final = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
+
+
+async def follow(call: Call, kind: Kind, number: int) -> Response:
+    """Return a stream of updates. The first is read here, so that an unknown id gets a 404 rather than a stream."""
+    rest = updates(call.guard, call.gateway.feed, kind, number, _KEEP_ALIVE_S)
+    return _EventStream(call, await anext(rest), rest)
+
+
+class _EventStream(Response):
+    media_type = MEDIA_TYPE
+
+    def __init__(self, call: Call, first: Update | None, rest: AsyncGenerator[Update | None, None]) -> None:
+        self.init_headers(HEADERS)
+        self._call = call
+        self._first = first
+        self._rest = rest
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002  # ASGI's signature
+        async with aclosing(self._rest):
+            await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+            async with self._call.gateway.waits.at_most(None) as end:
+                watcher = asyncio.ensure_future(on_disconnect(receive, end))
+                try:
+                    await self._send_updates(send)
+                finally:
+                    watcher.cancel()
+        await send({"type": "http.response.body"})
+
+    async def _send_updates(self, send: Send) -> None:
+        async def write(data: bytes) -> None:
+            await send({"type": "http.response.body", "body": data, "more_body": True})
+
+        await write(_event("update", self._first))
+        try:
+            async for update in self._rest:
+                await self._call.authenticate_again()
+                await write(b": keep-alive\n\n" if update is None else _event("update", update))
+        except WsaiosError as error:
+            await write(_event("error", problem_of(error)))
+
+
+def _event(name: str, data: object) -> bytes:
+    return b"event: %s\ndata: %s\n\n" % (name.encode(), msgspec.json.encode(data))
+
+
+async def on_disconnect(receive: Receive, then: Callable[[], None]) -> None:
+    """Call `then` when the client disconnects."""
+    while (await receive())["type"] != "http.disconnect":
+        pass
+    then()

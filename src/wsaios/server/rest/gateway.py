@@ -1,0 +1,119 @@
+"""What the routes need from the process that serves them."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, Any, Protocol
+
+from wsaios.config.mqtt import MqttConfig
+from wsaios.kernel.ports.log import Log
+from wsaios.scheduler.api.updates import FeedSource
+from wsaios.server.access.catalog import Catalog
+from wsaios.server.access.gate import Access
+from wsaios.server.rest.input_ids import InputIds
+from wsaios.server.rest.online_calls import OnlineCalls
+from wsaios.server.rest.openai_jobs.runner import BatchRunner
+from wsaios.tables.formats.mapping import ColumnMapping
+from wsaios.tables.options import TableOptions
+
+WriteTable = Callable[[Sequence[str], IO[bytes], Path], None]
+"""Writes these columns of a JSON Lines file to a path, in the format of its extension. Blocks."""
+
+
+class Upload(Protocol):
+    """The rows of an uploaded file. Both methods read the file, and block."""
+
+    def __iter__(self) -> Iterator[dict[str, Any]]:
+        """Yield the handler's arguments for each row."""
+
+    def ids(self) -> list[str | int]:
+        """Return each row's value in the id column."""
+
+
+class ReadTable(Protocol):
+    """Reads an uploaded file."""
+
+    def __call__(
+        self,
+        file: IO[bytes],
+        name: str,
+        handler: str,
+        mapping: ColumnMapping,
+        options: TableOptions,
+        *,
+        prompt: str | None,
+        system: str | None,
+        id_column: str | None,
+    ) -> Upload:
+        """Open the file as rows for the handler."""
+
+
+class Waits:
+    """The long polls and event streams in progress, which must not delay a shutdown."""
+
+    def __init__(self) -> None:
+        self._limits: set[asyncio.Timeout] = set()
+        self.closed = False
+
+    @asynccontextmanager
+    async def at_most(self, seconds: float | None) -> AsyncIterator[Callable[[], None]]:
+        """Leave the block quietly after `seconds`, at `close`, or when the yielded function is called."""
+        limit = asyncio.timeout(0 if self.closed else seconds)
+        try:
+            async with limit:
+                self._limits.add(limit)
+                yield lambda: self._end(limit)
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        finally:
+            self._limits.discard(limit)
+
+    def close(self) -> None:
+        """End every wait now, and later ones as they begin."""
+        self.closed = True
+        for limit in self._limits:
+            self._end(limit)
+
+    def _end(self, limit: asyncio.Timeout) -> None:
+        if limit in self._limits and not limit.expired():
+            limit.reschedule(0)
+
+
+@dataclass
+class Protocols:
+    """What the process serves beside HTTP: its gRPC address, and the broker from which it takes messages."""
+
+    grpc: str | None = None
+    mqtt: MqttConfig | None = None
+
+
+@dataclass(frozen=True)
+class Gateway:
+    """The collaborators of all routes. The scheduler itself is reachable only through a guard from `access`.
+
+    Attributes:
+        role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
+        online_wait_s: Returns how long an online call of a model's handler may wait to start.
+        endpoint_health: Returns the state of each endpoint of a model, by the model's name.
+        model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
+        openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
+    """
+
+    access: Access
+    catalog: Catalog
+    feed: FeedSource
+    role: Callable[[], str | None]
+    read_table: ReadTable
+    write_table: WriteTable
+    log: Log
+    online: OnlineCalls
+    online_wait_s: Callable[[str], float]
+    openai: BatchRunner
+    endpoint_health: Callable[[str], list[str]]
+    input_ids: InputIds
+    model_api: Callable[[str], str]
+    waits: Waits = field(default_factory=Waits)
+    protocols: Protocols = field(default_factory=Protocols)

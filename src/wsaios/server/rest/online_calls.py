@@ -1,0 +1,132 @@
+"""Run a whole OpenAI request as a task whose caller waits for it."""
+
+import asyncio
+import secrets
+import time
+from collections.abc import AsyncGenerator, Callable
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.inference.formats.chunks import ChunkWriter
+from wsaios.inference.formats.requests import online_arguments
+from wsaios.kernel.errors import TaskFailed, WsaiosError
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.record import TRANSIENT_RESULTS
+from wsaios.scheduler.api.records import Records
+from wsaios.scheduler.api.requests import ActOn, Responder, ResultOf, SubmitOne
+from wsaios.scheduler.runtime.chunk_queues import ChunkQueue, ChunkQueues
+
+LOST: Final = "AnswerLost"
+
+
+class OnlineCall(msgspec.Struct, frozen=True):
+    """A request to the handler of a model, which fails unless it starts within `wait_s`."""
+
+    handler: str
+    url: str
+    body: dict[str, Any]
+    streamed: bool
+    priority: int
+    wait_s: float
+
+
+class OnlineCalls:
+    """Submits online calls, and cancels those whose callers leave.
+
+    Args:
+        queues: Returns the scheduler's queues; None on a standby, where a response arrives whole through the ledger.
+        own: Answers without any check of the caller.
+    """
+
+    def __init__(self, queues: Callable[[], ChunkQueues | None], own: Responder) -> None:
+        self._queues = queues
+        self._own = own
+        self._results = Records(own.ask, TRANSIENT_RESULTS)
+        self._running: set[asyncio.Future[Any]] = set()
+
+    async def answer(self, caller: Responder, call: OnlineCall) -> AsyncGenerator[list[bytes], None]:
+        """Yield the chunks of a streamed response as they come, or else one list with the response. All are JSON.
+
+        Closing the generator cancels the task.
+
+        Raises:
+            TaskFailed: the task did not succeed, or its answer did not arrive whole.
+        """
+        queues, left = self._queues(), asyncio.get_running_loop().create_future()
+        try:
+            if queues is None:
+                number, _ = await asyncio.shield(self._start(caller, call, None, left))
+                yield await self._stored(number, call)
+                return
+            with queues.open() as queue:
+                running = self._start(caller, call, queue, left)
+                running.add_done_callback(lambda _: queue.close())
+                while chunks := await queue.take():
+                    if not call.streamed:
+                        # Like any answer, it leaves only after the commit that records its usage.
+                        await asyncio.shield(running)
+                    yield chunks
+                number, result = running.result()
+                if result != b"%d" % queue.received:
+                    reason = queue.broken.result() if queue.broken.done() else "the end of the answer was lost"
+                    raise TaskFailed(encode(number), "failed", LOST, reason)
+        finally:
+            left.set_result(None)
+
+    def _start(
+        self, caller: Responder, call: OnlineCall, queue: ChunkQueue | None, left: asyncio.Future[Any]
+    ) -> asyncio.Future[tuple[int, bytes]]:
+        """Run the call in its own asyncio task, which outlives a caller who leaves while the submit is committed."""
+        running = asyncio.ensure_future(self._run(caller, call, queue, left))
+        self._keep(running)
+        return running
+
+    async def _run(
+        self, caller: Responder, call: OnlineCall, queue: ChunkQueue | None, left: asyncio.Future[Any]
+    ) -> tuple[int, bytes]:
+        """Return the task's id and its result, which is empty if the task had to be cancelled."""
+        arguments = online_arguments(call.url, call.body, queue.address if queue else None, streamed=call.streamed)
+        options = {
+            "priority": call.priority,
+            "delivery": "at_most_once",
+            "expires_at": time.time() + call.wait_s,
+            "transient": True,
+        }
+        number = await caller.ask(SubmitOne(call.handler, msgspec.json.encode(arguments), options, ""))
+        result = asyncio.ensure_future(self._own.ask(ResultOf(number)))
+        self._keep(result)
+        await asyncio.wait([result, left, *([queue.broken] if queue else [])], return_when=asyncio.FIRST_COMPLETED)
+        if result.done():
+            return number, result.result()
+        result.cancel()
+        with suppress(WsaiosError):
+            await self._own.ask(ActOn("cancel", Scope("task", number), "its caller left or read too slowly"))
+        return number, b""
+
+    async def _stored(self, number: int, call: OnlineCall) -> list[bytes]:
+        """Take a response out of the ledger."""
+        response = await self._results.get(str(number))
+        if response is None:
+            raise TaskFailed(encode(number), "failed", LOST, "the answer was deleted before it could be read")
+        self._keep(asyncio.ensure_future(self._results.write(delete=[str(number)])))
+        if not call.streamed:
+            return [response]
+        chunks: list[dict[str, Any]] = []
+        ChunkWriter(
+            chunks.append,
+            call.url,
+            call.body,
+            model=call.body["model"],
+            unique=secrets.token_hex(12),
+            created_s=int(time.time()),
+        ).finish(msgspec.json.decode(response))
+        return [msgspec.json.encode(each) for each in chunks]
+
+    def _keep(self, future: asyncio.Future[Any]) -> None:
+        """Hold a future until it is done, and retrieve the error that a caller who has left will not."""
+        self._running.add(future)
+        future.add_done_callback(self._running.discard)
+        future.add_done_callback(lambda done: done.cancelled() or done.exception())

@@ -1,0 +1,19 @@
+"""Collect the routes under /v1."""
+
+from typing import Final
+
+from starlette.requests import Request
+
+from wsaios.server.rest.openai import batches, files, models, online
+from wsaios.server.rest.openai.errors import error_response
+from wsaios.server.rest.openai.routing import PREFIX
+
+__all__ = ["ROUTES", "error_response", "serves"]
+
+ROUTES: Final = (models.routes, online.routes, files.routes, batches.routes)
+
+
+def serves(request: Request) -> bool:
+    """Return whether a request's path is under /v1, whether or not it has a route."""
+    path: str = request.scope["path"]
+    return path.removeprefix(request.scope.get("root_path", "")).startswith(f"{PREFIX}/")

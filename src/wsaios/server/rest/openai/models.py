@@ -1,0 +1,50 @@
+"""The models that a caller can name."""
+
+from typing import Final, Literal
+
+import msgspec
+
+from wsaios.kernel.task import MODEL
+from wsaios.server.access.identity import Role
+from wsaios.server.rest.openai.errors import Refusal
+from wsaios.server.rest.openai.routing import openai_routes
+from wsaios.server.rest.routing import Call
+
+routes: Final = openai_routes()
+
+
+class ModelObject(msgspec.Struct):
+    """A declared model."""
+
+    id: str
+    object: Literal["model"] = "model"
+    created: int = 0
+    owned_by: str = "wsaios"
+
+
+class ModelList(msgspec.Struct):
+    """All declared models."""
+
+    data: list[ModelObject]
+    object: Literal["list"] = "list"
+
+
+def handler_of(call: Call, model: str) -> str:
+    """Return the handler of a declared model. Raise a 404 for any other name."""
+    if not call.guard.offers(MODEL + model):
+        raise Refusal(404, f"The model {model!r:.200} does not exist.", param="model", code="model_not_found")
+    return MODEL + model
+
+
+@routes.add("GET", "/models", Role.VIEWER)
+async def openai_list_models(call: Call) -> ModelList:
+    """List the declared models."""
+    names = sorted(name for name in call.guard.specs if name.startswith(MODEL) and call.guard.offers(name))
+    return ModelList([ModelObject(name.removeprefix(MODEL)) for name in names])
+
+
+@routes.add("GET", "/models/{model:path}", Role.VIEWER)
+async def openai_get_model(call: Call, model: str) -> ModelObject:
+    """Get a declared model."""
+    handler_of(call, model)
+    return ModelObject(model)

@@ -1,0 +1,13 @@
+"""What all routes under /v1 share."""
+
+from typing import Final
+
+from wsaios.server.rest.openai.errors import ErrorObject, error_response
+from wsaios.server.rest.routing import Routes
+
+PREFIX: Final = "/v1"
+
+
+def openai_routes() -> Routes:
+    """Return an empty group of routes under /v1, which answers errors as OpenAI does."""
+    return Routes("openai", PREFIX, error_response, error_type=ErrorObject, request_ids=True)

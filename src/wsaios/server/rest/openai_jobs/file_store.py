@@ -1,0 +1,156 @@
+"""Files, stored as chunks in the ledger's records."""
+
+import time
+from collections.abc import AsyncIterable, AsyncIterator, Collection, Iterable
+from contextlib import suppress
+from typing import Final, Literal
+
+import msgspec
+
+from wsaios.kernel.errors import NotPossible, WsaiosError
+from wsaios.kernel.record import RecordChange
+from wsaios.scheduler.api.records import Records
+from wsaios.scheduler.api.requests import PutRecords, Responder
+from wsaios.server.access.quotas import STORED
+from wsaios.server.rest.openai_jobs.ids import FILE, is_id, key_of
+
+CHUNK_BYTES: Final = 1 << 20
+KEPT_S: Final = 30 * 86_400
+"""How long batches and their files are kept by default."""
+ABANDONED_S: Final = 120
+"""A file that has not been published, and has got no chunk for this long, is deleted, unless its job is open."""
+_FILES: Final = "openai.files"
+_CHUNKS: Final = "openai.chunks"
+_UNFINISHED: Final = "openai.unfinished_files"
+_PAGE: Final = 1000
+
+
+class FileObject(msgspec.Struct):
+    """A file. Times are Unix seconds."""
+
+    id: str
+    filename: str
+    purpose: str
+    created_at: int
+    expires_at: int | None
+    bytes: int = 0
+    object: Literal["file"] = "file"
+    status: Literal["processed"] = "processed"
+    status_details: None = None
+
+
+class _Unfinished(msgspec.Struct):
+    tenant: str
+    file: FileObject
+    written_at: float
+    job: str
+
+
+class FileStore:
+    """The files of all tenants. A file exists once it is published, which is after its last chunk was written."""
+
+    def __init__(self, responder: Responder) -> None:
+        self._ask = responder.ask
+        self._files = Records(responder.ask, _FILES)
+        self._chunks = Records(responder.ask, _CHUNKS)
+        self._unfinished = Records(responder.ask, _UNFINISHED)
+
+    async def get(self, tenant: str, file_id: str) -> FileObject | None:
+        """Return a tenant's file, or None if it has no such file."""
+        found = await self._files.get(key_of(tenant, file_id)) if is_id(file_id, FILE) else None
+        return None if found is None else msgspec.json.decode(found, type=FileObject)
+
+    async def listed(self, tenant: str, after: str, *, descending: bool) -> AsyncIterator[FileObject]:
+        """Yield a tenant's files that follow the id `after` (empty: all), in order of creation or reversed."""
+        cursor = after and key_of(tenant, after)
+        while page := await self._files.scan(key_of(tenant), cursor, _PAGE, descending=descending):
+            for record in page:
+                yield msgspec.json.decode(record.value, type=FileObject)
+            cursor = page[-1].key
+
+    async def read(self, file: FileObject) -> AsyncIterator[bytes]:
+        """Yield a file's content. Raises `NotPossible` if it is deleted or expires meanwhile."""
+        for key in _chunk_keys(file):
+            chunk = await self._chunks.get(key)
+            if chunk is None:
+                raise NotPossible("read", file.id, "deleted or expired")
+            yield chunk
+
+    async def write(
+        self, tenant: str, file: FileObject, pieces: AsyncIterable[bytes], job: str = ""
+    ) -> list[RecordChange]:
+        """Write a file's content and set its size. Return the changes that publish it, for the caller to commit.
+
+        `job` is the key of the job whose output it is, which may take any time to produce.
+
+        Raises:
+            NotPossible: an upload paused for so long that its chunks may have been deleted.
+        """
+        try:
+            written_at = time.time()
+            async for chunk in _chunked(pieces):
+                key = _chunk_key(file, file.bytes)
+                file.bytes += len(chunk)
+                marker = msgspec.json.encode(_Unfinished(tenant, file, time.time(), job))
+                changes = [RecordChange(_CHUNKS, key, chunk, _expires_us(file)), _size(tenant, file)]
+                await self._ask(PutRecords([*changes, RecordChange(_UNFINISHED, file.id, marker)]))
+                if not job:
+                    written_at = _still_written(file, written_at)
+        except BaseException:
+            with suppress(WsaiosError):
+                await self.delete(tenant, file)
+            raise
+        described = RecordChange(_FILES, key_of(tenant, file.id), msgspec.json.encode(file), _expires_us(file))
+        return [described, RecordChange(_UNFINISHED, file.id, None)]
+
+    async def commit(self, changes: list[RecordChange]) -> None:
+        """Apply the changes that `write` returned."""
+        await self._ask(PutRecords(changes))
+
+    async def delete(self, tenant: str, file: FileObject) -> None:
+        """Delete a file and its content, whether or not it was published."""
+        key = key_of(tenant, file.id)
+        places = [(_FILES, key), (STORED, key), (_UNFINISHED, file.id), *((_CHUNKS, at) for at in _chunk_keys(file))]
+        await self._ask(PutRecords([RecordChange(collection, at, None) for collection, at in places]))
+
+    async def delete_abandoned(self, open_jobs: Collection[str]) -> None:
+        """Delete what is left of the files whose server died while it wrote them."""
+        for record in await self._unfinished.scan(limit=_PAGE):
+            left = msgspec.json.decode(record.value, type=_Unfinished)
+            if time.time() - left.written_at > ABANDONED_S and left.job not in open_jobs:
+                await self.delete(left.tenant, left.file)
+
+
+def _still_written(file: FileObject, last_at: float) -> float:
+    """Return the time, unless so much of it has passed that another server may consider the file abandoned."""
+    now = time.time()
+    if now - last_at > ABANDONED_S / 2:
+        raise NotPossible("store", file.id, "interrupted for too long", "upload it again")
+    return now
+
+
+async def _chunked(pieces: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
+    buffer = bytearray()
+    async for piece in pieces:
+        buffer += piece
+        while len(buffer) >= CHUNK_BYTES:
+            yield bytes(buffer[:CHUNK_BYTES])
+            del buffer[:CHUNK_BYTES]
+    if buffer:
+        yield bytes(buffer)
+
+
+def _chunk_key(file: FileObject, offset: int) -> str:
+    return f"{file.id}/{offset // CHUNK_BYTES}"
+
+
+def _chunk_keys(file: FileObject) -> Iterable[str]:
+    return (_chunk_key(file, offset) for offset in range(0, file.bytes, CHUNK_BYTES))
+
+
+def _size(tenant: str, file: FileObject) -> RecordChange:
+    return RecordChange(STORED, key_of(tenant, file.id), b"%d" % file.bytes, _expires_us(file))
+
+
+def _expires_us(file: FileObject) -> int:
+    return (file.expires_at or 0) * 1_000_000

@@ -1,0 +1,178 @@
+"""Advance open jobs: validate and submit, wait for the rows, write the files.
+
+Every server of a ledger runs this. Each step starts from the records and can be repeated, so any server continues a job
+after a crash.
+"""
+
+import asyncio
+import time
+import traceback
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from typing import Final
+
+from wsaios.kernel.errors import NotPossible, UnknownBatch, WsaiosError
+from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.ports.log import Log
+from wsaios.kernel.task import MODEL, Batch, BatchState
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.requests import Responder
+from wsaios.server.access.gate import Access
+from wsaios.server.rest.openai_jobs.file_store import KEPT_S, FileStore
+from wsaios.server.rest.openai_jobs.jobs import ENDED, BatchObject, Job, Jobs, LineError, LineErrors, Status
+from wsaios.server.rest.openai_jobs.lease import Lease
+from wsaios.server.rest.openai_jobs.outputs import Outputs, not_run, read_progress
+from wsaios.server.rest.openai_jobs.submission import batch_key, submit
+
+_SCAN_S: Final = 5.0
+_RECHECK_S: Final = 30.0
+_MAX_RETRY_S: Final = 300.0
+_AT_ONCE: Final = 2
+"""How many jobs a server validates or finalizes at a time, which bounds its memory and temporary files."""
+
+
+class BatchRunner:
+    """The files and batches of one server. `line_bytes` is the scheduler's limit on a task's arguments."""
+
+    def __init__(self, responder: Responder, access: Access, log: Log, line_bytes: int) -> None:
+        self.files = FileStore(responder)
+        self.jobs = Jobs(responder)
+        self._responder = responder
+        self._access = access
+        self._log = log
+        self._line_bytes = line_bytes
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._room: asyncio.Semaphore | None = None
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Advance jobs during the block."""
+        self._room = asyncio.Semaphore(_AT_ONCE)
+        scanning = asyncio.ensure_future(self._scan())
+        try:
+            yield
+        finally:
+            self._room = None
+            tasks = [scanning, *self._tasks.values()]
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    def start(self, key: str) -> None:
+        """Begin to advance a job, unless this server already does."""
+        if self._room is not None and key not in self._tasks:
+            task = self._tasks[key] = asyncio.ensure_future(self._run(key, self._room))
+            task.add_done_callback(lambda _: self._tasks.pop(key))
+
+    def lease(self, name: str) -> Lease:
+        """Return the lease on a name, not yet held."""
+        return Lease(self._responder, name)
+
+    async def view(self, job: Job) -> BatchObject:
+        """Return a job's batch object, with the current progress."""
+        batch = job.batch
+        if batch.status not in ENDED:
+            if job.number:
+                await read_progress(self._responder, job)
+            if (asked_at := await self.jobs.cancelling_at(job)) is not None:
+                batch.enter("cancelling", asked_at)
+        return batch
+
+    async def cancel_rows(self, job: Job) -> None:
+        """Cancel the unfinished rows of a job, if it has any."""
+        if job.number:
+            await self._responder.ask(requests.ActOn("cancel", Scope("batch", job.number), ""))
+
+    async def _scan(self) -> None:
+        """Find the jobs that other servers created or left, and the files that they left unfinished."""
+        while True:
+            with suppress(WsaiosError):
+                keys = await self.jobs.open_keys()
+                for key in keys:
+                    self.start(key)
+                await self.files.delete_abandoned(keys)
+            await asyncio.sleep(_SCAN_S)
+
+    async def _run(self, key: str, room: asyncio.Semaphore) -> None:
+        pause_s = 0.5
+        while True:
+            try:
+                while await self._advance(key, room):
+                    pause_s = 0.5
+                return
+            except Exception as error:  # noqa: BLE001  # the job stays open, so giving up would only hide it
+                reason = str(error) if isinstance(error, WsaiosError) else traceback.format_exc()
+                self._log.warning("a batch will be continued later", batch=key.rpartition("\x1f")[2], reason=reason)
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _MAX_RETRY_S)
+
+    async def _advance(self, key: str, room: asyncio.Semaphore) -> bool:
+        """Take a job's next step, and return whether there is another."""
+        seen = await self.jobs.by_key(key)
+        if seen is None:
+            return False
+        if seen.batch.status in ENDED:
+            await self._close(seen)
+            return False
+        if seen.number and not await self._rows_ended(seen):
+            return True
+        async with room, self.lease(seen.batch.id).held() as lease:
+            job = await self.jobs.by_key(key)
+            if job is not None and job.batch.status not in ENDED and job.number == seen.number:
+                await (self._finalize if job.number else self._validate)(job, lease)
+        return True
+
+    async def _validate(self, job: Job, lease: Lease) -> None:
+        guard, batch = self._access.guard(job.creator), job.batch
+        found = await guard.ask(requests.BatchFind(batch_key(job)))
+        if found is not None and found.state == BatchState.STAGING:
+            raise NotPossible("submit", batch.id, "still being submitted by another server")
+        outcome: Batch | list[LineError] = found or []
+        if found is None and await self.jobs.cancelling_at(job) is None:
+            outcome = await submit(job, guard, self.files, self.jobs, lease, self._line_bytes)
+        if isinstance(outcome, Batch):
+            job.number, batch.model = outcome.id, outcome.handler.removeprefix(MODEL)
+            batch.enter("in_progress", time.time())
+        else:
+            batch.errors = LineErrors(outcome) if outcome else None
+            await self._end(job, "failed")
+        await lease.confirm()
+        await self.jobs.save(job)
+
+    async def _rows_ended(self, job: Job) -> bool:
+        """Wait a while for the rows, after cancelling them if that was asked for or the window is over."""
+        left_s = job.deadline - time.time()
+        if left_s <= 0 or await self.jobs.cancelling_at(job) is not None:
+            await self.cancel_rows(job)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(left_s, _RECHECK_S) if left_s > 0 else _RECHECK_S):
+                await self._responder.ask(requests.BatchEnd(job.number))
+            return True
+        return False
+
+    async def _finalize(self, job: Job, lease: Lease) -> None:
+        batch = job.batch
+        view = await read_progress(self._responder, job)
+        if batch.finalizing_at is None:
+            batch.enter("finalizing", time.time())
+            await self.jobs.save(job)
+        status: Status = "completed"
+        if not_run(view):
+            # Before the deadline, rows can only have been cancelled, be it through another API.
+            late = (batch.finalizing_at or 0) >= batch.expires_at and await self.jobs.cancelling_at(job) is None
+            status = "expired" if late else "cancelled"
+        published = await Outputs(self._responder, self.files, self.jobs, job, expired=status == "expired").write()
+        await self._end(job, status)
+        await lease.confirm()
+        await self.jobs.save(job, published)
+
+    async def _end(self, job: Job, status: Status) -> None:
+        """Set the final status, which is cancelled if that was asked for, however far the job had got."""
+        job.batch.cancelling_at = await self.jobs.cancelling_at(job)
+        job.batch.enter(status if job.batch.cancelling_at is None else "cancelled", time.time())
+
+    async def _close(self, job: Job) -> None:
+        if job.number:
+            with suppress(UnknownBatch):
+                await self._responder.ask(requests.BatchRelease(job.number))
+        await self.jobs.close(job, time.time() + KEPT_S)

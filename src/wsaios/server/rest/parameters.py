@@ -1,0 +1,89 @@
+"""Parameters that several routes share: ids, cursors, waits and idempotency keys."""
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from hashlib import sha256
+from typing import Annotated, Any, Final, Generic, TypeVar
+
+import msgspec
+from starlette.exceptions import HTTPException
+
+from wsaios.kernel.errors import InvalidInput, RunFailed, TaskFailed
+from wsaios.kernel.ids import Prefix, decode
+from wsaios.kernel.task import NAME_LENGTH
+from wsaios.scheduler.api.requests import Request
+from wsaios.scheduler.planning.calls import check_name
+from wsaios.server.rest.routing import Call
+
+T = TypeVar("T")
+PAGE_SIZE: Final = 100
+PageSize = Annotated[int, msgspec.Meta(ge=1, le=1000, description="The most items to return.")]
+Cursor = Annotated[
+    str, msgspec.Meta(max_length=100, pattern=r"^[0-9a-z_]*$", description="The `next` of the previous page.")
+]
+WaitSeconds = Annotated[
+    float, msgspec.Meta(ge=0, le=300, description="Wait up to this many seconds for the work to finish.")
+]
+Name = Annotated[str, msgspec.Meta(min_length=1, max_length=NAME_LENGTH, pattern=r"^[^\x00-\x1f]*$")]
+Filter = Annotated[str, msgspec.Meta(max_length=NAME_LENGTH, pattern=r"^[^\x00-\x1f]*$")]
+
+
+class Page(msgspec.Struct, Generic[T]):
+    """A part of a list. Pass `next` as `cursor` to get the following part; it is null after the last."""
+
+    items: list[T]
+    next: str | None = None
+
+
+def page(items: Sequence[T], limit: int, cursor_of: Callable[[T], str]) -> Page[T]:
+    """Return a page that has a cursor if it is full."""
+    return Page(list(items), cursor_of(items[-1]) if len(items) >= limit else None)
+
+
+def number_in_path(text: str, kind: Prefix) -> int:
+    """Return the number of an id in the path. Raise a 404 if it is malformed."""
+    try:
+        return decode(text, kind)
+    except ValueError as error:
+        raise HTTPException(404, str(error)) from error
+
+
+def number_in(field: str, text: str, kind: Prefix) -> int:
+    """Return the number of an id in a query or a body, or 0 for an empty one. Raise InvalidInput if it is malformed."""
+    try:
+        return decode(text, kind) if text else 0
+    except ValueError as error:
+        raise InvalidInput(field, str(error)) from error
+
+
+async def wait_for(call: Call, end: Request[Any], seconds: float) -> Any:
+    """Return the answer to a request that waits; None if the work failed or has not finished within `seconds`."""
+    answer = None
+    if seconds:
+        async with call.gateway.waits.at_most(seconds):
+            with suppress(TaskFailed, RunFailed):
+                answer = await call.guard.ask(end)
+        await call.authenticate_again()
+    return answer
+
+
+def idempotency_key(call: Call) -> str | None:
+    """Return the header Idempotency-Key. Raise InvalidInput if it is not a valid name."""
+    key = call.request.headers.get("idempotency-key")
+    return None if key is None else check_name("Idempotency-Key", key)
+
+
+def keyed(call: Call, options: dict[str, Any]) -> dict[str, Any]:
+    """Add the header Idempotency-Key to the options. Raise InvalidInput if they have a different key."""
+    key = idempotency_key(call)
+    if key is not None and options.setdefault("idempotency_key", key) != key:
+        raise InvalidInput("idempotency_key", "differs from the header Idempotency-Key; give only one of them")
+    return options
+
+
+def token_of(call: Call, *purpose: object) -> str:
+    """Return a token that only the same tenant, Idempotency-Key and `purpose` share; empty without that header."""
+    key = idempotency_key(call)
+    if key is None:
+        return ""
+    return "http:" + sha256(msgspec.json.encode([call.identity.tenant, key, purpose], order="sorted")).hexdigest()

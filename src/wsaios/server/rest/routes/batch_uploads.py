@@ -1,0 +1,200 @@
+"""Submit a batch, from JSON rows or from an uploaded file."""
+
+import asyncio
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from hashlib import sha256
+from itertools import islice
+from typing import Annotated, Any, Final
+from weakref import WeakValueDictionary
+
+import msgspec
+from starlette.datastructures import FormData, UploadFile
+
+from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
+from wsaios.kernel.ids import encode
+from wsaios.kernel.task import Batch, BatchState
+from wsaios.scheduler.api import requests
+from wsaios.server.access.identity import Role
+from wsaios.server.rest import bodies
+from wsaios.server.rest.input_ids import ID_COLUMN
+from wsaios.server.rest.models import Accepted, TaskOptions
+from wsaios.server.rest.parameters import Name, idempotency_key, token_of
+from wsaios.server.rest.routing import Call, Routes
+from wsaios.tables.formats.mapping import ColumnMapping
+from wsaios.tables.options import TableOptions
+
+routes: Final = Routes("batches")
+MAX_JSON_ROWS: Final = 100_000
+_CHUNK_ROWS: Final = 500
+_CHUNK_BYTES: Final = 1 << 20
+_DIGEST: Final = "request_digest"
+_KEY_LOCKS: Final["WeakValueDictionary[str, asyncio.Lock]"] = WeakValueDictionary()
+_READING: Final = TableOptions.__struct_fields__
+_FORM: Final[dict[str, Any]] = {
+    "type": "object",
+    "required": ["file", "handler"],
+    "additionalProperties": False,
+    "properties": {
+        "file": {"type": "string", "format": "binary", "description": "A table, in a format that `batch run` reads."},
+        "handler": {"type": "string"},
+        "map": {"type": "array", "items": {"type": "string"}, "description": "`argument=column`, once for each."},
+        "prompt": {"type": "string", "description": "For a model: a template with `{column}` placeholders."},
+        "system": {"type": "string", "description": "For a model: the system text of every row."},
+        "id": {"type": "string", "description": "The column that identifies each row; `input_id` in the results."},
+        "options": {"type": "string", "description": "A JSON object: `name`, `keep`, and the options of a task."},
+        **{name: {"type": "string", "description": "As for `batch run`; detected if left out."} for name in _READING},
+    },
+}
+
+
+class BatchOptions(TaskOptions, kw_only=True):
+    """The options of a batch. `name` is a label, and `keep` exempts its rows from pruning."""
+
+    name: Name | None = None
+    keep: bool = False
+
+
+class NewBatch(BatchOptions, kw_only=True):
+    """One call of a handler for each row. `name` is a label, and `keep` exempts the rows from pruning."""
+
+    handler: Name
+    rows: Annotated[list[dict[str, Any]], msgspec.Meta(max_length=MAX_JSON_ROWS)]
+
+
+class AcceptedBatch(Accepted):
+    """A batch that is on disk. `url` is the path that gives its state."""
+
+    rows: int
+
+
+_OPTIONS: Final = bodies.BodyType(BatchOptions)
+
+
+@routes.add("POST", "/batches", Role.SUBMITTER, status=201, idempotent=True, body_bytes=bodies.LARGE_BODY_BYTES)
+async def submit_batch(call: Call, body: NewBatch) -> AcceptedBatch:
+    """Submit a batch. If any row is invalid, none is accepted."""
+    await asyncio.to_thread(call.gateway.catalog.check_rows, body.handler, body.rows)
+    return await _submit(call, body.handler, body, body.rows)
+
+
+@routes.add(
+    "POST", "/batches/upload", Role.SUBMITTER, status=201, idempotent=True, consumes={"multipart/form-data": _FORM}
+)
+async def upload_batch(call: Call) -> AcceptedBatch:
+    """Submit a batch with one task for each row of a file. If any row is invalid, none is accepted."""
+    form = await bodies.form(call.request, bodies.UPLOAD_BYTES)
+    try:
+        file, handler = form.get("file"), "".join(_texts(form, "handler")[-1:])
+        unknown = form.keys() - _FORM["properties"].keys()
+        if unknown or not handler or not isinstance(file, UploadFile):
+            others = ", ".join(name for name in _FORM["properties"] if name not in _FORM["required"])
+            raise InvalidInput("form", f"needs a file named `file` and `handler`, and may have {others}")
+        if not call.guard.offers(handler):
+            raise UnknownHandler(handler)
+        options = _OPTIONS.decode("".join(_texts(form, "options")[-1:]).encode(errors="replace"))
+        mapping = ColumnMapping.parse(_texts(form, "map"))
+        id_column = _prose(form, "id")
+        rows = await asyncio.to_thread(
+            call.gateway.read_table,
+            file.file,
+            file.filename or "",
+            handler,
+            mapping,
+            _reading(form),
+            prompt=_prose(form, "prompt"),
+            system=_prose(form, "system"),
+            id_column=id_column,
+        )
+        await asyncio.to_thread(call.gateway.catalog.check_rows, handler, rows)
+        ids = await asyncio.to_thread(rows.ids) if id_column else []
+        return await _submit(call, handler, options, rows, id_column, ids)
+    finally:
+        await form.close()
+
+
+def _prose(form: FormData, name: str) -> str | None:
+    # A browser sends each line break in a form as CRLF.
+    return "".join(_texts(form, name)[-1:]).replace("\r\n", "\n") or None
+
+
+def _reading(form: FormData) -> TableOptions:
+    given = {name: text for name in _READING for text in _texts(form, name) if text}
+    try:
+        return msgspec.convert(given, TableOptions, strict=False)
+    except msgspec.ValidationError as error:
+        raise InvalidInput("form", str(error)) from error
+
+
+def _texts(form: FormData, name: str) -> list[str]:
+    return [each for each in form.getlist(name) if isinstance(each, str)]
+
+
+async def _submit(
+    call: Call,
+    handler: str,
+    given: BatchOptions,
+    rows: Iterable[Mapping[str, Any]],
+    id_column: str | None = None,
+    ids: Sequence[str | int] = (),
+) -> AcceptedBatch:
+    """Submit rows, which can be iterated more than once, unless the Idempotency-Key already has its batch."""
+    options = given.given("handler", "rows", "name", "keep")
+    meta = {"name": given.name} if given.name else {}
+    if id_column:
+        meta[ID_COLUMN] = id_column
+    key = token_of(call, "batch")
+    if key:
+        meta[_DIGEST] = await asyncio.to_thread(_digest, handler, rows, ids)
+    batch = await upload_once(call, requests.BatchOpen(handler, options, given.keep, meta, key), _chunks(rows))
+    batch_id = encode(batch.id, "batch")
+    if batch.meta.get(_DIGEST) != meta.get(_DIGEST):
+        raise IdempotencyConflict(idempotency_key(call) or "", batch_id)
+    if batch.state == BatchState.STAGING:
+        raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
+    if ids:
+        await call.gateway.input_ids.store(batch.id, ids)
+    return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows)
+
+
+async def upload_once(call: Call, opening: requests.BatchOpen, chunks: Iterator[list[bytes]]) -> Batch:
+    """Upload a batch, or return the one that has the same key. The chunks are read in a thread."""
+    if not opening.key:
+        return await _upload(call, opening, chunks)
+    async with _KEY_LOCKS.setdefault(call.guard.token(opening.key), asyncio.Lock()):
+        return await call.guard.ask(requests.BatchFind(opening.key)) or await _upload(call, opening, chunks)
+
+
+async def _upload(call: Call, opening: requests.BatchOpen, chunks: Iterator[list[bytes]]) -> Batch:
+    handle = await call.guard.ask(opening)
+    try:
+        while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
+            await call.guard.ask(requests.BatchRows(handle, chunk))
+        return await call.guard.ask(requests.BatchSeal(handle))
+    except BaseException:
+        with suppress(WsaiosError):
+            await call.guard.ask(requests.BatchAbort(handle))
+        raise
+
+
+def _chunks(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[bytes]]:
+    encoded = map(msgspec.json.encode, rows)
+    while True:
+        chunk, size_bytes = [], 0
+        for row in islice(encoded, _CHUNK_ROWS):
+            chunk.append(row)
+            size_bytes += len(row)
+            if size_bytes >= _CHUNK_BYTES:
+                break
+        if not chunk:
+            return
+        yield chunk
+
+
+def _digest(handler: str, rows: Iterable[Mapping[str, Any]], ids: Sequence[str | int]) -> str:
+    found = sha256(msgspec.json.encode(handler))
+    for row in rows:
+        found.update(msgspec.json.encode(row, order="sorted"))
+    if ids:
+        found.update(msgspec.json.encode(ids))
+    return found.hexdigest()

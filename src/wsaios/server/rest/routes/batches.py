@@ -1,0 +1,168 @@
+"""List and inspect batches, and read their results."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Annotated, Final, Literal
+
+import msgspec
+from starlette.responses import FileResponse, Response, StreamingResponse
+from starlette.types import Receive, Scope, Send
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.views import BatchView, RowResult
+from wsaios.scheduler.api import requests
+from wsaios.server.access.identity import Role
+from wsaios.server.rest import event_stream
+from wsaios.server.rest.input_ids import ID_COLUMN
+from wsaios.server.rest.models import NULL, Error, error_of
+from wsaios.server.rest.parameters import (
+    PAGE_SIZE,
+    Cursor,
+    Filter,
+    Page,
+    PageSize,
+    WaitSeconds,
+    number_in,
+    number_in_path,
+    page,
+    wait_for,
+)
+from wsaios.server.rest.routing import Call, Routes
+
+routes: Final = Routes("batches")
+Format = Literal["jsonl", "csv", "xlsx", "parquet"]
+_MEDIA_TYPES: Final = {
+    "jsonl": "application/x-ndjson",
+    "csv": "text/csv",
+    "xlsx": "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet",
+    "parquet": "application/vnd.apache.parquet",
+}
+_COLUMNS: Final = ("row", "id", "state", "result", "failure")
+_DOWNLOAD_PAGE: Final = 1000
+_RowCursor = Annotated[int, msgspec.Meta(ge=0, le=requests.MAX_NUMBER)]
+
+
+class Batch(BatchView, frozen=True):
+    """A batch. `ended` counts its finished rows by state, `done` is their sum, and `finished` says that all are."""
+
+    done: int = 0
+    finished: bool = False
+
+
+class Row(msgspec.Struct):
+    """A row of a batch, counted from 1. `state` is how its task `id` finished, ``unfinished`` or ``pruned``.
+
+    `input_id` is its value in the id column, and is present only if the upload named one.
+    """
+
+    row: int
+    id: str
+    state: str
+    result: msgspec.Raw
+    failure: Error | None
+    input_id: str | int | msgspec.UnsetType | None = msgspec.UNSET
+
+
+@routes.add("GET", "/batches", Role.VIEWER)
+async def list_batches(
+    call: Call,
+    *,
+    state: tuple[Literal["staging", "sealed", "aborted"], ...] = (),
+    handler: Filter = "",
+    tenant: Filter = "",
+    cursor: Cursor = "",
+    limit: PageSize = PAGE_SIZE,
+) -> Page[Batch]:
+    """List batches, newest first."""
+    request = requests.ListBatches(limit, number_in("cursor", cursor, "batch"), tenant, handler, list(state))
+    return page([_batch(each) for each in await call.guard.ask(request)], limit, lambda batch: batch.id)
+
+
+@routes.add("GET", "/batches/{batch_id}", Role.VIEWER)
+async def get_batch(call: Call, batch_id: str, wait: WaitSeconds = 0) -> Batch:
+    """Get a batch's state.
+
+    When `wait` runs out, the answer is the current state.
+    """
+    number = number_in_path(batch_id, "batch")
+    finished = await wait_for(call, requests.BatchEnd(number), wait)
+    return _batch(finished or await call.guard.ask(requests.BatchStatusOf(number)))
+
+
+@routes.add("GET", "/batches/{batch_id}/results", Role.VIEWER)
+async def list_batch_results(call: Call, batch_id: str, cursor: Cursor = "", limit: PageSize = PAGE_SIZE) -> Page[Row]:
+    """List the rows of a batch with their results, in input order."""
+    number = number_in_path(batch_id, "batch")
+    try:
+        after = msgspec.convert(cursor or 0, _RowCursor, strict=False)
+    except msgspec.ValidationError as error:
+        raise InvalidInput("cursor", "must be the `next` of the previous page") from error
+    batch = await call.guard.ask(requests.BatchStatusOf(number))
+    rows = await _rows(call, batch, number, after, limit)
+    return Page(rows, str(rows[-1].row) if rows and rows[-1].row < batch.rows else None)
+
+
+@routes.add("GET", "/batches/{batch_id}/download", Role.VIEWER, produces=dict.fromkeys(_MEDIA_TYPES.values(), bytes))
+async def download_batch_results(call: Call, batch_id: str, format: Format = "jsonl") -> Response:  # noqa: A002  # the query parameter
+    """Download all rows of a batch with their results, in input order."""
+    number = number_in_path(batch_id, "batch")
+    batch = await call.guard.ask(requests.BatchStatusOf(number))
+    name = f"{batch_id}.{format}"
+    if format == "jsonl":
+        headers = {"Content-Disposition": f'attachment; filename="{name}"'}
+        return StreamingResponse(_lines(call, batch, number), headers=headers, media_type=_MEDIA_TYPES[format])
+    columns = ("input_id", *_COLUMNS) if ID_COLUMN in batch.meta else _COLUMNS
+    folder = TemporaryDirectory(prefix="wsaios-")
+    try:
+        with Path(folder.name, "rows").open("w+b") as lines:  # noqa: ASYNC230  # a new local file
+            async for chunk in _lines(call, batch, number):
+                await asyncio.to_thread(lines.write, chunk)
+            await asyncio.to_thread(call.gateway.write_table, columns, lines, Path(folder.name, name))
+    except BaseException:
+        folder.cleanup()
+        raise
+    return _TemporaryFileResponse(folder, name, _MEDIA_TYPES[format])
+
+
+@routes.add("GET", "/batches/{batch_id}/updates", Role.VIEWER, produces=event_stream.PRODUCES)
+async def follow_batch(call: Call, batch_id: str) -> Response:
+    """Follow a batch's state and progress as Server-Sent Events, until it has finished."""
+    return await event_stream.follow(call, "batch", number_in_path(batch_id, "batch"))
+
+
+class _TemporaryFileResponse(FileResponse):
+    """Sends a file, then deletes its folder even if the client has gone."""
+
+    def __init__(self, folder: "TemporaryDirectory[str]", name: str, media_type: str) -> None:
+        super().__init__(Path(folder.name, name), media_type=media_type, filename=name)
+        self._folder = folder
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        with self._folder:
+            await super().__call__(scope, receive, send)
+
+
+async def _lines(call: Call, batch: BatchView, number: int) -> AsyncIterator[bytes]:
+    encoder, after = msgspec.json.Encoder(), 0
+    while rows := await _rows(call, batch, number, after, _DOWNLOAD_PAGE):
+        yield encoder.encode_lines(rows)
+        after = rows[-1].row
+
+
+async def _rows(call: Call, batch: BatchView, number: int, after: int, limit: int) -> list[Row]:
+    rows = [_row(each) for each in await call.guard.ask(requests.BatchResults(number, after, limit))]
+    if rows and ID_COLUMN in batch.meta:
+        for row, input_id in zip(rows, await call.gateway.input_ids.read(number, after, len(rows)), strict=True):
+            row.input_id = input_id
+    return rows
+
+
+def _batch(view: BatchView) -> Batch:
+    return Batch(**msgspec.structs.asdict(view), done=view.done, finished=view.finished)
+
+
+def _row(found: RowResult) -> Row:
+    result = msgspec.Raw(found.result) if found.result else NULL
+    return Row(found.row, found.id, found.state, result, error_of(found.failure))

@@ -1,0 +1,71 @@
+"""Add, control and inspect goals."""
+
+from typing import Annotated, Final
+
+import msgspec
+
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import GoalOptions, GoalView, Positive
+from wsaios.scheduler.api import requests
+from wsaios.server.access.identity import Role
+from wsaios.server.rest.models import Priority
+from wsaios.server.rest.parameters import PAGE_SIZE, Filter, Name, Page, PageSize, page
+from wsaios.server.rest.routing import Call, Routes
+
+routes: Final = Routes("goals")
+Before = Annotated[str, msgspec.Meta(pattern=r"^[0-9]{0,12}$", description="The `next` of the previous page.")]
+
+
+class NewGoal(GoalOptions, frozen=True, kw_only=True):
+    """A goal. Its description and tenant identify it. The options are those of `GoalQueue.add`."""
+
+    desc: Annotated[str, msgspec.Meta(min_length=1, max_length=10_000)]
+    priority: Priority | None = None
+    cadence_s: Positive | None = None
+    tenant: Name | None = None
+
+
+@routes.add("POST", "/goals", Role.OPERATOR, status=201)
+async def add_goal(call: Call, body: NewGoal) -> GoalView:
+    """Add a goal, or update the one with this description. Only a global admin's metric may read the state."""
+    given = msgspec.to_builtins(body)
+    options = {name: value for name, value in given.items() if name in GoalOptions.__struct_fields__}
+    return await call.guard.ask(requests.AddGoal(body.desc, body.priority, body.cadence_s, body.tenant, options))
+
+
+@routes.add("GET", "/goals", Role.VIEWER)
+async def list_goals(call: Call, tenant: Filter = "") -> Page[GoalView]:
+    """List goals by priority, with the finished ones last."""
+    return Page(await call.guard.ask(requests.ListGoals("", tenant)))
+
+
+@routes.add("GET", "/goals/{goal_id}", Role.VIEWER)
+async def get_goal(call: Call, goal_id: Name) -> GoalView:
+    """Get a goal with its state, the value of its metric and its best setting."""
+    (found,) = await call.guard.ask(requests.ListGoals(goal_id))
+    return found
+
+
+@routes.add("GET", "/goals/{goal_id}/cycles", Role.VIEWER)
+async def list_goal_cycles(call: Call, goal_id: Name, cursor: Before = "", limit: PageSize = PAGE_SIZE) -> Page[Cycle]:
+    """List a goal's cycles, newest first. Each has the rules and measurements behind its decision, and its reward."""
+    found = await call.guard.ask(requests.GoalCycles(goal_id, int(cursor or 0), limit))
+    return page(found, limit, lambda cycle: str(cycle.number))
+
+
+@routes.add("POST", "/goals/{goal_id}/pause", Role.OPERATOR)
+async def pause_goal(call: Call, goal_id: Name) -> GoalView:
+    """Start no more cycles for a goal. A cycle in progress completes."""
+    return await call.guard.ask(requests.GoalAct("pause", goal_id))
+
+
+@routes.add("POST", "/goals/{goal_id}/resume", Role.OPERATOR)
+async def resume_goal(call: Call, goal_id: Name) -> GoalView:
+    """End the pause of a goal."""
+    return await call.guard.ask(requests.GoalAct("resume", goal_id))
+
+
+@routes.add("POST", "/goals/{goal_id}/finish", Role.OPERATOR)
+async def finish_goal(call: Call, goal_id: Name) -> GoalView:
+    """Abandon a goal. Its cycles stay in the ledger."""
+    return await call.guard.ask(requests.GoalAct("finish", goal_id))

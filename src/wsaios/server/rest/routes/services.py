@@ -1,0 +1,115 @@
+"""Discovery: what a caller can start, with the schema of its input and the protocols that reach it."""
+
+import re
+from typing import Any, Final, Literal
+
+import msgspec
+
+from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS
+from wsaios.kernel.run import Published
+from wsaios.kernel.task import MODEL
+from wsaios.scheduler.api import requests
+from wsaios.server.access.identity import Role
+from wsaios.server.rest.parameters import PAGE_SIZE, Filter, Page, PageSize, page
+from wsaios.server.rest.routing import API, Call, Routes
+
+routes: Final = Routes("services")
+Kind = Literal["handler", "model", "workflow"]
+_OPENAI_PATHS: Final = {"embeddings": EMBEDDINGS, "completions": COMPLETIONS}
+
+
+class Address(msgspec.Struct, omit_defaults=True):
+    """How one protocol reaches a service.
+
+    A request has the values in `fields`, and the input under the name `input`. OpenAI's requests have their own form.
+    """
+
+    url: str
+    method: str = ""
+    topic: str = ""
+    fields: dict[str, str] = {}
+    input: str = ""
+
+
+class Service(msgspec.Struct):
+    """A handler, a model or a published workflow. `protocols` has the keys http, openai, grpc and mqtt that apply."""
+
+    kind: Kind
+    name: str
+    schema: dict[str, Any]
+    protocols: dict[str, Address]
+
+
+@routes.add("GET", "/services", Role.VIEWER)
+async def list_services(call: Call, *, cursor: Filter = "", limit: PageSize = PAGE_SIZE) -> Page[Service]:
+    """List handlers, models and published workflows, with the JSON Schemas of their input and their protocols."""
+    found = []
+    for each in call.gateway.catalog.handlers():
+        kind: Kind = "model" if each.name.startswith(MODEL) else "handler"
+        name = each.name.removeprefix(MODEL)
+        if call.guard.offers(each.name) and f"{kind}/{name}" > cursor:
+            found.append(Service(kind, name, each.schema, _handler_addresses(call, each.name)))
+    found.sort(key=_position)
+    for workflow in await call.guard.ask(requests.ListPublished()):
+        if len(found) < limit and f"workflow/{workflow.name}" > cursor:
+            schema = await _input_schema(call, workflow)
+            found.append(Service("workflow", workflow.name, schema, _workflow_addresses(call, workflow.name)))
+    return page(found[:limit], limit, _position)
+
+
+def _position(service: Service) -> str:
+    return f"{service.kind}/{service.name}"
+
+
+async def _input_schema(call: Call, workflow: Published) -> dict[str, Any]:
+    """Return the schema of the input that every version which gets new runs accepts."""
+    schemas = []
+    for each in workflow.versions:
+        if workflow.route.get(each.number):
+            definition = await call.guard.ask(requests.RunDefinition(each.version))
+            declared = msgspec.json.decode(definition).get("input", {})
+            required = [name for name, declaration in declared.items() if "default" not in declaration]
+            schema = {"type": "object", "properties": declared, "required": required, "additionalProperties": False}
+            if schema not in schemas:
+                schemas.append(schema)
+    return schemas[0] if len(schemas) == 1 else {"allOf": schemas}
+
+
+def _handler_addresses(call: Call, handler: str) -> dict[str, Address]:
+    found = {"http": Address(_url(call, f"{API}/tasks"), "POST", fields={"handler": handler}, input="arguments")}
+    if handler.startswith(MODEL):
+        model = handler.removeprefix(MODEL)
+        path = _OPENAI_PATHS.get(call.gateway.model_api(model), CHAT)
+        found["openai"] = Address(_url(call, path), "POST", fields={"model": model})
+    grpc = _grpc(call, "Submit", {"handler": handler}, "arguments_json")
+    return found | grpc | _mqtt(call, f"tasks/{handler}", "arguments")
+
+
+def _workflow_addresses(call: Call, name: str) -> dict[str, Address]:
+    found = {"http": Address(_url(call, f"{API}/runs"), "POST", fields={"workflow": name}, input="input")}
+    found |= _grpc(call, "Start", {"workflow_id": name}, "context")
+    # A global admin sees every tenant's workflows, as TENANT:NAME.
+    mqtt = call.gateway.protocols.mqtt
+    own = name if mqtt is None else name.removeprefix(f"{mqtt.tenant}:")
+    return found if ":" in own else found | _mqtt(call, f"runs/{own}", "input")
+
+
+def _url(call: Call, path: str) -> str:
+    return str(call.request.url.replace(path=call.request.scope.get("root_path", "") + path, query=""))
+
+
+def _grpc(call: Call, method: str, fields: dict[str, str], values: str) -> dict[str, Address]:
+    address, host = call.gateway.protocols.grpc, call.request.url.hostname or ""
+    if address is None:
+        return {}
+    # Other machines cannot connect to the address that stands for all interfaces.
+    url = re.sub(r"(?<=//)(0\.0\.0\.0|\[::\])(?=:)", lambda _: f"[{host}]" if ":" in host else host, address)
+    return {"grpc": Address(url, f"/workflow.v1.WorkflowService/{method}", fields=fields, input=values)}
+
+
+def _mqtt(call: Call, topic: str, values: str) -> dict[str, Address]:
+    """Return the topic, unless its messages would be another tenant's or it would contain a wildcard."""
+    mqtt, caller = call.gateway.protocols.mqtt, call.identity
+    if mqtt is None or not (caller.is_global or caller.tenant == mqtt.tenant) or {"+", "#"} & set(topic):
+        return {}
+    return {"mqtt": Address(mqtt.broker, topic=f"{mqtt.prefix}/{topic}", input=values)}

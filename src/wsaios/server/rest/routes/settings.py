@@ -1,0 +1,97 @@
+"""The scheduler as a whole: its overview, handlers, models, limits and policy."""
+
+from typing import Annotated, Any, Final
+
+import msgspec
+
+from wsaios.kernel.limit import Limit, LimitView
+from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
+from wsaios.kernel.task import MODEL
+from wsaios.kernel.views import Overview
+from wsaios.scheduler.api import requests
+from wsaios.server.access.catalog import HandlerView
+from wsaios.server.access.identity import Role
+from wsaios.server.rest.models import Body
+from wsaios.server.rest.parameters import Name, Page
+from wsaios.server.rest.routing import Call, Routes
+
+routes: Final = Routes("scheduler")
+
+
+class Model(msgspec.Struct):
+    """A model, and the handler that tasks name to call it.
+
+    `endpoints` has "healthy", "unhealthy" or "unchecked" for each of its servers, as this scheduler finds them.
+    """
+
+    name: str
+    handler: str
+    batch_size: int
+    schema: dict[str, Any]
+    endpoints: list[str]
+
+
+class NewLimits(Body):
+    """Limits that each replace the one on the same subject. One without any bound removes it."""
+
+    limits: Annotated[list[Limit], msgspec.Meta(max_length=1000)]
+
+
+class NewOrdering(Body):
+    """A policy, by name or with its parameters, and fair share between tenants. Null leaves a setting unchanged."""
+
+    policy: Name | AnyPolicy | None = None
+    fair_share: bool | FairShare | None = None
+
+
+@routes.add("GET", "/overview", Role.VIEWER)
+async def get_overview(call: Call, *, size: bool = True) -> Overview:
+    """Count the tasks and runs of the whole ledger, or of the caller's tenant.
+
+    A tenant's `size_bytes` takes a scan of all tasks. With `size=false` it is 0.
+    """
+    return await call.guard.ask(requests.OverviewOf(sized=size))
+
+
+@routes.add("GET", "/handlers", Role.VIEWER)
+async def list_handlers(call: Call) -> Page[HandlerView]:
+    """List the handlers that tasks can name, with the JSON Schemas of their arguments."""
+    return Page([each for each in call.gateway.catalog.handlers() if call.guard.offers(each.name)])
+
+
+@routes.add("GET", "/models", Role.VIEWER)
+async def list_models(call: Call) -> Page[Model]:
+    """List the models."""
+    handlers = [each for each in (await list_handlers(call)).items if each.name.startswith(MODEL)]
+    named, health = {each.name.removeprefix(MODEL): each for each in handlers}, call.gateway.endpoint_health
+    return Page([Model(name, each.name, each.batch_size, each.schema, health(name)) for name, each in named.items()])
+
+
+@routes.add("GET", "/limits", Role.VIEWER)
+async def list_limits(call: Call) -> Page[LimitView]:
+    """List the limits with their current usage."""
+    return Page(await call.guard.ask(requests.LimitBy()))
+
+
+@routes.add("PATCH", "/limits", Role.ADMIN)
+async def set_limits(call: Call, body: NewLimits) -> Page[LimitView]:
+    """Store limits, and list all limits."""
+    return Page(await call.guard.ask(requests.LimitBy(body.limits)))
+
+
+@routes.add("GET", "/policy", Role.VIEWER)
+async def get_policy(call: Call) -> Ordering:
+    """Get the scheduling policy and fair share."""
+    return await call.guard.ask(requests.OrderBy())
+
+
+@routes.add("PATCH", "/policy", Role.ADMIN)
+async def set_policy(call: Call, body: NewOrdering) -> Ordering:
+    """Set the scheduling policy, fair share or both."""
+    return await call.guard.ask(requests.OrderBy(body.policy, body.fair_share))
+
+
+@routes.add("POST", "/flush", Role.OPERATOR, status=204)
+async def flush(call: Call) -> None:
+    """Wait until everything that the scheduler has received is committed."""
+    await call.guard.ask(requests.Flush())

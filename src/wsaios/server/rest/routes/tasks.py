@@ -1,0 +1,122 @@
+"""Submit, list and inspect tasks."""
+
+from datetime import datetime
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+from starlette.responses import Response
+
+from wsaios.kernel.ids import encode
+from wsaios.kernel.states import state_by_name
+from wsaios.kernel.views import Why
+from wsaios.scheduler.api import requests
+from wsaios.server.access.identity import Role
+from wsaios.server.rest import event_stream
+from wsaios.server.rest.models import Accepted, Task, TaskOptions, task_of
+from wsaios.server.rest.parameters import (
+    PAGE_SIZE,
+    Cursor,
+    Filter,
+    Name,
+    Page,
+    PageSize,
+    WaitSeconds,
+    keyed,
+    number_in,
+    number_in_path,
+    page,
+    wait_for,
+)
+from wsaios.server.rest.routing import Call, Routes
+
+routes: Final = Routes("tasks")
+TaskState = Literal[
+    "pending", "ready", "running", "retrying", "paused", "succeeded", "failed", "cancelled", "expired", "lost"
+]
+
+
+class NewTask(TaskOptions, kw_only=True):
+    """A call of a handler. Times are RFC 3339 strings or Unix timestamps."""
+
+    handler: Name
+    arguments: dict[str, Any] = msgspec.field(default_factory=dict)
+    idempotency_key: Name | None = None
+    depends_on: Annotated[list[str], msgspec.Meta(max_length=10_000)] | None = None
+
+
+class Transition(msgspec.Struct):
+    """A change of a task's state."""
+
+    from_state: str
+    to_state: str
+    at: datetime
+    fence: int
+    reason: str | None
+
+
+@routes.add("POST", "/tasks", Role.SUBMITTER, status=201, idempotent=True)
+async def submit_task(call: Call, body: NewTask) -> Accepted:
+    """Submit a task, which is on disk when this answers."""
+    call.gateway.catalog.check(body.handler, body.arguments)
+    options = keyed(call, body.given("handler", "arguments"))
+    number = await call.guard.ask(requests.SubmitOne(body.handler, msgspec.json.encode(body.arguments), options, ""))
+    task_id = encode(number)
+    return Accepted(task_id, call.locate(f"/tasks/{task_id}"))
+
+
+@routes.add("GET", "/tasks/{task_id}", Role.VIEWER)
+async def get_task(call: Call, task_id: str, wait: WaitSeconds = 0) -> Task:
+    """Get a task's state and result.
+
+    When `wait` runs out, the answer is the current state.
+    """
+    number = number_in_path(task_id, "task")
+    result = await wait_for(call, requests.ResultOf(number), wait)
+    status = await call.guard.ask(requests.StatusOf(number))
+    if result is None and status.state == "succeeded":
+        result = await call.guard.ask(requests.ResultOf(number))
+    return task_of(status, result)
+
+
+@routes.add("GET", "/tasks", Role.VIEWER)
+async def list_tasks(
+    call: Call,
+    *,
+    state: tuple[TaskState, ...] = (),
+    handler: Filter = "",
+    batch: Filter = "",
+    tenant: Filter = "",
+    order: Literal["newest", "oldest"] = "newest",
+    cursor: Cursor = "",
+    limit: PageSize = PAGE_SIZE,
+) -> Page[Task]:
+    """List tasks."""
+    request = requests.ListTasks(
+        [int(state_by_name(each)) for each in state],
+        number_in("cursor", cursor, "task"),
+        limit,
+        tenant=tenant,
+        batch=number_in("batch", batch, "batch"),
+        handler=handler,
+        newest_first=order == "newest",
+    )
+    return page([task_of(each) for each in await call.guard.ask(request)], limit, lambda task: task.id)
+
+
+@routes.add("GET", "/tasks/{task_id}/history", Role.VIEWER)
+async def get_task_history(call: Call, task_id: str) -> Page[Transition]:
+    """List every change of a task's state, oldest first."""
+    history = await call.guard.ask(requests.HistoryOf(number_in_path(task_id, "task")))
+    return Page([Transition(*each) for each in history])
+
+
+@routes.add("GET", "/tasks/{task_id}/why", Role.VIEWER)
+async def explain_task(call: Call, task_id: str) -> Why:
+    """Explain what a task is waiting for."""
+    return await call.guard.ask(requests.WhyOf(number_in_path(task_id, "task")))
+
+
+@routes.add("GET", "/tasks/{task_id}/updates", Role.VIEWER, produces=event_stream.PRODUCES)
+async def follow_task(call: Call, task_id: str) -> Response:
+    """Follow a task's state and progress as Server-Sent Events, until it has finished."""
+    return await event_stream.follow(call, "task", number_in_path(task_id, "task"))

@@ -1,0 +1,124 @@
+"""Send events, and manage the triggers that react to them or to the time."""
+
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.ids import encode
+from wsaios.kernel.trigger import OnCron, Overlap, Start, TriggerSpec, TriggerView, When
+from wsaios.scheduler.api import requests
+from wsaios.server.access.identity import Role
+from wsaios.server.rest.models import Body
+from wsaios.server.rest.parameters import Filter, Name, Page, number_in_path, token_of
+from wsaios.server.rest.routing import Call, Routes
+
+routes: Final = Routes("events and triggers")
+# A trigger is named after its handler by default, and a model's handler has a slash in its name.
+_TRIGGER: Final = "/triggers/{name:path}"
+
+
+class NewEvent(Body):
+    """An event for all triggers and waiting steps."""
+
+    name: Name
+    data: Any = None
+
+
+class Emitted(msgspec.Struct):
+    """An event that is on disk, with the work that it started."""
+
+    id: str
+
+
+class Signal(Body):
+    """An event for waiting steps. Either `event` or `step` identifies the step."""
+
+    event: Filter = ""
+    data: Any = None
+    step: Filter = ""
+
+
+class Received(msgspec.Struct):
+    """How many steps received the event. One run keeps an event that none of its steps is waiting for yet."""
+
+    count: int
+
+
+class NewTrigger(Body):
+    """When a trigger fires and what it starts. `overlap` defaults to ``skip`` for cron, otherwise to ``allow``."""
+
+    when: When
+    start: Start
+    overlap: Overlap | None = None
+
+
+@routes.add("POST", "/events", Role.SUBMITTER, status=201, idempotent=True)
+async def emit_event(call: Call, body: NewEvent) -> Emitted:
+    """Send an event to all current triggers and waiting steps."""
+    token = token_of(call, "event", body)
+    request = requests.EmitEvent(body.name, checked(body.data, "data"), token, again=bool(token))
+    return Emitted(encode(await call.guard.ask(request), "event"))
+
+
+@routes.add("POST", "/signals", Role.SUBMITTER, idempotent=True)
+async def signal_runs(call: Call, body: Signal) -> Received:
+    """Send an event to the waiting steps of all runs, but not to triggers."""
+    return await _signal(call, 0, body)
+
+
+@routes.add("POST", "/runs/{run_id}/signal", Role.SUBMITTER, idempotent=True)
+async def signal_run(call: Call, run_id: str, body: Signal) -> Received:
+    """Send an event to the step of one run that waits for it, or will."""
+    return await _signal(call, number_in_path(run_id, "run"), body)
+
+
+@routes.add("GET", "/triggers", Role.VIEWER)
+async def list_triggers(call: Call) -> Page[TriggerView]:
+    """List triggers in the order of their declaration."""
+    return Page(await call.guard.ask(requests.ListTriggers()))
+
+
+@routes.add("GET", _TRIGGER, Role.VIEWER)
+async def get_trigger(call: Call, name: Name) -> TriggerView:
+    """Get a trigger."""
+    (found,) = await call.guard.ask(requests.ListTriggers(name))
+    return found
+
+
+@routes.add("PUT", _TRIGGER, Role.OPERATOR)
+async def declare_trigger(call: Call, name: Name, body: NewTrigger) -> TriggerView:
+    """Create a trigger, or replace the one of this name."""
+    checked(msgspec.to_builtins(body), "body")
+    overlap = body.overlap or ("skip" if isinstance(body.when, OnCron) else "allow")
+    return await call.guard.ask(requests.DeclareTrigger(TriggerSpec(name, body.when, body.start, overlap)))
+
+
+@routes.add("DELETE", _TRIGGER, Role.OPERATOR)
+async def remove_trigger(call: Call, name: Name) -> TriggerView:
+    """Delete a trigger and its queued firings."""
+    return await call.guard.ask(requests.TriggerAct("remove", name))
+
+
+@routes.add("POST", f"{_TRIGGER}/pause", Role.OPERATOR)
+async def pause_trigger(call: Call, name: Name) -> TriggerView:
+    """Stop a trigger from firing."""
+    return await call.guard.ask(requests.TriggerAct("pause", name))
+
+
+@routes.add("POST", f"{_TRIGGER}/resume", Role.OPERATOR)
+async def resume_trigger(call: Call, name: Name) -> TriggerView:
+    """Let a paused trigger fire again."""
+    return await call.guard.ask(requests.TriggerAct("resume", name))
+
+
+@routes.add("POST", f"{_TRIGGER}/fire", Role.OPERATOR)
+async def fire_trigger(call: Call, name: Name) -> TriggerView:
+    """Fire a trigger now, in addition to its schedule."""
+    return await call.guard.ask(requests.TriggerAct("fire", name))
+
+
+async def _signal(call: Call, run: int, body: Signal) -> Received:
+    token = token_of(call, "signal", run, body)
+    request = requests.SignalOn(body.event, checked(body.data, "data"), run, body.step, token, again=bool(token))
+    return Received(await call.guard.ask(request))

@@ -1,0 +1,179 @@
+"""Publish workflows, and start and inspect their runs."""
+
+import asyncio
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+from starlette.responses import Response
+
+from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
+from wsaios.kernel.ids import encode
+from wsaios.kernel.run import Published
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.expressions import Cel
+from wsaios.scheduler.planning.workflow.check import Format, check_text
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
+from wsaios.server.access.identity import Role
+from wsaios.server.rest import bodies, event_stream
+from wsaios.server.rest.models import Accepted, Body, Priority, Run, Step, run_of, step_of
+from wsaios.server.rest.parameters import (
+    PAGE_SIZE,
+    Cursor,
+    Filter,
+    Name,
+    Page,
+    PageSize,
+    WaitSeconds,
+    keyed,
+    number_in,
+    number_in_path,
+    page,
+    wait_for,
+)
+from wsaios.server.rest.routing import Call, Routes
+
+routes: Final = Routes("workflows")
+RunState = Literal["running", "paused", "cancelling", "succeeded", "failed", "cancelled"]
+Version = Annotated[int, msgspec.Meta(ge=1, le=1 << 31)]
+_DEFINITION: Final = {"type": "object", "description": "A workflow definition; see `wsaios workflow schema`."}
+
+
+class NewVersion(msgspec.Struct):
+    """The version that new runs of a workflow now use."""
+
+    name: str
+    number: int
+    version: str
+
+
+class Shares(Body):
+    """The percentage of new runs for each version number, adding up to 100."""
+
+    shares: dict[Version, Annotated[int, msgspec.Meta(ge=0, le=100)]]
+
+
+class NewRun(Body):
+    """A run of the published `workflow`, or of a `definition`."""
+
+    workflow: Name | None = None
+    definition: dict[str, Any] | None = None
+    input: dict[str, Any] = msgspec.field(default_factory=dict)
+    priority: Priority | None = None
+    tenant: Name | None = None
+    idempotency_key: Name | None = None
+    callback: str | None = None
+
+
+@routes.add(
+    "POST",
+    "/workflows",
+    Role.OPERATOR,
+    status=201,
+    consumes={"application/json": _DEFINITION, "application/yaml": _DEFINITION},
+)
+async def publish_workflow(call: Call, note: Filter = "") -> NewVersion:
+    """Publish a definition as the current version of its name.
+
+    Publishing the same content again keeps its number.
+    """
+    form: Format = "yaml" if "yaml" in call.request.headers.get("content-type", "") else "json"
+    plan = await _plan(await bodies.read(call.request, bodies.BODY_BYTES), form)
+    number = await call.guard.ask(requests.PublishOn(plan.content, note, call.identity.subject))
+    return NewVersion(plan.name, number, plan.version)
+
+
+@routes.add("GET", "/workflows", Role.VIEWER)
+async def list_workflows(call: Call, *, cursor: Filter = "", limit: PageSize = PAGE_SIZE) -> Page[Published]:
+    """List the published workflows, ordered by name."""
+    found = [each for each in await call.guard.ask(requests.ListPublished()) if each.name > cursor]
+    return page(found[:limit], limit, lambda each: each.name)
+
+
+@routes.add("GET", "/workflows/{name}", Role.VIEWER)
+async def get_workflow(call: Call, name: Name) -> Published:
+    """Get the versions of a workflow, and which of them new runs use."""
+    return await call.guard.ask(requests.PublishedOf(name))
+
+
+@routes.add("GET", "/workflows/{name}/versions/{number}", Role.VIEWER)
+async def get_workflow_version(call: Call, name: Name, number: Version) -> msgspec.Raw:
+    """Get the definition of a published version."""
+    found = (await call.guard.ask(requests.PublishedOf(name))).numbered(number)
+    if found is None:
+        raise UnknownWorkflow(name, f"it has no version {number}")
+    return await _definition(call, found.version)
+
+
+@routes.add("PUT", "/workflows/{name}/route", Role.OPERATOR)
+async def route_workflow(call: Call, name: Name, body: Shares) -> Published:
+    """Split new runs between versions, for a canary or a rollback."""
+    return await call.guard.ask(requests.RouteOn(name, body.shares))
+
+
+@routes.add("POST", "/runs", Role.SUBMITTER, status=201, idempotent=True)
+async def start_run(call: Call, body: NewRun) -> Accepted:
+    """Start a workflow run, which is on disk when this answers."""
+    if (body.workflow is None) == (body.definition is None):
+        raise InvalidInput("workflow", "give either the name of a published workflow or a definition")
+    content = b"" if body.definition is None else (await _plan(msgspec.json.encode(body.definition), "json")).content
+    options = keyed(call, body.given("workflow", "definition", "input"))
+    request = requests.RunStart(content, msgspec.json.encode(body.input), options, "", name=body.workflow or "")
+    run_id = encode(await call.guard.ask(request), "run")
+    return Accepted(run_id, call.locate(f"/runs/{run_id}"))
+
+
+@routes.add("GET", "/runs", Role.VIEWER)
+async def list_runs(
+    call: Call,
+    *,
+    state: tuple[RunState, ...] = (),
+    workflow: Filter = "",
+    tenant: Filter = "",
+    cursor: Cursor = "",
+    limit: PageSize = PAGE_SIZE,
+) -> Page[Run]:
+    """List runs, newest first."""
+    request = requests.ListRuns(list(state), number_in("cursor", cursor, "run"), limit, tenant, workflow)
+    return page([run_of(each) for each in await call.guard.ask(request)], limit, lambda run: run.id)
+
+
+@routes.add("GET", "/runs/{run_id}", Role.VIEWER)
+async def get_run(call: Call, run_id: str, wait: WaitSeconds = 0) -> Run:
+    """Get a run's state and result.
+
+    When `wait` runs out, the answer is the current state.
+    """
+    number = number_in_path(run_id, "run")
+    view = await wait_for(call, requests.RunEnd(number), wait) or await call.guard.ask(requests.RunStatus(number))
+    if view.state != "succeeded":
+        return run_of(view)
+    result = await call.guard.ask(requests.RunResult(number))
+    return run_of(view, result)
+
+
+@routes.add("GET", "/runs/{run_id}/steps", Role.VIEWER)
+async def list_run_steps(call: Call, run_id: str) -> Page[Step]:
+    """List the steps of a run, each after its dependencies."""
+    return Page([step_of(each) for each in await call.guard.ask(requests.RunSteps(number_in_path(run_id, "run")))])
+
+
+@routes.add("GET", "/runs/{run_id}/definition", Role.VIEWER)
+async def get_run_definition(call: Call, run_id: str) -> msgspec.Raw:
+    """Get the definition that a run uses."""
+    view = await call.guard.ask(requests.RunStatus(number_in_path(run_id, "run")))
+    return await _definition(call, view.version)
+
+
+@routes.add("GET", "/runs/{run_id}/updates", Role.VIEWER, produces=event_stream.PRODUCES)
+async def follow_run(call: Call, run_id: str) -> Response:
+    """Follow a run's state and progress as Server-Sent Events, until it has finished."""
+    return await event_stream.follow(call, "run", number_in_path(run_id, "run"))
+
+
+async def _definition(call: Call, version: str) -> msgspec.Raw:
+    content = await call.guard.ask(requests.RunDefinition(version))
+    return msgspec.Raw(content)
+
+
+async def _plan(data: bytes, form: Format) -> WorkflowPlan:
+    return await asyncio.to_thread(check_text, data, source="definition", form=form, language=Cel())

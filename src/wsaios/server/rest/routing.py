@@ -1,0 +1,217 @@
+"""Declare routes as typed functions, each with the role that it needs.
+
+FastAPI's own parameter handling needs pydantic models. The project's values are msgspec structs, so routes are decoded,
+encoded and documented from those.
+"""
+
+import inspect
+import traceback
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Any, Final, TypeVar, get_origin, get_type_hints
+from uuid import uuid4
+
+import msgspec
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import Route, compile_path
+from starlette.types import Message, Receive, Scope, Send
+
+from wsaios.kernel.errors import WsaiosError
+from wsaios.server.access.catalog import Violation, refuse
+from wsaios.server.access.guard import Guard
+from wsaios.server.access.identity import Identity, Role
+from wsaios.server.rest import bodies
+from wsaios.server.rest.gateway import Gateway
+from wsaios.server.rest.problems import is_private, problem_response
+
+API: Final = "/api/v1"
+F = TypeVar("F", bound=Callable[..., Awaitable[Any]])
+RenderError = Callable[[Exception], Response]
+_encode: Final = msgspec.json.Encoder().encode
+
+
+@dataclass(slots=True)
+class Call:
+    """An authenticated request whose caller has the route's role. `headers` are added to a JSON answer."""
+
+    request: Request
+    gateway: Gateway
+    identity: Identity
+    guard: Guard
+    headers: dict[str, str]
+
+    def locate(self, path: str) -> str:
+        """Set the Location header to a path under /api/v1, and return it, with the prefix of any mount."""
+        location = self.headers["Location"] = f"{self.request.scope.get('root_path', '')}{API}{path}"
+        return location
+
+    async def authenticate_again(self) -> None:
+        """Raise `Unauthenticated` if the credential was revoked or has expired while the request was open."""
+        await self.gateway.access.authenticate(*credentials_of(self.request))
+
+
+@dataclass
+class Operation:
+    """One route.
+
+    The function takes a `Call`, then path parameters by name, `body` for a JSON body, and query parameters. It returns
+    a value to send as JSON, None for no content, or a `Response`.
+
+    Attributes:
+        role: The least role that may call it.
+        idempotent: It honours the header Idempotency-Key.
+        consumes: For a function that reads the body itself: the JSON Schema for each media type.
+        produces: For a function that returns a `Response`: the type of its items or content for each media type.
+    """
+
+    method: str
+    path: str
+    function: Callable[..., Awaitable[Any]]
+    role: Role
+    status: int = HTTPStatus.OK
+    body_bytes: int = bodies.BODY_BYTES
+    idempotent: bool = False
+    consumes: Mapping[str, Any] = field(default_factory=dict)
+    produces: Mapping[str, Any] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        types = get_type_hints(self.function, include_extras=True)
+        _, *parameters = inspect.signature(self.function).parameters.values()
+        _, self.template, self.in_path = compile_path(self.path)
+        self.answer = types["return"]
+        self.body = bodies.BodyType(types["body"]) if "body" in types else None
+        self.parameters = {each.name: (types[each.name], each.default) for each in parameters if each.name != "body"}
+
+    def arguments(self, request: Request) -> dict[str, Any]:
+        """Convert the path and query parameters.
+
+        Raises:
+            InvalidInput: lists every parameter that is unknown or invalid.
+        """
+        given: dict[str, Any] = dict(request.path_params)
+        wrong: list[Violation] = []
+        for name in request.query_params if request.scope["query_string"] else ():
+            if name not in self.parameters or name in self.in_path:
+                known = ", ".join(each for each in self.parameters if each not in self.in_path) or "none"
+                wrong.append(Violation(("query", name), f"unknown parameter; this route takes {known}"))
+                continue
+            values = request.query_params.getlist(name)
+            given[name] = values if get_origin(self.parameters[name][0]) is tuple else values[-1]
+        found = {}
+        for name in given.keys() & self.parameters.keys():
+            try:
+                found[name] = msgspec.convert(given[name], self.parameters[name][0], strict=False)
+            except msgspec.ValidationError as error:
+                wrong.append(Violation(("path" if name in self.in_path else "query", name), str(error)))
+        if wrong:
+            refuse(sorted(wrong))
+        return found
+
+
+class Routes:
+    """The operations of one subject. `render_error` turns an error into the answer that their protocol expects.
+
+    `error_type` documents that answer, unless it is a problem. `request_ids` adds the header x-request-id.
+    """
+
+    def __init__(
+        self,
+        tag: str,
+        prefix: str = API,
+        render_error: RenderError = problem_response,
+        *,
+        error_type: type | None = None,
+        request_ids: bool = False,
+    ) -> None:
+        self.tag = tag
+        self.error_type = error_type
+        self._request_ids = request_ids
+        self.operations: list[Operation] = []
+        self._prefix = prefix
+        self._render_error = render_error
+
+    def add(self, method: str, path: str, role: Role, **options: Any) -> Callable[[F], F]:
+        """Return a decorator that declares a route; `options` are the other fields of `Operation`."""
+
+        def declare(function: F) -> F:
+            self.operations.append(Operation(method, self._prefix + path, function, role, **options))
+            return function
+
+        return declare
+
+    def bind(self, gateway: Gateway) -> list[Route]:
+        """Return the routes for an app."""
+        return [
+            Route(
+                each.path,
+                Endpoint(each, gateway, self._render_error, request_ids=self._request_ids),
+                methods=[each.method],
+                name=each.function.__name__,
+            )
+            for each in self.operations
+        ]
+
+
+class Endpoint:
+    """The ASGI app of one operation. It checks the caller before it reads any of the body."""
+
+    def __init__(self, operation: Operation, gateway: Gateway, render_error: RenderError, *, request_ids: bool) -> None:
+        self.operation = operation
+        self._request_ids = request_ids
+        self._gateway = gateway
+        self._render_error = render_error
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Answer a request."""
+
+        async def receive_checked() -> Message:
+            message = await receive()
+            if message["type"] == "http.request" and not message.get("more_body"):
+                # A caller can hold back the end of a body until after its key was revoked.
+                await self._gateway.access.authenticate(*credentials_of(request))
+            return message
+
+        request = Request(scope, receive_checked)
+        try:
+            response = await self._answer(request)
+        except ClientDisconnect:
+            return
+        except Exception as error:  # noqa: BLE001  # every failure gets an answer in the protocol's own form
+            if is_private(error):
+                reason = str(error) if isinstance(error, WsaiosError) else traceback.format_exc()
+                self._gateway.log.error("a request failed", route=self.operation.template, reason=reason)  # noqa: TRY400  # not logging
+            response = self._render_error(error)
+        if self._request_ids:
+            response.headers.setdefault("x-request-id", f"req_{uuid4().hex}")
+        await response(scope, receive, send)
+
+    async def _answer(self, request: Request) -> Response:
+        operation, access = self.operation, self._gateway.access
+        identity = await access.authenticate(*credentials_of(request))
+        await access.throttle(identity)
+        guard = access.guard(identity)
+        guard.require(operation.role)
+        arguments = operation.arguments(request)
+        if operation.body is not None:
+            arguments["body"] = operation.body.decode(await bodies.read(request, operation.body_bytes))
+        call = Call(request, self._gateway, identity, guard, {})
+        answer = await operation.function(call, **arguments)
+        if isinstance(answer, Response):
+            return answer
+        if answer is None:
+            return Response(status_code=operation.status)
+        return Response(_encode(answer), operation.status, call.headers, "application/json")
+
+
+def credentials_of(request: Request) -> tuple[str | None, str | None]:
+    """Return a request's bearer credential, or else the verified client certificate of ASGI's TLS extension."""
+    scheme, _, credential = request.headers.get("authorization", "").partition(" ")
+    if scheme.lower() == "bearer":
+        return credential.strip(), None
+    tls = (request.scope.get("extensions") or {}).get("tls", {})
+    # Any web page can make a browser present its certificate.
+    if tls.get("client_cert_error") or "origin" in request.headers or "sec-fetch-site" in request.headers:
+        return None, None
+    return None, next(iter(tls.get("client_cert_chain", ())), None)

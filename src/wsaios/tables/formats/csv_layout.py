@@ -1,0 +1,144 @@
+"""Detect the separator, the header line and the decimal mark of a CSV file from its first lines.
+
+`csv.Sniffer` is not used: it knows neither title rows nor the wanted columns, and it splits prose at spaces or letters.
+"""
+
+import csv
+import re
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import Final, NamedTuple
+
+from wsaios.tables.formats.header import SAMPLE_ROWS, Record, find_header, matches, note_header, used_width
+from wsaios.tables.formats.numbers import uses_decimal_comma
+from wsaios.tables.formats.rows import MAX_ROW_BYTES, Findings
+
+_DELIMITERS: Final = {",": "commas", ";": "semicolons", "\t": "tabs", "|": "vertical bars"}
+_SEP_LINE: Final = re.compile(r'"?sep=([^"\r\n])"?[,;\t]*\s*', re.IGNORECASE)
+
+
+class CsvLayout(NamedTuple):
+    """How a CSV file is written.
+
+    Attributes:
+        header_line: the line at which the search for a line that is not blank, the header, starts.
+        spaced: whether spaces follow each separator.
+        has_wanted: whether the header has a wanted column.
+        is_regular: whether the first rows have as many fields as the header.
+        is_quoted: whether a quote at the start of a field encloses it. Many programs write TSV without quoting.
+    """
+
+    delimiter: str = ","
+    header_line: int = 1
+    spaced: bool = False
+    decimal_comma: bool = False
+    width: int = 0
+    has_wanted: bool = False
+    is_regular: bool = False
+    is_quoted: bool = True
+
+
+class _Candidate(NamedTuple):
+    delimiter: str
+    records: list[Record]
+    header: int
+    hits: int
+    width: int
+    is_regular: bool
+
+
+def allow_long_fields() -> None:
+    """Raise the field size limit of `csv`. It is process-wide and only ever increased, so threads do not interfere."""
+    if csv.field_size_limit() < MAX_ROW_BYTES:
+        csv.field_size_limit(MAX_ROW_BYTES)
+
+
+def detect_layout(
+    lines: Sequence[str],
+    wanted: Collection[str],
+    findings: Findings,
+    *,
+    usual: str = ",",
+    delimiter: str | None = None,
+    header_line: int | None = None,
+) -> CsvLayout:
+    """Return the layout that fits `lines` best. `usual` wins a tie; `delimiter` and `header_line` override."""
+    allow_long_fields()
+    start = 0
+    if lines and (declared := _SEP_LINE.fullmatch(lines[0])):
+        start, delimiter = 1, delimiter or declared[1]
+        findings.add("sep", f"line 1 declares the separator {declared[1]!r}", adjusts=True)
+    start = start if header_line is None else header_line - 1
+    choices = [delimiter] if delimiter else dict.fromkeys([usual, *_DELIMITERS])
+    candidates = [_candidate(lines, start, each, wanted, is_fixed=header_line is not None) for each in choices]
+    best = max(candidates, key=lambda each: _score(each, usual))
+    if not best.records:
+        return CsvLayout(best.delimiter, start + 1)
+    if header_line is None:
+        note_header(best.records, best.header, wanted, findings)
+    if delimiter is None and best.delimiter != usual:
+        note = f"fields are separated by {_DELIMITERS[best.delimiter]}" if best.width > 1 else "there is one column"
+        findings.add("delimiter", f"{note} (override with --delimiter)", adjusts=True)
+    line = best.records[best.header].line
+    names = [name for name in next(csv.reader(lines[line - 1 :], delimiter=best.delimiter))[1:] if name]
+    spaced = bool(names) and all(name.startswith(" ") and name not in wanted for name in names)
+    if spaced:
+        findings.add("spaces", "skipped the spaces after each separator", adjusts=not wanted)
+    is_quoted = best.delimiter != "\t" or not _has_literal_quotes(lines[line - 1 :], best.width)
+    if not is_quoted:
+        findings.add("quotes", "quotes are read as part of the text", adjusts=True)
+    decimal_comma = uses_decimal_comma(
+        (cells for _, cells in best.records[best.header + 1 :]), best.delimiter, findings
+    )
+    return CsvLayout(best.delimiter, line, spaced, decimal_comma, best.width, best.hits > 0, best.is_regular, is_quoted)
+
+
+def _has_literal_quotes(lines: Sequence[str], width: int) -> bool:
+    """Return whether tab-separated lines are invalid with quoting, and a regular table without it."""
+    try:
+        list(csv.reader(lines, delimiter="\t", strict=True))
+    except csv.Error as error:
+        # The end of the sample may be inside a quoted field.
+        return "end of data" not in str(error) and all(line.count("\t") == width - 1 for line in lines if line.strip())
+    return False
+
+
+def _candidate(
+    lines: Sequence[str], start: int, delimiter: str, wanted: Collection[str], *, is_fixed: bool
+) -> _Candidate:
+    reader = csv.reader(lines[start:], delimiter=delimiter, skipinitialspace=delimiter != " ")
+    records: list[Record] = []
+    line = start + 1
+    with suppress(csv.Error):
+        for cells in islice(reader, SAMPLE_ROWS):
+            if used_width(cells):
+                records.append(Record(line, cells))
+            line = start + reader.line_num + 1
+    if not records:
+        return _Candidate(delimiter, [], 0, 0, 0, is_regular=False)
+    header = 0 if is_fixed else find_header(records, wanted)
+    if header == 1 and not matches(records[1].cells, wanted) and _is_prose_column(lines, records, delimiter):
+        header = 0
+    names = records[header].cells
+    width = used_width(names)
+    is_regular = all(used_width(cells) <= width <= len(cells) for _, cells in records[header + 1 :])
+    # A trailing separator shows that even a single column is separated by it.
+    return _Candidate(delimiter, records, header, matches(names, wanted), len(names), is_regular)
+
+
+def _is_prose_column(lines: Sequence[str], records: Sequence[Record], delimiter: str) -> bool:
+    """Return whether the file starts with one column name and a sentence, rather than a title and a header."""
+    name, *others = records[0].cells
+    return not others and name.isidentifier() and f"{delimiter} " in lines[records[1].line - 1]
+
+
+def _score(candidate: _Candidate, usual: str) -> tuple[int, ...]:
+    if not candidate.records:
+        return ()
+    is_wide, is_regular = candidate.width > 1, candidate.is_regular
+    # A single column is really several if another separator is in both its name and its values.
+    name, *values = (_DELIMITERS.keys() & set(record.cells[0]) for record in candidate.records)
+    is_single = candidate.delimiter == usual and name.isdisjoint(set().union(*values))
+    is_plain = is_regular and candidate.header == 0 and (is_wide or is_single)
+    return candidate.hits, is_plain, is_wide and is_regular, is_wide, is_regular, -candidate.header

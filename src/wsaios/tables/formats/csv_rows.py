@@ -1,0 +1,108 @@
+"""Read CSV with a header row, using the standard library's reader in strict mode, and text with one value a line."""
+
+import csv
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain, islice
+from typing import Any, Final
+
+from wsaios.kernel.errors import InputError
+from wsaios.tables.formats.chunks import LineBlock, as_text, line_blocks
+from wsaios.tables.formats.csv_layout import CsvLayout, allow_long_fields
+from wsaios.tables.formats.header import Header, Record
+from wsaios.tables.formats.rows import MAX_ROW_BYTES, Findings, Row
+
+_PLAIN: Final = CsvLayout()
+
+
+def csv_rows(
+    chunks: Iterable[bytes],
+    source: str,
+    layout: CsvLayout = _PLAIN,
+    wanted: Collection[str] = (),
+    findings: Findings | None = None,
+) -> Iterator[Row]:
+    """Yield one row per record, with the values as unmodified strings. Blank lines and empty rows are skipped.
+
+    Raises:
+        InputError: the header has duplicate names, a row does not fit it, the quoting is invalid, or the input
+            contains NUL or invalid UTF-8.
+    """
+    allow_long_fields()
+    line = first = layout.header_line
+    lines = islice(_lines(chunks, source), first - 1, None)
+    quoting: Final = csv.QUOTE_MINIMAL if layout.is_quoted else csv.QUOTE_NONE
+    reader = csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=layout.spaced, quoting=quoting, strict=True)
+    try:
+        for fields in reader:
+            if fields and (len(fields) > 1 or not fields[0].isspace()):
+                break
+            line = reader.line_num + first
+        else:
+            return
+        header = Header(Record(line, fields), source, wanted, findings or Findings())
+        line = reader.line_num + first
+        names, number = header.names, 0
+        width = header.width if header.width == len(names) else -1
+        last: dict[str, Any] = {}
+        for fields in reader:
+            # Most rows need no closer look. In a single column, "" is how a writer marks an empty value.
+            if len(fields) == width and (fields[0].strip() or width == 1):
+                number += 1
+                last = dict(zip(names, fields))  # noqa: B905 - the lengths are equal, and strict= is slower
+                yield Row(number, line, last)
+            elif (values := header.values(fields, number + 1, line)) is not None:
+                number += 1
+                last = values
+                yield Row(number, line, last)
+            line = reader.line_num + first
+        header.note_total(last, number)
+    except csv.Error as error:
+        raise InputError(source, f"line {line}", _reason(error, line, reader.line_num + first - 1)) from error
+
+
+def text_rows(chunks: Iterable[bytes], source: str, column: str) -> Iterator[Row]:
+    """Yield one row per line that is not blank, with the line as `column`.
+
+    Raises:
+        InputError: the input contains NUL or invalid UTF-8.
+    """
+    number = 0
+    for line, text in enumerate(_lines(chunks, source), 1):
+        if not text.isspace():
+            number += 1
+            yield Row(number, line, {column: text.rstrip("\r\n")})
+
+
+def _lines(chunks: Iterable[bytes], source: str) -> Iterator[str]:
+    return chain.from_iterable(_decoded(block, source) for block in line_blocks(chunks, source))
+
+
+def _decoded(block: LineBlock, source: str) -> Iterable[str]:
+    if b"\0" not in block.data:
+        try:
+            return list(map(bytes.decode, block.lines))
+        except UnicodeDecodeError:
+            pass
+    return _up_to_fault(block, source)
+
+
+def _up_to_fault(block: LineBlock, source: str) -> Iterator[str]:
+    # Decode line by line, so that the file's first error is reported wherever the chunks are split.
+    for index, data in enumerate(block.lines):
+        line = block.line + index
+        text = as_text(data, source, block.offset_of(index), line)
+        if "\0" in text:
+            raise InputError(
+                source, f"line {line}", "contains a NUL byte; check that this is a text file, or set --encoding"
+            )
+        yield text
+
+
+def _reason(error: csv.Error, line: int, last_line: int) -> str:
+    message = str(error)
+    if "end of data" in message:
+        return "a quote that opens in this row is not closed before the file ends"
+    if "field larger" in message:
+        return f"a field is longer than {MAX_ROW_BYTES >> 20} MiB; is a closing quote missing?"
+    found = f", found on line {last_line}" if last_line > line else ""
+    return f"invalid quoting{found}: {message}; put quotes around the whole value, and double each quote inside it"

@@ -1,0 +1,185 @@
+"""Find the header of a CSV file or a sheet, and match column names with those that the caller wants."""
+
+import re
+import unicodedata
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from wsaios.kernel.errors import InputError
+from wsaios.kernel.views import amount
+from wsaios.tables.formats.mapping import listed
+from wsaios.tables.formats.numbers import is_number
+from wsaios.tables.formats.rows import Findings, Row
+
+SAMPLE_ROWS: Final = 200
+_MAX_TITLE_ROWS: Final = 20
+_MAX_KEYS: Final = 10_000
+_SEPARATORS: Final = re.compile(r"[\s_-]+")
+_UNIT: Final = re.compile(r"|-|%|m?s|kg|[(\[].{1,12}[)\]]")
+_TOTALS: Final = frozenset({"total", "totals", "grandtotal", "sum", "合计", "总计"})
+
+
+class Record(NamedTuple):
+    """The cells of a line that is not empty, and its 1-based number."""
+
+    line: int
+    cells: list[str]
+
+
+def folded(name: str) -> str:
+    """Return a column name in a form that ignores letter case, spaces, hyphens and underscores."""
+    return _SEPARATORS.sub("", unicodedata.normalize("NFKC", name).casefold())
+
+
+def matches(cells: Iterable[str], wanted: Collection[str]) -> int:
+    """Return how many of the wanted names are among the cells."""
+    return len(set(map(folded, wanted)) & set(map(folded, cells))) if wanted else 0
+
+
+def used_width(cells: Sequence[str]) -> int:
+    """Return the number of cells up to the last one that is not blank."""
+    return next((number for number in range(len(cells), 0, -1) if cells[number - 1].strip()), 0)
+
+
+def find_header(records: Sequence[Record], wanted: Collection[str]) -> int:
+    """Return the index of the header among the first records of a table. Those before it are titles."""
+    if len(records) < 2:  # noqa: PLR2004 - a header and a row
+        return 0
+    candidates = [record.cells for record in records[: min(_MAX_TITLE_ROWS, len(records) - 1)]]
+    found = [matches(cells, wanted) for cells in candidates]
+    if found[0] and used_width(candidates[0]) >= used_width(records[1].cells):
+        return 0
+    if any(found):
+        index = found.index(max(found))
+        return 0 if _is_data(records, index, wanted) else index
+    width = Counter(used_width(record.cells) for record in reversed(records[1:])).most_common(1)[0][0]
+    for index, cells in enumerate(candidates):
+        filled = [cell for cell in cells if cell.strip()]
+        if used_width(cells) >= width and len(filled) * 2 >= width and all(map(str.strip, cells[1:width])):
+            return 0 if any(map(is_number, filled)) else index
+        if len(filled) * 2 > width + 1 or (len(filled) > 1 and len(filled) * 2 > width):
+            break
+    return 0
+
+
+def _is_data(records: Sequence[Record], index: int, wanted: Collection[str]) -> bool:
+    """Return whether a record has a wanted name only as a value, such as ``text`` in a column of types."""
+    cells = records[index].cells
+    if sum(bool(cell.strip()) for cell in records[0].cells) < max(used_width(cells), 2):
+        return False
+    names = {(column, cell) for column, cell in enumerate(cells) if matches([cell], wanted)}
+    is_repeated = any(not names.isdisjoint(enumerate(record.cells)) for record in records[index + 1 :])
+    return is_repeated or any(map(is_number, cells))
+
+
+def note_header(records: Sequence[Record], index: int, wanted: Collection[str], findings: Findings) -> None:
+    """Note the titles above the header, or a header that looks like data."""
+    line, cells = records[index]
+    names = [cell.strip() for cell in cells if cell.strip()]
+    if index:
+        title = " ".join(filter(None, map(str.strip, records[0].cells)))
+        note = f"skipped the title {title!r:.60}; line {line} is the header (choose another with --header-line)"
+        findings.add("title", note, adjusts=True)
+    elif not matches(names, wanted):
+        is_prose = len(names) == 1 and not (names[0].isascii() and names[0].isidentifier())
+        if is_prose or any(is_number(name) or name.endswith(tuple("?.!？。！")) for name in names):
+            remedy = "add --format text" if len(cells) == 1 else "add a line of column names"
+            taken = listed(name[:60] for name in names)
+            findings.add("header", f"line {line} was taken as the header: {taken}; if it is data, {remedy}")
+
+
+def wanted_names(names: Collection[str], wanted: Collection[str]) -> dict[str, str]:
+    """Map each name to the wanted name that it spells differently, unless that is present or several names fit."""
+    spellings: dict[str, list[str]] = {}
+    for name in names:
+        if name not in wanted:
+            spellings.setdefault(folded(name), []).append(name)
+    found = ((spellings.get(folded(each), ()), each) for each in wanted if each not in names)
+    return {fitting[0]: each for fitting, each in found if len(fitting) == 1}
+
+
+def with_wanted_keys(rows: Iterable[Row], wanted: Collection[str], findings: Findings) -> Iterator[Row]:
+    """Yield rows that have their own keys, as in JSON, with the keys spelled as wanted."""
+    forms = set(map(folded, wanted))
+    known = set(wanted)
+    for row in rows:
+        if row.values.keys() <= known:
+            yield row
+            continue
+        if len(known) < _MAX_KEYS:
+            known.update(name for name in row.values if folded(name) not in forms)
+        renamed = wanted_names(row.values, wanted)
+        _note_names(renamed, findings)
+        yield Row(row.number, row.line, {renamed.get(name, name): value for name, value in row.values.items()})
+
+
+def _note_names(renamed: dict[str, str], findings: Findings, *, adjusts: bool = False) -> None:
+    if renamed:
+        findings.add("names", f"read the columns {listed(renamed)} as {listed(renamed.values())}", adjusts=adjusts)
+
+
+class Header:
+    """The columns of a table. `names` are those that have a name, and `width` counts the others too."""
+
+    def __init__(self, record: Record, source: str, wanted: Collection[str], findings: Findings) -> None:
+        """Name the columns.
+
+        Raises:
+            InputError: no column has a name, or two have the same.
+        """
+        self._source, self._line, self._findings = source, record.line, findings
+        self.width = len(record.cells)
+        self._named = [index for index, cell in enumerate(record.cells) if cell.strip()]
+        if not self._named:
+            raise InputError(source, f"line {record.line}", "column 1 of the header has no name")
+        names = [record.cells[index] for index in self._named]
+        name, times = Counter(names).most_common(1)[0]
+        if times > 1:
+            reason = f"the header has {times} columns named {name!r}; give each its own name"
+            raise InputError(source, f"line {record.line}", reason)
+        stripped = Counter(map(str.strip, names))
+        renamed = {name: name.strip() for name in names if name not in wanted and stripped[name.strip()] == 1}
+        renamed = {old: new for old, new in (renamed | wanted_names(names, wanted)).items() if old != new}
+        _note_names(renamed, findings, adjusts=not wanted)
+        self.names = [renamed.get(name, name) for name in names]
+        self._unnamed = sorted(set(range(1, self.width)) - set(self._named))
+        self._empty_rows = 0
+
+    def values(self, cells: Sequence[Any], number: int, line: int) -> dict[str, Any] | None:
+        """Return the values of data row `number` by column, or None if the row is empty.
+
+        Raises:
+            InputError: the row lacks a field, or has a value in a column without a name.
+        """
+        filled = [type(cell) is not str or bool(cell.strip()) for cell in cells]
+        has_index = self._named[0] > 0
+        if not any(filled[has_index:]):
+            if len(cells) > 1:
+                self._empty_rows += 1
+                self._findings.add("empty", f"skipped {amount(self._empty_rows, 'empty row')}", adjusts=True)
+            return None
+        if len(cells) <= self._named[-1] or any(filled[self.width :]):
+            if cells[0] == "```" and len(cells) == 1:
+                return None
+            reason = f"{amount(len(cells), 'field')}, but the header has {self.width}"
+            if len(cells) > self.width:
+                reason += "; put quotes around values that contain the separator, or set --delimiter or --header-line"
+            raise InputError(self._source, f"row {number}, line {line}", reason)
+        for index in self._unnamed:
+            if index < len(cells) and filled[index]:
+                reason = f"column {index + 1} of the header has no name, but line {line} has a value in it"
+                remedy = "name the column, or choose the header with --header-line"
+                raise InputError(self._source, f"line {self._line}", f"{reason}; {remedy}")
+        if number == 1 and not filled[0] and all(_UNIT.fullmatch(str(cell).strip()) for cell in cells):
+            self._findings.add("units", f"line {line} is read as data; if it holds units, remove it from the file")
+        if has_index and filled[0]:
+            self._findings.add("index", "left out the first column, which has no name, like an index from pandas")
+        return {name: cells[index] for name, index in zip(self.names, self._named, strict=True)}
+
+    def note_total(self, last: dict[str, Any], number: int) -> None:
+        """Note if the last row, which has this number, looks like a sum of the others."""
+        first = str(next(iter(last.values()), ""))
+        if number > 1 and len(last) > 1 and folded(first).rstrip(":") in _TOTALS:
+            note = f"the last row starts with {first!r} and is read as data; if it is a sum, remove it from the file"
+            self._findings.add("total", note)

@@ -1,0 +1,62 @@
+"""Numbers as spreadsheets write them, with decimal commas and thousands separators."""
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from wsaios.tables.formats.rows import Findings
+
+_SPACES: Final = " \u00a0\u202f'’"
+_WITH_POINT: Final = re.compile(rf"[-+]?(?:[1-9]\d{{0,2}}(?:[,{_SPACES}]\d{{3}})+|\d+)(?:\.\d+)?(?:[eE][-+]?\d+)?")
+_WITH_COMMA: Final = re.compile(rf"[-+]?(?:[1-9]\d{{0,2}}(?:[.{_SPACES}]\d{{3}})+|\d+)(?:,\d+)?(?:[eE][-+]?\d+)?")
+_FROM_POINT: Final = str.maketrans("", "", f",{_SPACES}")
+_FROM_COMMA: Final = str.maketrans(",", ".", f".{_SPACES}")
+
+
+def plain_number(text: str, *, decimal_comma: bool) -> str:
+    """Return a number as `float` reads it: without thousands separators and with a decimal point.
+
+    `decimal_comma` decides only where both readings are valid, as in ``1,300``. Other text is returned unchanged.
+    """
+    number = text.strip()
+    point, comma = _WITH_POINT.fullmatch(number), _WITH_COMMA.fullmatch(number)
+    if comma and (decimal_comma or not point):
+        return number.translate(_FROM_COMMA)
+    return number.translate(_FROM_POINT) if point else text
+
+
+def is_number(text: str) -> bool:
+    """Return whether the text is a number in either notation."""
+    return bool(_WITH_POINT.fullmatch(text.strip()) or _WITH_COMMA.fullmatch(text.strip()))
+
+
+def uses_decimal_comma(rows: Iterable[Iterable[str]], delimiter: str, findings: Findings) -> bool:
+    """Decide from a sample of rows whether the comma is the decimal mark, and note a decision that may be wrong."""
+    commas, points, unclear = [], [], []
+    with_commas, with_unclear_points = set(), set()
+    for column, cell in (each for row in rows for each in enumerate(map(str.strip, row)) if is_number(each[1])):
+        if not _WITH_POINT.fullmatch(cell):
+            commas.append(cell)
+            with_commas.add(column)
+        elif not _WITH_COMMA.fullmatch(cell):
+            points.append(cell)
+        elif "," in cell:
+            unclear.append(cell)
+        elif "." in cell:
+            unclear.append(cell)
+            with_unclear_points.add(column)
+    if points:
+        found = False
+    elif delimiter == ";":
+        # Spreadsheets write semicolons where the comma is the decimal mark, and fractions rarely end in 0.
+        found = bool(commas) or any("," in cell or cell.endswith("0") for cell in unclear)
+    else:
+        # A cell such as 1,2 may be a list, so it must not turn the 1.125 of another column into 1125.
+        found = bool(commas) and with_unclear_points <= with_commas
+    doubtful = [cell for cell in unclear if found or "," in cell or (not points and (commas or delimiter == ";"))]
+    if doubtful:
+        value, other = plain_number(doubtful[0], decimal_comma=found), "." if found else ","
+        findings.add("decimal", f"as a number, {doubtful[0]} is read as {value}; if not, add --decimal '{other}'")
+    elif found:
+        findings.add("decimal", f"numbers have decimal commas, as in {commas[0]}")
+    return found

@@ -1,0 +1,55 @@
+"""Write a table as CSV that is safe to open in a spreadsheet."""
+
+import csv
+import re
+from collections import Counter
+from pathlib import Path
+from typing import Final
+
+from wsaios.kernel.views import amount
+from wsaios.tables.output.table import Table, json_text
+
+# The characters are those of OWASP's "CSV Injection". Text that already has apostrophes before one of them gets
+# another, so that a reader can always undo the escape.
+_FORMULA: Final = re.compile(r"'*[=+\-@\t\r]")
+_NEGATIVE_NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?")
+_CHANGED_AS_NUMBER: Final = re.compile(r"0[0-9]+|[0-9]{16,}")
+_WARNINGS: Final = {
+    "formula": "put an apostrophe before {} that a spreadsheet would read as a formula",
+    "digits": "Excel and pandas may drop leading zeros or round long ids ({}) unless you import the column as text",
+    "nul": "some programs, such as pandas, cut text off at a NUL character ({})",
+}
+
+
+def write_csv(table: Table, path: Path) -> list[str]:
+    """Write RFC 4180 CSV with a header row, and return warnings for the user."""
+    counts: Counter[str] = Counter()
+    # Without the byte order mark, Excel reads the file in the system's legacy encoding.
+    with path.open("w", encoding="utf-8-sig", newline="") as file:
+        writer = csv.writer(file)
+        writer.writerow([_cell(name, "", counts) for name in table.columns])
+        for row in table.rows():
+            writer.writerow([_cell(value, name, counts) for name, value in zip(table.columns, row, strict=True)])
+    return [
+        f"{warning.format(amount(counts[kind], 'cell'))}; .xlsx and .parquet keep such text unchanged"
+        for kind, warning in _WARNINGS.items()
+        if counts[kind]
+    ]
+
+
+def _cell(value: object, column: str, counts: Counter[str]) -> str:
+    """Return the text of a cell, and count it under each warning that applies."""
+    if value is None:
+        return ""
+    text = value if isinstance(value, str) else json_text(value)
+    if column == "id" and _CHANGED_AS_NUMBER.fullmatch(text):
+        counts["digits"] += 1
+    if "\0" in text:
+        counts["nul"] += 1
+    if not isinstance(value, str) or not _FORMULA.match(text):
+        return text
+    # Every value of a CSV input is a string, and an apostrophe would spoil its numeric columns.
+    if column != "result" and _NEGATIVE_NUMBER.fullmatch(text):
+        return text
+    counts["formula"] += 1
+    return f"'{text}"

@@ -1,0 +1,136 @@
+"""Write a table as an Excel workbook with one sheet."""
+
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Final
+
+from xlsxwriter import Workbook
+from xlsxwriter.exceptions import FileCreateError
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.tables.output.table import Table, json_text
+
+# Source: Microsoft, "Excel specifications and limits". A cell's length counts UTF-16 code units.
+MAX_ROWS: Final = 1_048_576
+MAX_COLUMNS: Final = 16_384
+_MAX_CELL_LENGTH: Final = 32_767
+_MAX_INTEGER: Final = 10**15 - 1
+# A fixed date gives equal results equal bytes, which is how a repeated run recognises its own file.
+_CREATED: Final = datetime(2000, 1, 1, tzinfo=UTC)
+
+
+class _ExactFloat(float):
+    """A float that keeps all 17 digits when XlsxWriter formats it with 16."""
+
+    def __format__(self, _spec: str, /) -> str:
+        return repr(self).upper()
+
+
+def check_size(rows: int, columns: int) -> None:
+    """Check that a sheet can hold this many data rows and columns.
+
+    Raises:
+        InvalidInput: it cannot.
+    """
+    for count, limit, what in ((rows, MAX_ROWS - 1, "rows below its header"), (columns, MAX_COLUMNS, "columns")):
+        if count > limit:
+            reason = f"an Excel sheet holds {limit:,} {what}, and this batch needs {count:,}"
+            raise InvalidInput("--out", f"{reason}; use .csv, .parquet or .jsonl")
+
+
+def write_excel(table: Table, path: Path) -> list[str]:
+    """Write a header row and the data rows, and return warnings for the user.
+
+    Text that is too long for a cell continues in additional columns at the right.
+
+    Raises:
+        InvalidInput: the additional columns do not fit in a sheet.
+    """
+    header = list(table.columns)
+    continues_at: list[int] = []
+    warnings = []
+    for name, count in zip(table.columns, _cells_needed(table), strict=True):
+        continues_at.append(len(header))
+        header += [f"{name} (part {part})" for part in range(2, count + 1)]
+        if count > 1:
+            reason = f"an Excel cell holds {_MAX_CELL_LENGTH:,} characters"
+            warnings.append(f"{reason}, so longer text in {name!r} continues from column '{name} (part 2)'")
+    check_size(0, len(header))
+    with _sheet(path) as sheet:
+        sheet.freeze_panes(1, 0)
+        for column, name in enumerate(header):
+            sheet.write_string(0, column, name)
+        for row, values in enumerate(table.rows(), 1):
+            for column, value in enumerate(values):
+                _write_cell(sheet, row, column, value, continues_at[column])
+    return warnings
+
+
+@contextmanager
+def _sheet(path: Path) -> Iterator[Any]:
+    """Yield a sheet that streams its rows to disk, and save the workbook if the block succeeds."""
+    # The system's temporary folder may be in memory. The name is fixed, so the next run removes what a killed one left.
+    scratch = path.with_name(f"{path.name}.d")
+    scratch.mkdir(exist_ok=True)
+    try:
+        workbook = Workbook(str(path), {"constant_memory": True, "tmpdir": str(scratch), "use_zip64": True})
+        workbook.set_properties({"created": _CREATED})
+        sheet = workbook.add_worksheet()
+        try:
+            yield sheet
+            workbook.close()
+        except FileCreateError as error:
+            raise error.args[0] from None  # the OSError that it wraps
+        finally:
+            with suppress(OSError):
+                sheet.row_data_fh.close()
+    finally:
+        shutil.rmtree(scratch, ignore_errors=True)
+
+
+def _write_cell(sheet: Any, row: int, column: int, value: object, continues_at: int) -> None:
+    if (text := _as_text(value)) is not None:
+        # Unlike `write`, `write_string` never turns text into a formula or a link.
+        first, *rest = _split(text)
+        sheet.write_string(row, column, first)
+        for offset, part in enumerate(rest):
+            sheet.write_string(row, continues_at + offset, part)
+    elif isinstance(value, bool):
+        sheet.write_boolean(row, column, value)
+    elif value is not None:
+        sheet.write_number(row, column, _ExactFloat(value) if isinstance(value, float) else value)
+
+
+def _cells_needed(table: Table) -> list[int]:
+    """Return, for each column, the number of cells that its longest value needs."""
+    needed = [1] * len(table.columns)
+    for values in table.rows():
+        for column, value in enumerate(values):
+            if text := _as_text(value):
+                needed[column] = max(needed[column], len(_split(text)))
+    return needed
+
+
+def _as_text(value: object) -> str | None:
+    """Return the text to store for a value, or None if Excel has a type that holds it exactly."""
+    if isinstance(value, str):
+        return value
+    if isinstance(value, (list, dict)) or (isinstance(value, int) and abs(value) > _MAX_INTEGER):
+        return json_text(value)
+    return None
+
+
+def _split(text: str) -> list[str]:
+    """Split text into parts that each fit in a cell."""
+    if len(text) <= _MAX_CELL_LENGTH // 2:
+        return [text]
+    parts = []
+    while text:
+        # "ignore" leaves a character whose surrogate pair was cut in half for the next part.
+        part = text[:_MAX_CELL_LENGTH].encode("utf-16-le")[: 2 * _MAX_CELL_LENGTH].decode("utf-16-le", "ignore")
+        parts.append(part)
+        text = text[len(part) :]
+    return parts

@@ -1,1 +1,0 @@
-"""Prometheus metrics, which need the extra ``metrics``, and OpenTelemetry traces, which need ``traces``."""

@@ -1,0 +1,253 @@
+"""Who stops, who goes on next, and who must make room."""
+
+import pytest
+
+from tests.unit.scheduler.components.executor.tasks import ready
+from wsaios.kernel.policy import FairShare, Mlfq, Ordering
+from wsaios.kernel.states import State
+from wsaios.kernel.task import GRADES, HandlerSpec, LaneKind, LaneSpec, Shard, Task, effective
+from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.preemption import YIELD_TIMEOUT_US
+from wsaios.scheduler.components.executor.values import Span
+
+MLFQ = Mlfq(quanta_ms=(4.0, 8.0), boost_s=1.0)
+FENCE = 1
+BULK, DEFAULT, INTERACTIVE = range(len(GRADES))
+
+
+class Hall:
+    """An executor with one lane, in which calls sit and tasks wait."""
+
+    def __init__(self, slots: int, ordering: Ordering | None = None, kind: LaneKind = "async") -> None:
+        self.executor = Executor(ordering or Ordering())
+        self.executor.lane(LaneSpec("lane", slots, kind))
+        self.executor.handler(HandlerSpec("work", "lane", preemptible=True))
+        self.yields = self.executor.yields
+        self.shards: dict[tuple[int, str], Shard] = {}
+
+    def shard(self, grade: int, tenant: str = "default") -> Shard:
+        return self.shards.setdefault(
+            (grade, tenant), Shard(len(self.shards) + 1, "lane", tenant, "work", 0, "", grade=grade)
+        )
+
+    def sits(self, number: int, key: int, grade: int = DEFAULT, *, tenant: str = "default", at_us: int = 0) -> Task:
+        """A task that runs and may have to make room."""
+        task, shard = ready(number, key), self.shard(grade, tenant)
+        task.state, task.shard = State.RUNNING, shard.id
+        self.executor.slots.take("lane", shard, [(number, FENCE)], effective(None, None), at_us)
+        self.executor.preemption.add("lane", (number, FENCE), key)
+        return task
+
+    def rests(self, task: Task, now_us: int = 0, *, used_up: bool = False) -> None:
+        shard = next(shard for shard in self.shards.values() if shard.id == task.shard)
+        self.yields.suspend((task.id, task.fence), task, shard, now_us, used_up=used_up)
+
+    def waits(self, number: int, key: int, grade: int = DEFAULT, *, tenant: str = "default") -> ShardWindow:
+        task, shard = ready(number, key), self.shard(grade, tenant)
+        task.shard = shard.id
+        self.executor.offer(task, shard)
+        return self.executor.windows[shard.id]
+
+    def asked(self, now_us: int) -> list[int]:
+        """The numbers of those that are asked to make room now."""
+        self.executor.preemption.begin()
+        window = next(self.executor.preemption.waiting("lane", now_us), None)
+        if window is None:
+            return []
+        refs, _ = self.executor.preemption.victims("lane", window, 0, window.ready(10), now_us)
+        for ref in refs:
+            reservation = self.executor.slots.reservation(ref)
+            assert reservation is not None
+            assert reservation.turn is not None
+            reservation.turn.asked_us = now_us
+        return [number for number, _ in refs]
+
+
+def test_a_call_that_rests_has_no_slot_and_goes_on_from_its_place() -> None:
+    hall = Hall(1)
+    task = hall.sits(1, 10)
+    assert hall.executor.slots.free("lane") == 0
+
+    hall.rests(task)
+    assert hall.executor.slots.free("lane") == 1
+    hall.waits(2, 20)
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert (call.ref, call.place) == ((1, FENCE), (10, 1))
+    assert hall.yields.within("lane", Span((20, 2), None)) == Span((10, 1), None)
+
+    assert hall.yields.resume(call.ref, 5) is None
+    assert hall.executor.slots.free("lane") == 0
+    assert hall.yields.returns("lane") is None
+
+
+def test_it_waits_behind_what_is_better() -> None:
+    hall = Hall(1)
+    hall.rests(hall.sits(1, 10))
+    hall.waits(2, 5)
+    assert hall.yields.returns("lane") is None
+
+
+def test_who_used_up_its_time_sinks_and_has_more_of_it_there_and_who_was_asked_does_not() -> None:
+    hall = Hall(1, Ordering(MLFQ))
+    task = hall.sits(1, 10)
+    assert hall.yields.quantum_us() == 4000
+    hall.rests(task, 100)
+    assert hall.yields.resume((1, FENCE), 200) == 4000
+
+    hall.rests(task, 300, used_up=True)
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert call.key == 1_000_000 + 300
+    assert hall.yields.resume((1, FENCE), 400) == 8000
+    hall.rests(task, 500, used_up=True)
+    assert hall.yields.resume((1, FENCE), 600) == 8000
+
+
+def test_a_call_that_gets_another_place_has_it_also_while_it_rests() -> None:
+    hall = Hall(2, Ordering(MLFQ))
+    rests, runs = hall.sits(1, 10), hall.sits(2, 20)
+    hall.rests(rests, used_up=True)
+
+    hall.yields.renew((rests.id, rests.fence), 7)
+    hall.yields.renew((runs.id, runs.fence), 3)
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert call.place == (7, 1)
+    assert hall.yields.resume(call.ref, 0) == 4000
+    hall.rests(runs)
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert call.place == (3, 2)
+
+
+def test_of_tenants_that_share_the_one_that_had_the_least_goes_on_first() -> None:
+    hall = Hall(4, Ordering(MLFQ, FairShare()))
+    many, one = hall.sits(1, 10, tenant="many"), hall.sits(2, 20, tenant="one")
+    hall.rests(one, 1000)
+    hall.rests(many, 9000)
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert call.ref == (2, FENCE)
+    # As many tasks as one would start whose turn it is now: then it may be the other one's.
+    assert hall.yields.within("lane", Span(None, None)) == Span((20, 2), 1)
+
+    # What has not begun waits for its tenant's turn too, whatever its place.
+    hall.waits(3, 1, tenant="many")
+    assert hall.yields.returns("lane") == call
+    hall.yields.resume(call.ref, 9000)
+    hall.rests(one, 99_000)
+    assert hall.yields.returns("lane") is None
+
+
+def test_a_tenant_that_comes_later_has_no_credit_for_what_a_call_had_before() -> None:
+    hall = Hall(1, Ordering(MLFQ, FairShare()))
+    task = hall.sits(1, 10, tenant="many")
+    hall.rests(task, 50_000)
+    hall.yields.resume((1, FENCE), 50_000)
+    hall.waits(2, 20, tenant="new")
+    hall.rests(task, 50_000)
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert call.ref == (1, FENCE)
+
+
+def test_a_call_that_also_awaits_has_no_slot_until_both_are_over() -> None:
+    hall = Hall(1)
+    hall.rests(hall.sits(1, 10))
+    slots = hall.executor.slots
+    slots.set_released((1, FENCE), released=True, now_us=1)
+    hall.yields.resume((1, FENCE), 2)
+    assert slots.free("lane") == 1
+    slots.set_released((1, FENCE), released=False, now_us=3)
+    assert slots.free("lane") == 0
+
+
+def test_the_lowest_class_makes_room_and_of_it_the_one_that_began_last() -> None:
+    hall = Hall(4)
+    hall.sits(1, 50, BULK, at_us=1)
+    hall.sits(2, 50, BULK, at_us=2)
+    hall.sits(3, 50, DEFAULT, at_us=3)
+    hall.sits(4, 50, INTERACTIVE, at_us=4)
+    hall.waits(5, 10, INTERACTIVE)
+    assert hall.asked(0) == [2]
+    # One waits, and one is on its way.
+    assert hall.asked(1) == []
+    hall.waits(6, 11, INTERACTIVE)
+    hall.waits(7, 12, INTERACTIVE)
+    assert hall.asked(2) == [1, 3]
+
+
+def test_who_is_better_than_what_waits_or_has_no_slot_need_not_make_room() -> None:
+    hall = Hall(3)
+    hall.sits(1, 5, BULK)
+    hall.rests(hall.sits(2, 50, BULK))
+    hall.sits(3, 50, BULK)
+    hall.executor.slots.set_released((3, FENCE), released=True, now_us=0)
+    hall.executor.slots.limit("lane", 1, {})
+    hall.waits(4, 10, INTERACTIVE)
+    assert hall.asked(0) == []
+
+
+def test_nobody_makes_room_where_there_is_room() -> None:
+    hall = Hall(2)
+    hall.sits(1, 50, BULK)
+    hall.waits(2, 10, INTERACTIVE)
+    assert hall.asked(0) == []
+
+
+@pytest.mark.parametrize("kind", ["async", "process"])
+def test_a_coroutine_that_does_not_react_keeps_no_other_from_being_asked_and_a_process_ends(kind: LaneKind) -> None:
+    hall = Hall(2, kind=kind)
+    hall.sits(1, 50, BULK, at_us=1)
+    hall.sits(2, 50, BULK, at_us=2)
+    hall.waits(3, 10, INTERACTIVE)
+    assert hall.asked(1000) == [2]
+    assert hall.executor.preemption.next_us() == (1000 + YIELD_TIMEOUT_US if kind == "async" else None)
+
+    assert hall.asked(999 + YIELD_TIMEOUT_US) == []
+    assert hall.executor.preemption.next_us() == (1000 + YIELD_TIMEOUT_US if kind == "async" else None)
+    assert hall.asked(1000 + YIELD_TIMEOUT_US) == ([1] if kind == "async" else [])
+    # There is nobody else to ask.
+    assert hall.asked(1001 + YIELD_TIMEOUT_US) == []
+    assert hall.executor.preemption.next_us() is None
+
+
+def test_who_was_asked_and_stopped_may_be_asked_again() -> None:
+    hall = Hall(1)
+    task = hall.sits(1, 50, BULK)
+    hall.waits(2, 10, INTERACTIVE)
+    assert hall.asked(0) == [1]
+    hall.rests(task, 1)
+    hall.yields.resume((1, FENCE), 2)
+    assert hall.asked(3) == [1]
+
+
+def test_calls_that_are_over_are_forgotten() -> None:
+    hall = Hall(1)
+    for number in range(1, 1000):
+        hall.sits(number, 50, BULK)
+        hall.executor.slots.leave((number, FENCE), 1)
+    assert len(hall.executor.preemption.preemptible["lane"]) < 100
+    hall.waits(1000, 10, INTERACTIVE)
+    assert hall.asked(0) == []
+    assert not hall.executor.preemption.preemptible["lane"]
+
+
+def test_another_executor_takes_over_who_rests_and_who_may_be_asked() -> None:
+    before, after = Hall(2), Hall(2)
+    before.rests(before.sits(1, 50, BULK), 5)
+    before.sits(2, 60, BULK)
+    after.executor.slots.inherit(before.executor.slots)
+    after.yields.inherit(before.yields)
+    after.executor.preemption.inherit(before.executor.preemption)
+
+    assert after.executor.slots.free("lane") == 1
+    call = after.yields.returns("lane")
+    assert call is not None
+    assert call.place == (50, 1)
+    after.yields.resume(call.ref, 6)
+    after.waits(3, 55, INTERACTIVE)
+    # The other one is better than what waits.
+    assert after.asked(7) == [2]

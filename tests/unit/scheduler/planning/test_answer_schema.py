@@ -1,0 +1,38 @@
+"""Finding the JSON in a model's answer."""
+
+import pytest
+
+from wsaios.scheduler.planning.answer_schema import Mismatch, parse_answer
+
+SCHEMA = {"type": "object", "required": ["a"]}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        ' {"a": 1}\n',
+        '```json\n{"a": 1}\n```',
+        'Sure:\n```\n{"a": 1}\n```\nAnything else?',
+        '```json\n{"a": 1}',
+        'As in [1], the {answer} is {"a": 1}. Done {',
+        '<think>maybe {"a": 2}</think>\n{"a": 1}',
+    ],
+)
+def test_json_is_found_among_other_text(text):
+    assert parse_answer(text, SCHEMA, cut_off=False) == {"a": 1}
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["", '{"b": {"a": 1}}', '[{"a": 1}, {"a', '{b: {"a": 1}}', '{"a": NaN}', '<think>{"a": 1}', "[" * 100_000],
+    ids=range(7),
+)
+def test_a_part_of_something_else_is_not_the_answer(text):
+    with pytest.raises(Mismatch):
+        parse_answer(text, SCHEMA, cut_off=False)
+
+
+def test_an_answer_that_was_cut_off_counts_only_if_its_json_is_complete():
+    assert parse_answer('{"a": 1} and th', SCHEMA, cut_off=True) == {"a": 1}
+    with pytest.raises(Mismatch):
+        parse_answer("12", {"type": "integer"}, cut_off=True)
