@@ -25,11 +25,11 @@ from wsaios.kernel.states import state_by_name
 from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, Transition, Why
 from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.api.requests import A, Request, TimedWait
 from wsaios.scheduler.planning.calls import check_name
 from wsaios.sdk.definitions import Definition, plan_from
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
-from wsaios.sdk.locks import LEASE_S, HeldLock, LockHolder
 
 
 class Operations(ABC):

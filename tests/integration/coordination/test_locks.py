@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from wsaios import AsyncClient, Client, Scheduler
 from wsaios.kernel.errors import InvalidInput, LockLost
+from wsaios.scheduler.api import locks
 from wsaios.scheduler.api.requests import LockAct
-from wsaios.sdk import locks
 from wsaios.sdk.embedded.responder import SchedulerResponder
 
 LONG_S = 3600
@@ -77,6 +77,27 @@ async def test_an_error_in_the_block_passes_through_and_releases_the_lock():
             with pytest.raises(TimeoutError, match="mine"):
                 async with scheduler.lock("report", timeout_s=0):
                     raise TimeoutError("mine")
+
+
+async def test_confirm_renews_a_lease_and_raises_once_another_holder_has_the_lock():
+    sent = []
+
+    async def ask(request):
+        sent.append(request)
+        return await responder.ask(request)
+
+    async with Scheduler("sqlite:///:memory:") as scheduler:
+        responder, holder = SchedulerResponder(scheduler), locks.LockHolder(ask, "report", LONG_S, None)
+        await holder.acquire(0)
+        await holder.confirm()
+        assert [request.verb for request in sent] == ["acquire", "renew"]
+        await responder.ask(replace(sent[0], verb="release"))
+        async with scheduler.lock("report", timeout_s=0) as other:
+            with pytest.raises(LockLost, match="report"):
+                await holder.confirm()
+            await holder.release()
+            assert await responder.ask(LockAct("acquire", "report", "third", LONG_S)) == 0
+            assert other.token > holder.token
 
 
 @pytest.mark.parametrize("bad", [{"name": ""}, {"lease_s": 0}, {"timeout_s": -1}, {"tenant": 7}])

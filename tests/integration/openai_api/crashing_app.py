@@ -5,11 +5,11 @@ import signal
 from itertools import count
 
 from tests.integration.openai_api.batch_app import scheduler
-from wsaios.server.rest.openai_jobs import file_store, lease, runner
+from wsaios.server.rest.openai_jobs import file_store, runner
 
 __all__ = ["scheduler"]
 
-lease.LEASE_S, runner._SCAN_S = 3.0, 0.2  # noqa: SLF001  # a test setting
+runner._LEASE_S, runner._SCAN_S = 3.0, 0.2  # noqa: SLF001  # a test setting
 
 
 def crash_at(name, number):

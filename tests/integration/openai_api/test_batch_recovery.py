@@ -63,9 +63,9 @@ async def test_a_batch_survives_a_kill_at_every_step_and_its_results_survive_pru
             pass
 
     # Validating, with the rows staged, and then with the rows accepted but the job not updated.
-    with serving(tmp_path, CRASH_AT="Lease.confirm:1") as (_, client):
+    with serving(tmp_path, CRASH_AT="LockHolder.confirm:1") as (_, client):
         create(client, LINES)
-    with serving(tmp_path, CRASH_AT="Lease.confirm:2"):
+    with serving(tmp_path, CRASH_AT="LockHolder.confirm:2"):
         pass
     # Any line may have been running at that kill.
     (tmp_path / "calls.log").unlink(missing_ok=True)
@@ -75,7 +75,7 @@ async def test_a_batch_survives_a_kill_at_every_step_and_its_results_survive_pru
         server.kill()
     (tmp_path / "gate").touch()
     # Finalizing, with the files written but not published.
-    with serving(tmp_path, CRASH_AT="Lease.confirm:1"):
+    with serving(tmp_path, CRASH_AT="LockHolder.confirm:1"):
         pass
     await prune()
     with serving(tmp_path, SWEEP="1") as (server, client):

@@ -31,7 +31,11 @@ from tests.integration.openai_api.batch_helpers import (
     upload,
 )
 from tests.integration.service.helpers import ok, unique
-from tests.servers.wsaios_serve import Served
+from tests.servers.wsaios_serve import ADMIN_KEY, Served
+from wsaios import Client
+from wsaios.kernel.errors import Forbidden
+from wsaios.scheduler.api.locks import SERVER_TENANT
+from wsaios.server.access.identity import Role
 
 MONTH_S = 30 * 86_400
 GROWING = json.dumps(chat("b", x=[0])).encode().replace(b"[0]", b"[" + b"1e14," * 100_000 + b"0]")
@@ -322,6 +326,34 @@ def test_an_idempotency_key_creates_one_batch(client):
         ids = set(pool.map(lambda _: client.batches.create(**request).id, range(3)))
     assert [each.id for each in client.batches.list()] == list(ids)
     refused(409, client.batches.create, **request, metadata={"another": "request"})
+
+
+@pytest.mark.parametrize("role", [role.word for role in Role])
+@pytest.mark.parametrize("tenant", ["default", "acme"])
+def test_no_credential_can_take_a_lock_of_the_servers(server, tenant, role):
+    with Client(server.url, api_key=server.new_key(tenant, role)) as caller:
+        with pytest.raises(Forbidden), caller.lock("batch", tenant=SERVER_TENANT, timeout_s=0):
+            pass
+        if role != "viewer":
+            with caller.lock("batch", tenant=tenant, timeout_s=0) as own:
+                assert own.held
+    ok(server.http.post("/keys", json={"tenant": SERVER_TENANT, "role": role}), 422)
+
+
+def test_a_batch_waits_for_the_servers_lock_but_not_for_a_tenants_lock_of_the_same_name(server):
+    tenant = unique()
+    key = server.new_key(tenant, "submitter")
+    local, admin = Client(f"sqlite:///{server.folder}/wsaios.db"), Client(server.url, api_key=ADMIN_KEY)
+    with client_of(server, key) as client, local, admin:
+        batch, gate = blocked(server, client)
+        with admin.lock(batch.id), admin.lock(batch.id, tenant=tenant):
+            with local.lock(batch.id, tenant=SERVER_TENANT):
+                gate.touch()
+                poll(client, batch, lambda now: now.request_counts.completed == now.request_counts.total)
+                # A later batch runs to its end, so the first has had the time to be finalized.
+                assert poll(client, create(client, [chat("a")])).status == "completed"
+                assert client.batches.retrieve(batch.id).status == "in_progress"
+            assert poll(client, batch).status == "completed"
 
 
 async def test_the_async_client_runs_pages_and_deletes(server, key):

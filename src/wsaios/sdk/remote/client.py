@@ -27,12 +27,12 @@ from wsaios.kernel.views import UNOWNED, Why
 from wsaios.ledger.location import is_service
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, StateClient
+from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.planning.calls import TaskBuilder, check_name
 from wsaios.scheduler.service.timeouts import wait_with_timeout
 from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
-from wsaios.sdk.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.blocking import (
     Blocking,

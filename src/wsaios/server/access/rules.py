@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from wsaios.kernel.errors import Forbidden
 from wsaios.kernel.ids import encode
 from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.locks import SERVER_TENANT
 from wsaios.server.access import goals, settings, tasks, triggers, workflows
 from wsaios.server.access.caller import Caller, Kind
 from wsaios.server.access.identity import Role
@@ -54,6 +55,12 @@ async def _usage(caller: Caller, request: requests.GetUsage) -> Any:
     if request.batch:
         await caller.check_batch(request.batch)
     return await caller.forward(replace(request, tenant=caller.tenant_filter(request.tenant or "") or None))
+
+
+async def _lock(caller: Caller, request: requests.LockAct) -> Any:
+    if caller.tenant_filter(request.tenant) == SERVER_TENANT:
+        raise Forbidden(f"the locks of the tenant {SERVER_TENANT!r} are not available over the network")
+    return await of_tenant(caller, request)
 
 
 async def _refuse(_: Caller, request: Any) -> None:
@@ -135,7 +142,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchRelease: NEVER,
     requests.CallComponent: Rule(Role.ADMIN, only_global, _called),
     requests.StateHistory: Rule(Role.ADMIN, only_global),
-    requests.LockAct: Rule(Role.SUBMITTER, of_tenant),
+    requests.LockAct: Rule(Role.SUBMITTER, _lock),
     requests.GetRecords: NEVER,
     requests.ScanRecords: NEVER,
     requests.PutRecords: NEVER,

@@ -47,7 +47,7 @@ async def openai_create_batch(call: Call, body: BatchRequest) -> BatchObject:
     if not token:
         return await _create(call, body, "", "")
     digest = sha256(msgspec.json.encode(body, order="sorted")).hexdigest()
-    async with runner.lease(token).held():
+    async with runner.lock(token):
         earlier = await runner.jobs.created_with(token)
         if earlier is None:
             return await _create(call, body, token, digest)

@@ -132,7 +132,7 @@ class Job(msgspec.Struct):
 class Jobs:
     """The jobs of all tenants.
 
-    Only the holder of a job's lease changes it. A request to cancel is a record of its own, so any server can make one.
+    Only the holder of a job's lock changes it. A request to cancel is a record of its own, so any server can make one.
     """
 
     def __init__(self, responder: Responder) -> None:

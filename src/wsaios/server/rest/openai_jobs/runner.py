@@ -16,14 +16,15 @@ from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import MODEL, Batch, BatchState
 from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.locks import SERVER_TENANT, LockHolder
 from wsaios.scheduler.api.requests import Responder
 from wsaios.server.access.gate import Access
 from wsaios.server.rest.openai_jobs.file_store import KEPT_S, FileStore
 from wsaios.server.rest.openai_jobs.jobs import ENDED, BatchObject, Job, Jobs, LineError, LineErrors, Status
-from wsaios.server.rest.openai_jobs.lease import Lease
 from wsaios.server.rest.openai_jobs.outputs import Outputs, not_run, read_progress
 from wsaios.server.rest.openai_jobs.submission import batch_key, submit
 
+_LEASE_S: Final = 6.0
 _SCAN_S: Final = 5.0
 _RECHECK_S: Final = 30.0
 _MAX_RETRY_S: Final = 300.0
@@ -64,9 +65,18 @@ class BatchRunner:
             task = self._tasks[key] = asyncio.ensure_future(self._run(key, self._room))
             task.add_done_callback(lambda _: self._tasks.pop(key))
 
-    def lease(self, name: str) -> Lease:
-        """Return the lease on a name, not yet held."""
-        return Lease(self._responder, name)
+    @asynccontextmanager
+    async def lock(self, name: str) -> AsyncIterator[LockHolder]:
+        """Wait until no other server acts on a name, and hold its lock during the block.
+
+        The block is not cancelled if the lease ends, so that it never stops in the middle of a request. See `confirm`.
+        """
+        lock = LockHolder(self._responder.ask, name, _LEASE_S, SERVER_TENANT)
+        await lock.acquire(None)
+        try:
+            yield lock
+        finally:
+            await lock.release()
 
     async def view(self, job: Job) -> BatchObject:
         """Return a job's batch object, with the current progress."""
@@ -116,27 +126,27 @@ class BatchRunner:
             return False
         if seen.number and not await self._rows_ended(seen):
             return True
-        async with room, self.lease(seen.batch.id).held() as lease:
+        async with room, self.lock(seen.batch.id) as lock:
             job = await self.jobs.by_key(key)
             if job is not None and job.batch.status not in ENDED and job.number == seen.number:
-                await (self._finalize if job.number else self._validate)(job, lease)
+                await (self._finalize if job.number else self._validate)(job, lock)
         return True
 
-    async def _validate(self, job: Job, lease: Lease) -> None:
+    async def _validate(self, job: Job, lock: LockHolder) -> None:
         guard, batch = self._access.guard(job.creator), job.batch
         found = await guard.ask(requests.BatchFind(batch_key(job)))
         if found is not None and found.state == BatchState.STAGING:
             raise NotPossible("submit", batch.id, "still being submitted by another server")
         outcome: Batch | list[LineError] = found or []
         if found is None and await self.jobs.cancelling_at(job) is None:
-            outcome = await submit(job, guard, self.files, self.jobs, lease, self._line_bytes)
+            outcome = await submit(job, guard, self.files, self.jobs, lock, self._line_bytes)
         if isinstance(outcome, Batch):
             job.number, batch.model = outcome.id, outcome.handler.removeprefix(MODEL)
             batch.enter("in_progress", time.time())
         else:
             batch.errors = LineErrors(outcome) if outcome else None
             await self._end(job, "failed")
-        await lease.confirm()
+        await lock.confirm()
         await self.jobs.save(job)
 
     async def _rows_ended(self, job: Job) -> bool:
@@ -150,7 +160,7 @@ class BatchRunner:
             return True
         return False
 
-    async def _finalize(self, job: Job, lease: Lease) -> None:
+    async def _finalize(self, job: Job, lock: LockHolder) -> None:
         batch = job.batch
         view = await read_progress(self._responder, job)
         if batch.finalizing_at is None:
@@ -163,7 +173,7 @@ class BatchRunner:
             status = "expired" if late else "cancelled"
         published = await Outputs(self._responder, self.files, self.jobs, job, expired=status == "expired").write()
         await self._end(job, status)
-        await lease.confirm()
+        await lock.confirm()
         await self.jobs.save(job, published)
 
     async def _end(self, job: Job, status: Status) -> None:

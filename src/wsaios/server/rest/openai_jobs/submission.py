@@ -9,11 +9,11 @@ from typing import Final
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, QuotaExceeded, WsaiosError
 from wsaios.kernel.task import BULK_TO, MODEL, Batch
 from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.locks import LockHolder
 from wsaios.server.access.guard import Guard
 from wsaios.server.rest.openai_jobs.file_store import FileStore
 from wsaios.server.rest.openai_jobs.input_lines import InputLines
 from wsaios.server.rest.openai_jobs.jobs import Job, Jobs, LineError
-from wsaios.server.rest.openai_jobs.lease import Lease
 
 _ROW: Final = re.compile(r"row (\d+), ")
 
@@ -24,7 +24,7 @@ def batch_key(job: Job) -> str:
 
 
 async def submit(
-    job: Job, guard: Guard, files: FileStore, jobs: Jobs, lease: Lease, line_bytes: int
+    job: Job, guard: Guard, files: FileStore, jobs: Jobs, lock: LockHolder, line_bytes: int
 ) -> Batch | list[LineError]:
     """Validate the input and submit all its lines, or return why none was submitted."""
     gone = [LineError("file_not_found", "The input file was deleted or has expired.", "input_file_id")]
@@ -43,7 +43,7 @@ async def submit(
             return lines.errors
         await jobs.save_custom_ids(job, [line.custom_id for line in lines.lines])
         try:
-            return await _upload(job, guard, lines, lease)
+            return await _upload(job, guard, lines, lock)
         except (QuotaExceeded, Forbidden) as error:
             return [LineError("insufficient_quota", str(error))]
         except InvalidInput as error:
@@ -52,7 +52,7 @@ async def submit(
             return [LineError("invalid_request", f"'body' {error.reason}", "body", lines.lines[int(row[1]) - 1].number)]
 
 
-async def _upload(job: Job, guard: Guard, lines: InputLines, lease: Lease) -> Batch:
+async def _upload(job: Job, guard: Guard, lines: InputLines, lock: LockHolder) -> Batch:
     options: dict[str, object] = {
         "priority": min(BULK_TO, guard.max_priority),
         "deadline": job.deadline,
@@ -67,7 +67,7 @@ async def _upload(job: Job, guard: Guard, lines: InputLines, lease: Lease) -> Ba
     try:
         while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
             await guard.ask(requests.BatchRows(handle, chunk))
-        await lease.confirm()
+        await lock.confirm()
         return await guard.ask(requests.BatchSeal(handle))
     except BaseException:
         with suppress(WsaiosError):

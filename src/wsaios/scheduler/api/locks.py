@@ -15,6 +15,8 @@ from wsaios.scheduler.planning.calls import check_name, seconds
 from wsaios.scheduler.service.locks import MAX_LEASE_S, MIN_LEASE_S, LockVerb
 
 LEASE_S: Final = 30.0
+SERVER_TENANT: Final = "wsaios:server"
+"""The tenant of the servers' own locks. No credential can have this name, and access control refuses to act for it."""
 _RENEWALS_PER_LEASE: Final = 3
 _FIRST_PAUSE_S: Final = 0.01
 _PAUSE_S: Final = 0.25
@@ -74,6 +76,12 @@ class LockHolder(HeldLock):
                 await pause(min(left_s, pause_s * random.uniform(1, 1.5)))  # noqa: S311  # only spreads the waiters
                 pause_s = min(pause_s * 2, _PAUSE_S)
         self._renewing = asyncio.create_task(self._renew(), name="wsaios-lock")
+
+    async def confirm(self) -> None:
+        """Renew the lease now, or raise `LockLost` if it has ended. Call it before a change that must happen once."""
+        await self._extend("renew")
+        if not self.held:
+            raise LockLost(self.name)
 
     async def release(self) -> None:
         """Release the lock. If the scheduler cannot be reached, it ends with its lease."""
