@@ -12,7 +12,7 @@ from wsaios.config.convert import convert, key_path
 from wsaios.config.health import HealthConfig, with_health
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MAX_BATCH_SIZE
-from wsaios.scheduler.planning.answer_schema import check_schema
+from wsaios.scheduler.planning.json_schema import check_schema
 from wsaios.scheduler.planning.model_inputs import check_params
 
 OPENAI: Final = "openai"

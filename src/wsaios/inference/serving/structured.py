@@ -11,7 +11,7 @@ from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput
-from wsaios.scheduler.planning.answer_schema import Mismatch, parse_answer, with_correction
+from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer, with_correction
 
 _REMEMBERED_SCHEMAS: Final = 1000
 _BAD_PARAMETER: Final = (400, 422, 501)

@@ -9,7 +9,7 @@ import msgspec
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import ModelInput
-from wsaios.scheduler.planning.answer_schema import check_schema, with_instruction
+from wsaios.scheduler.planning.json_schema import check_schema, with_instruction
 
 _RESERVED: Final = ("model", "messages", "prompt", "input")
 _GENERATION_ARGUMENTS: Final = ("prompt", "messages", "system", "params", "schema")

@@ -2,15 +2,15 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice
-from typing import Any, Final, NamedTuple, NoReturn
+from typing import Any, Final, NamedTuple
 
 import jsonschema_rs
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput, InvalidValues
+from wsaios.scheduler.planning.json_schema import compile_schema, shortened
 
 MAX_VIOLATIONS: Final = 100
-_MAX_MESSAGE_CHARS: Final = 300
 Location = tuple[str | int, ...]
 
 
@@ -36,8 +36,8 @@ class Schema:
     def __init__(self, schema: Mapping[str, Any], field: str = "schema") -> None:
         """Raise InvalidInput, naming `field`, unless `schema` is a valid JSON Schema."""
         try:
-            self._validator = jsonschema_rs.validator_for(dict(schema), retriever=_refuse_reference)
-        except (ValueError, jsonschema_rs.ReferencingError) as error:
+            self._validator = compile_schema(schema, "it refers to {uri}; put that schema under $defs")
+        except ValueError as error:
             raise InvalidInput(field, f"is not a valid JSON Schema: {str(error).splitlines()[0]}") from error
 
     def violations(self, value: Any, at: Location = ()) -> Iterator[Violation]:
@@ -60,7 +60,7 @@ def _violations(errors: Iterable[jsonschema_rs.ValidationError], at: Location) -
             # An optional value: say what is wrong inside it, rather than that it fits no alternative.
             yield from _violations(branches[0], at)
         else:
-            yield Violation(location, _shortened(error.message))
+            yield Violation(location, shortened(error.message, " … "))
 
 
 def _wants_null(errors: list[jsonschema_rs.ValidationError]) -> bool:
@@ -118,14 +118,3 @@ def refuse(violations: Iterable[Violation]) -> None:
 
 def _pointer(location: Location) -> str:
     return "".join("/" + str(part).replace("~", "~0").replace("/", "~1") for part in location)
-
-
-def _shortened(message: str) -> str:
-    """Cut the middle out of a long message, which begins with the value and ends with what is wrong."""
-    half = _MAX_MESSAGE_CHARS // 2
-    return message if len(message) <= _MAX_MESSAGE_CHARS else f"{message[:half]} … {message[-half:]}"
-
-
-def _refuse_reference(address: str) -> NoReturn:
-    message = f"it refers to {address}; put that schema under $defs"
-    raise ValueError(message)

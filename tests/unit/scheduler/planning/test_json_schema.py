@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios.scheduler.planning.answer_schema import Mismatch, parse_answer
+from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer
 
 SCHEMA = {"type": "object", "required": ["a"]}
 

@@ -1,8 +1,8 @@
-"""The JSON Schema of a model's answer: how to ask for it, and how to find and validate the JSON in a text."""
+"""Compile JSON Schemas, ask a model for an answer that fits one, and find that answer in a text."""
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from itertools import islice
@@ -23,6 +23,34 @@ _ERROR_CHARS: Final = 300
 
 class Mismatch(Exception):
     """A text holds no JSON value that fits the schema. The message can be shown to the model."""
+
+
+def compile_schema(schema: Mapping[str, Any], refusal: str = "$ref can refer only to a part of the same schema") -> Any:
+    """Return a validator. A reference to another document fails with `refusal`, which may have `{uri}`.
+
+    Raises:
+        ValueError: the schema is invalid, or has such a reference.
+        MissingExtra: jsonschema-rs is not installed.
+    """
+    try:
+        from jsonschema_rs import ReferencingError, validator_for  # noqa: PLC0415  # an optional dependency
+    except ImportError as error:
+        raise MissingExtra("jsonschema-rs, which validates structured output,", "schema") from error
+
+    def refuse(uri: str) -> NoReturn:
+        # A schema may come over the network, so it must not make the scheduler read a file or a URL.
+        raise ValueError(refusal.format(uri=uri))
+
+    try:
+        return validator_for(dict(schema), retriever=refuse)
+    except ReferencingError as error:
+        raise ValueError(str(error)) from error
+
+
+def shortened(message: str, gap: str = "…") -> str:
+    """Cut the middle out of a long message, which begins with the value and ends with what is wrong."""
+    half = _ERROR_CHARS // 2
+    return message if len(message) <= _ERROR_CHARS else f"{message[:half]}{gap}{message[-half:]}"
 
 
 def check_schema(field: str, schema: object) -> dict[str, Any]:
@@ -98,16 +126,7 @@ def _values(text: str) -> Iterator[Any]:
 
 @lru_cache(maxsize=64)
 def _validator(schema: bytes) -> Any:
-    try:
-        from jsonschema_rs import validator_for  # noqa: PLC0415  # an optional dependency
-    except ImportError as error:
-        raise MissingExtra("jsonschema-rs, which validates structured output,", "schema") from error
-    return validator_for(msgspec.json.decode(schema), retriever=_refuse_reference)
-
-
-def _refuse_reference(_uri: str) -> NoReturn:
-    # A task's schema may come over the network, so it must not make the scheduler read a file or a URL.
-    raise ValueError("$ref can refer only to a part of the same schema")
+    return compile_schema(msgspec.json.decode(schema))
 
 
 def _describe(error: Any) -> str:
@@ -116,6 +135,4 @@ def _describe(error: Any) -> str:
 
 
 def _first_line(error: Exception) -> str:
-    line = str(error).partition("\n")[0]
-    # The reason follows the value, which may be long.
-    return line if len(line) <= _ERROR_CHARS else f"{line[: _ERROR_CHARS // 2]}…{line[-_ERROR_CHARS // 2 :]}"
+    return shortened(str(error).partition("\n")[0])
