@@ -1,12 +1,12 @@
 """The ``[access]`` table: JWTs, SPIFFE IDs, the request limit and the tenants' quotas."""
 
 import re
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 from urllib.parse import urlsplit
 
 import msgspec
 
-from wsaios.config.convert import check_table, convert, key_path
+from wsaios.config.convert import check_table, check_variable, convert, key_path
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, MAX_AMOUNT, TASKS, Limit, Rate
 from wsaios.kernel.task import PRIORITY_MAX, PRIORITY_MIN, TENANT_NAME
@@ -16,7 +16,6 @@ _Name = Annotated[str, msgspec.Meta(min_length=1)]
 _Count = Annotated[int, msgspec.Meta(ge=0)]
 _Amount = Annotated[float, msgspec.Meta(ge=1e-6, le=MAX_AMOUNT)]
 _ALGORITHMS: Final = (*(kind + bits for kind in ("HS", "RS", "PS", "ES") for bits in ("256", "384", "512")), "EdDSA")
-_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 SPIFFE_ID: Final = re.compile(r"spiffe://[a-z0-9._-]+(/(?!\.\.?(/|$))[A-Za-z0-9._-]+)*")
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
@@ -97,17 +96,16 @@ def access_config(path: str, table: object) -> AccessConfig:
     Raises:
         InvalidInput: its `field` is the path of the offending key, starting with `path`.
     """
-    given: dict[str, Any] = dict(check_table(path, table))
-    if "jwt" in given:
-        given["jwt"] = _jwt(key_path(path, "jwt"), given["jwt"])
-    at = key_path(path, "quotas")
-    quotas = check_table(at, given.get("quotas", {}))
-    given["quotas"] = {tenant: _quota(key_path(at, tenant), tenant, each) for tenant, each in quotas.items()}
-    at = key_path(path, "spiffe")
-    workloads = check_table(at, given.get("spiffe", {}))
-    given["spiffe"] = {name: _workload(key_path(at, name), name, each) for name, each in workloads.items()}
-    config = convert(path, given, AccessConfig)
-    _check_variable(key_path(path, "redis_url_env"), config.redis_url_env)
+    given, quotas, spiffe = check_table(path, table), key_path(path, "quotas"), key_path(path, "spiffe")
+    for tenant in check_table(quotas, given.get("quotas", {})):
+        if tenant != EACH and not re.fullmatch(TENANT_NAME, tenant):
+            raise InvalidInput(key_path(quotas, tenant), 'must be the name of a tenant, or "*" for each tenant')
+    for name in check_table(spiffe, given.get("spiffe", {})):
+        if not SPIFFE_ID.fullmatch(name.removesuffix("/*")):
+            reason = "must be a SPIFFE ID such as spiffe://example.org/web, which may end with /*"
+            raise InvalidInput(key_path(spiffe, name), reason)
+    config = convert(path, given, AccessConfig, jwt=_jwt, quotas=_quota, spiffe=_workload)
+    check_variable(key_path(path, "redis_url_env"), config.redis_url_env)
     if config.request_limit is not None:
         request_rate(key_path(path, "request_limit"), config.request_limit)
     default = config.quotas.get(EACH, Quota())
@@ -128,18 +126,14 @@ def _over(quota: Quota, default: Quota) -> Quota:
     return msgspec.structs.replace(default, **own)
 
 
-def _quota(path: str, tenant: str, table: object) -> Quota:
-    if tenant != EACH and not re.fullmatch(TENANT_NAME, tenant):
-        raise InvalidInput(path, 'must be the name of a tenant, or "*" for each tenant')
+def _quota(path: str, table: object) -> Quota:
     quota = convert(path, table, Quota)
     if quota.request_limit is not None:
         request_rate(key_path(path, "request_limit"), quota.request_limit)
     return quota
 
 
-def _workload(path: str, name: str, table: object) -> Workload:
-    if not SPIFFE_ID.fullmatch(name.removesuffix("/*")):
-        raise InvalidInput(path, "must be a SPIFFE ID such as spiffe://example.org/web, which may end with /*")
+def _workload(path: str, table: object) -> Workload:
     workload = convert(path, table, Workload)
     if not re.fullmatch(TENANT_NAME, workload.tenant):
         raise InvalidInput(key_path(path, "tenant"), "must be the name of a tenant")
@@ -153,7 +147,7 @@ def _jwt(path: str, table: object) -> JwtConfig:
     needed, other = ("secret_env", "jwks_url") if config.algorithm.startswith("HS") else ("jwks_url", "secret_env")
     if getattr(config, needed) is None or getattr(config, other) is not None:
         raise InvalidInput(path, f"the algorithm {config.algorithm} needs {needed}, and no {other}")
-    _check_variable(key_path(path, "secret_env"), config.secret_env)
+    check_variable(key_path(path, "secret_env"), config.secret_env)
     if config.jwks_url is not None and not _is_secure(config.jwks_url):
         raise InvalidInput(key_path(path, "jwks_url"), "must be an https URL, or an http URL on this machine")
     return config
@@ -167,8 +161,3 @@ def _is_secure(url: str) -> bool:
     return bool(parts.hostname) and (
         parts.scheme == "https" or (parts.scheme == "http" and parts.hostname in _LOOPBACK)
     )
-
-
-def _check_variable(field: str, name: str | None) -> None:
-    if name is not None and not _VARIABLE.fullmatch(name):
-        raise InvalidInput(field, "must be the name of an environment variable, not its value")

@@ -1,19 +1,19 @@
 """The ``[alerts]`` table: thresholds, the webhook, scaling and degraded mode."""
 
 import re
-from typing import Annotated, Any, Final
+from functools import partial
+from typing import Annotated, Final
 
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.config.convert import check_table, convert, key_path
+from wsaios.config.convert import check_table, check_variable, convert, key_path
 from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.planning.callbacks import address
 
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=86_400)]
 _Threshold = Annotated[float, msgspec.Meta(ge=0, le=1e15)]
 _Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z")]
-_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _FUNCTION: Final = re.compile(r"[\w.]+:[\w.]+")
 RULES: Final = ("queue_length", "utilization", "latency")
 """The names of the built-in alerts. Each is a field of `AlertsConfig`."""
@@ -111,22 +111,11 @@ class AlertsConfig(msgspec.Struct, frozen=True):
 
 def alerts_config(path: str, section: object) -> AlertsConfig:
     """Validate the ``alerts`` section. Raises `InvalidInput` with the path of the offending key."""
-    given: dict[str, Any] = dict(check_table(path, section, AlertsConfig.__struct_fields__))
-    tables: dict[str, Any] = {
-        name: _rule(f"{path}.{name}", name, given.pop(name), getattr(AlertsConfig(), name))
-        for name in RULES
-        if name in given
-    }
-    if "webhook" in given:
-        tables["webhook"] = _webhook(f"{path}.webhook", given.pop("webhook"))
-    if "degrade" in given:
-        tables["degrade"] = _degrade(f"{path}.degrade", given.pop("degrade"))
-    lanes = check_table(f"{path}.scale", given.pop("scale", {}))
-    tables["scale"] = {lane: _scale(key_path(f"{path}.scale", lane), table) for lane, table in lanes.items()}
-    return replace(convert(path, given, AlertsConfig), **tables)
+    rules = {name: partial(_rule, name, getattr(AlertsConfig(), name)) for name in RULES}
+    return convert(path, section, AlertsConfig, webhook=_webhook, scale=_scale, degrade=_degrade, **rules)
 
 
-def _rule(path: str, name: str, table: object, default: Rule) -> Rule:
+def _rule(name: str, default: Rule, path: str, table: object) -> Rule:
     given = dict(check_table(path, table, Rule.__struct_fields__))
     lanes = check_table(f"{path}.lanes", given.pop("lanes", {}))
     rule = convert(path, msgspec.structs.asdict(default) | given, Rule)
@@ -135,15 +124,14 @@ def _rule(path: str, name: str, table: object, default: Rule) -> Rule:
     places = {lane: key_path(f"{path}.lanes", lane) for lane in lanes}
     keys = [key for key in Rule.__struct_fields__ if key != "lanes"]
     return replace(
-        rule, lanes={lane: _rule(at, name, check_table(at, lanes[lane], keys), rule) for lane, at in places.items()}
+        rule, lanes={lane: _rule(name, rule, at, check_table(at, lanes[lane], keys)) for lane, at in places.items()}
     )
 
 
 def _webhook(path: str, table: object) -> WebhookConfig:
     webhook = convert(path, table, WebhookConfig)
     address(f"{path}.url", webhook.url)
-    if not _VARIABLE.fullmatch(webhook.secret_env) or webhook.secret_env.startswith("whsec_"):
-        raise InvalidInput(f"{path}.secret_env", "must be the name of an environment variable, not the secret")
+    check_variable(f"{path}.secret_env", webhook.secret_env, "the secret", ("whsec_",))
     return webhook
 
 

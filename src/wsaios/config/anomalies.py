@@ -1,11 +1,11 @@
 """The ``[anomalies]`` table: alerts about what is unusual, rather than above a fixed threshold."""
 
 from importlib.util import find_spec
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
 import msgspec
 
-from wsaios.config.convert import check_table, convert
+from wsaios.config.convert import convert
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e8)]
@@ -89,19 +89,9 @@ class AnomaliesConfig(msgspec.Struct, frozen=True):
     forecast: ForecastConfig = ForecastConfig()
 
 
-_TABLES: Final[dict[str, type[Detector]]] = {
-    "overdue": OverdueConfig,
-    "failures": FailuresConfig,
-    "resources": ResourcesConfig,
-    "forecast": ForecastConfig,
-}
-
-
 def anomalies_config(path: str, section: object) -> AnomaliesConfig:
     """Validate the ``anomalies`` section. Raises `InvalidInput` with the path of the offending key."""
-    given: dict[str, Any] = dict(check_table(path, section))
-    tables = {name: convert(f"{path}.{name}", given.pop(name, {}), kind) for name, kind in _TABLES.items()}
-    config = msgspec.structs.replace(convert(path, given, AnomaliesConfig), **tables)
+    config = convert(path, section, AnomaliesConfig)
     if config.enabled and config.forecast.enabled and config.forecast.model == "lstm":
         try:
             require_torch()

@@ -4,16 +4,15 @@ An address may hold a password, so no error repeats it.
 """
 
 import os
-import re
 from typing import Final
 from urllib.parse import urlsplit
 
+from wsaios.config.convert import check_variable
 from wsaios.kernel.errors import InvalidInput
 
 REDIS: Final = ("redis", "rediss")
 AMQP: Final = ("amqp", "amqps")
 BROKERS: Final = REDIS + AMQP
-_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 def check_address(path: str, url: str, variable: str | None, schemes: tuple[str, ...] = BROKERS) -> None:
@@ -22,8 +21,7 @@ def check_address(path: str, url: str, variable: str | None, schemes: tuple[str,
         _check(path, url, schemes)
     elif url:
         raise InvalidInput(path, f"give either this key or {path.rpartition('.')[2]}_env")
-    elif not _VARIABLE.fullmatch(variable):
-        raise InvalidInput(f"{path}_env", "must be the name of an environment variable, not the address")
+    check_variable(f"{path}_env", variable, "the address")
 
 
 def address_of(path: str, url: str, variable: str | None, schemes: tuple[str, ...] = BROKERS) -> str:

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from wsaios.config.convert import convert
-from wsaios.config.health import HealthConfig, with_health
+from wsaios.config.health import HealthConfig, health_config
 from wsaios.kernel.errors import InvalidInput
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_.-]{1,100}")
@@ -31,7 +31,7 @@ class ClusterConfig(msgspec.Struct, frozen=True):
 
 def cluster_config(path: str, section: object) -> ClusterConfig:
     """Validate the ``cluster`` section. Raises `InvalidInput` with the path of the offending key."""
-    config = convert(path, with_health(path, section), ClusterConfig)
+    config = convert(path, section, ClusterConfig, health=health_config)
     if not _NAME.fullmatch(config.name):
         raise InvalidInput(f"{path}.name", "must have 1 to 100 letters, digits, dots, hyphens or underscores")
     return msgspec.structs.replace(config, etcd=tuple(check_url(f"{path}.etcd", url) for url in config.etcd))

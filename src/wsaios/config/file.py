@@ -1,7 +1,7 @@
 """Read ``wsaios.toml``."""
 
 import tomllib
-from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,12 +12,12 @@ from wsaios.config.alerts import AlertsConfig, alerts_config
 from wsaios.config.anomalies import AnomaliesConfig, anomalies_config
 from wsaios.config.celery_apps import CeleryApp, celery_config, with_app_lanes
 from wsaios.config.cluster import ClusterConfig, cluster_config
-from wsaios.config.convert import check_table, convert, key_path
+from wsaios.config.convert import Parser, check_table, convert, key_path
 from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
 from wsaios.config.mqtt import MqttConfig, mqtt_config
-from wsaios.config.plugins import PluginsConfig, plugins_config
+from wsaios.config.plugins import PluginsConfig
 from wsaios.config.scheduling import PolicyConfig, limits_config, policy_config, rules_config
 from wsaios.config.traces import TracesConfig, traces_config
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -107,26 +107,22 @@ def _models(path: str, section: object) -> dict[str, ModelConfig]:
     }
 
 
-def _model_pool(path: str, section: object) -> PoolConfig:
-    return convert(path, section, PoolConfig)
-
-
 def _prices(path: str, section: object) -> dict[str, Price]:
     return {name: convert(key_path(path, name), table, Price) for name, table in check_table(path, section).items()}
 
 
-_SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
+_SECTIONS: Final[dict[str, Parser]] = {
     "limits": limits_config,
     "policy": policy_config,
     "rules": rules_config,
     "models": _models,
     "access": access_config,
-    "model_pool": _model_pool,
+    "model_pool": partial(convert, kind=PoolConfig),
     "prices": _prices,
     "lanes": lanes_config,
     "celery": celery_config,
     "cluster": cluster_config,
-    "plugins": plugins_config,
+    "plugins": partial(convert, kind=PluginsConfig),
     "traces": traces_config,
     "alerts": alerts_config,
     "anomalies": anomalies_config,

@@ -5,7 +5,7 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
-from wsaios.config.convert import check_table, convert, key_path
+from wsaios.config.convert import check_table, convert
 from wsaios.kernel.errors import InvalidInput
 
 _TCP_DEFAULTS: Final = {"interval_s": 3.0, "timeout_ms": 1000, "failures": 2}
@@ -27,13 +27,10 @@ class HealthConfig(msgspec.Struct, frozen=True):
     path: str | None = None
 
 
-def with_health(path: str, table: object) -> dict[str, object]:
-    """Return a table with its ``health`` key validated. Raises `InvalidInput` with the path of the offending key."""
-    found, place = dict(check_table(path, table)), key_path(path, "health")
-    if found.get("health") is not None:
-        given = check_table(place, found["health"])
-        health = convert(place, {**_TCP_DEFAULTS, **given} if given.get("check") == "tcp" else given, HealthConfig)
-        if health.path is not None and (health.check != "http" or not _PATH.fullmatch(health.path)):
-            raise InvalidInput(f"{place}.path", 'needs check = "http", and must be a path such as /health')
-        found["health"] = health
-    return found
+def health_config(path: str, table: object) -> HealthConfig:
+    """Validate a ``health`` table. Raises `InvalidInput` with the path of the offending key."""
+    given = check_table(path, table)
+    health = convert(path, {**_TCP_DEFAULTS, **given} if given.get("check") == "tcp" else given, HealthConfig)
+    if health.path is not None and (health.check != "http" or not _PATH.fullmatch(health.path)):
+        raise InvalidInput(f"{path}.path", 'needs check = "http", and must be a path such as /health')
+    return health

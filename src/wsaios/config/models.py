@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from wsaios.config.convert import convert, key_path
-from wsaios.config.health import HealthConfig, with_health
+from wsaios.config.convert import check_table, check_variable, convert, key_path
+from wsaios.config.health import HealthConfig, health_config
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MAX_BATCH_SIZE
 from wsaios.scheduler.planning.json_schema import check_schema
@@ -23,7 +23,6 @@ Api = Literal["chat", "completions", "embeddings"]
 _Name = Annotated[str, msgspec.Meta(min_length=1)]
 _PerMillion = Annotated[float, msgspec.Meta(ge=0, le=1e6)]
 _Mib = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
-_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _CLASS: Final = re.compile(r"[\w.]+:[\w.]+")
 _OWN_CLASS: Final = "MODULE:CLASS"
 _ONLY_FOR: Final = {
@@ -122,15 +121,10 @@ def model_config(path: str, table: object) -> ModelConfig:
     Raises:
         InvalidInput: its `field` is the path of the offending key, starting with `path`.
     """
-    given = with_health(path, table)
-    if isinstance(endpoints := given.get("endpoints"), list | tuple):
-        at = key_path(path, "endpoints")
-        given["endpoints"] = [_endpoint(f"{at}[{index}]", each) for index, each in enumerate(endpoints)]
+    given = check_table(path, table)
     if given.get("api") not in (None, *get_args(Api)):
         raise InvalidInput(key_path(path, "api"), f"must be one of {', '.join(get_args(Api))}")
-    if given.get("price") is not None:
-        given["price"] = convert(key_path(path, "price"), given["price"], Price)
-    config = convert(path, given, ModelConfig)
+    config = convert(path, given, ModelConfig, health=health_config, endpoints=_endpoint)
     _check_backend(path, config, given)
     _check_server(path, config)
     if config.endpoints and config.base_url is not None:
@@ -182,8 +176,7 @@ def _check_schema(path: str, config: ModelConfig) -> None:
 def _check_server(path: str, config: ModelConfig | EndpointConfig) -> None:
     if config.base_url is not None:
         check_base_url(key_path(path, "base_url"), config.base_url)
-    if config.api_key_env is not None and not _VARIABLE.fullmatch(config.api_key_env):
-        raise InvalidInput(key_path(path, "api_key_env"), "must be the name of an environment variable, not the key")
+    check_variable(key_path(path, "api_key_env"), config.api_key_env, "the key")
 
 
 def _check_backend(path: str, config: ModelConfig, given: Mapping[str, object]) -> None:

@@ -6,13 +6,12 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from wsaios.config.convert import convert
+from wsaios.config.convert import check_variable, convert
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import DEFAULT_TENANT, TENANT_NAME
 
 _PORTS: Final = {"mqtt": 1883, "mqtts": 8883}
 _PREFIX: Final = re.compile(r"[\w.:@-]{1,64}(/[\w.:@-]{1,64}){0,7}")
-_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 class MqttConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,8 +62,7 @@ def mqtt_config(path: str, section: object) -> MqttConfig:
     if not re.fullmatch(TENANT_NAME, config.tenant):
         raise InvalidInput(f"{path}.tenant", "must be 1 to 64 letters, digits or the characters _ . @ -")
     for key in ("username_env", "password_env"):
-        if (variable := getattr(config, key)) is not None and not _VARIABLE.fullmatch(variable):
-            raise InvalidInput(f"{path}.{key}", "must be the name of an environment variable, not its value")
+        check_variable(f"{path}.{key}", getattr(config, key))
     for key in ("ca_file", "cert_file"):
         if getattr(config, key) is not None and not config.secure:
             raise InvalidInput(f"{path}.{key}", "needs a broker address that starts with mqtts://")

@@ -4,8 +4,6 @@ from typing import Annotated
 
 import msgspec
 
-from wsaios.config.convert import convert
-
 
 class PluginsConfig(msgspec.Struct, frozen=True):
     """The enabled plugins.
@@ -21,8 +19,3 @@ class PluginsConfig(msgspec.Struct, frozen=True):
     installed: tuple[str, ...] = ()
     queue_size: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1000
     stop_s: Annotated[float, msgspec.Meta(ge=0, le=3600)] = 5.0
-
-
-def plugins_config(path: str, section: object) -> PluginsConfig:
-    """Validate the ``plugins`` section. Raises `InvalidInput` with the path of the offending key."""
-    return convert(path, section, PluginsConfig)
