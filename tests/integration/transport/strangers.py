@@ -8,13 +8,15 @@ from typing import Any, Self
 
 import msgspec
 
-from wsaios import __version__
+from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION
 from wsaios.scheduler.api.messages import PROTOCOL, Hello
 from wsaios.sdk.transport.unix.address import identity
 from wsaios.sdk.transport.unix.frames import FrameReader, framed
 
 
-def hello(ledger: Path, *, protocol: int = PROTOCOL, version: str = __version__, session: str = "stranger") -> Hello:
+def hello(
+    ledger: Path, *, protocol: int = PROTOCOL, version: str = HANDSHAKE_VERSION, session: str = "stranger"
+) -> Hello:
     return Hello(protocol, version, identity(ledger), session)
 
 

@@ -14,6 +14,7 @@ from tests.integration.transport.owners import Owner
 from tests.integration.transport.strangers import Stranger, hello
 from wsaios import AsyncClient, Client, Scheduler
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
+from wsaios.kernel.version import __version__
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Hello, Welcome
 from wsaios.scheduler.api.requests import A, AnyRequest, Request
@@ -169,7 +170,7 @@ def test_another_version_is_refused_with_both_named(place: Path, served: Client,
         kind, (name, (message,), _) = stranger.hear()
         assert stranger.hear() is None
     assert (kind, name) == (REFUSED, "WrongVersion")
-    assert "wsaios 0.1.0" in message
+    assert f"the scheduler runs wsaios {__version__}," in message
     assert f"this client is wsaios {version}" in message
 
 
@@ -186,8 +187,8 @@ async def pretend(place: Path, answer: object) -> asyncio.Server:
 
 
 async def test_a_client_refuses_an_owner_of_another_version(ledger: Path, client: AsyncClient) -> None:
-    server = await pretend(ledger, [WELCOME, 1, "0.7.3"])
-    with pytest.raises(WrongVersion, match=r"the scheduler runs wsaios 0\.7\.3, this client is wsaios 0\.1\.0"):
+    server = await pretend(ledger, [WELCOME, 1, "0.1.0+0.7.3"])
+    with pytest.raises(WrongVersion, match=f"the scheduler runs wsaios 0.7.3, this client is wsaios {__version__};"):
         await client.submit("echo", {})
     server.close()
 

@@ -21,7 +21,7 @@ from wsaios.kernel.errors import (
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.version import __version__
 from wsaios.scheduler.api import http_frames, requests
-from wsaios.scheduler.api.compatibility import is_compatible
+from wsaios.scheduler.api.compatibility import is_compatible, package_version
 from wsaios.scheduler.api.errors import encode_error
 from wsaios.scheduler.api.http_frames import IDLE_S, MEDIA_TYPE, framed, frames_in
 from wsaios.scheduler.api.messages import Closing, Done, Failed
@@ -53,7 +53,7 @@ def _error_response(error: Exception) -> Response:
 
 
 routes: Final = Routes("client", prefix="", render_error=_error_response)
-"""Not part of the OpenAPI document: the format is private to a release series."""
+"""Not part of the OpenAPI document: the format is private to WSAIOS's own clients."""
 
 
 @routes.add("POST", http_frames.PATH, Role.VIEWER)
@@ -61,7 +61,7 @@ async def answer_client(call: Call) -> Response:
     """Answer one request. The guard requires the role that this request needs."""
     protocol, _, version = call.request.headers.get(http_frames.VERSION_HEADER, "").partition(" ")
     if not (protocol.isdecimal() and is_compatible(int(protocol[:9]), version)):
-        raise WrongVersion(__version__, version[:40] or "of an unknown version")
+        raise WrongVersion(__version__, package_version(version)[:40] or "of an unknown version")
     # Only a caller who may submit a batch needs a large body.
     limit_bytes = http_frames.MAX_BODY_BYTES if call.identity.role >= Role.SUBMITTER else bodies.LARGE_BODY_BYTES
     with tempfile.SpooledTemporaryFile(bodies.BODY_BYTES) as body:

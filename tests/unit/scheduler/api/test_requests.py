@@ -10,9 +10,8 @@ from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.task import Batch
-from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Transition
-from wsaios.scheduler.api.compatibility import is_compatible
+from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION, is_compatible
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Drop, FromClient, RequestFrame, answer_type, encode_request
 from wsaios.scheduler.api.requests import (
@@ -84,12 +83,11 @@ def test_only_a_replay_must_not_be_asked_twice() -> None:
     assert not ActOn("replay", Scope("all"), "").may_resend()
 
 
-def test_one_series_of_versions_understands_itself() -> None:
-    major, minor, *_ = __version__.split(".")
-    assert is_compatible(PROTOCOL, __version__)
-    assert is_compatible(PROTOCOL, f"{major}.{minor}.99")
-    assert not is_compatible(PROTOCOL, f"{major}.{int(minor) + 1}.0")
-    assert not is_compatible(PROTOCOL + 1, __version__)
+def test_compatibility_depends_on_the_protocol_and_not_on_the_package_version() -> None:
+    assert is_compatible(PROTOCOL, HANDSHAKE_VERSION)
+    assert is_compatible(PROTOCOL, "0.1.0+9.9.9")
+    assert not is_compatible(PROTOCOL, "0.10.0")
+    assert not is_compatible(PROTOCOL + 1, HANDSHAKE_VERSION)
     assert not is_compatible(PROTOCOL, "")
 
 

@@ -15,8 +15,8 @@ from wsaios.kernel.errors import (
     NotRunning,
     WsaiosError,
 )
-from wsaios.kernel.version import __version__
 from wsaios.ledger.location import locate
+from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Hello
 from wsaios.scheduler.api.requests import A, Flush, FollowEnd, FollowNext, FollowOpen, Ranges, Request
@@ -198,7 +198,7 @@ class SocketClient:
         socket_path = socket_of(self._path)
         if socket_path is None:
             return None
-        hello = Hello(PROTOCOL, __version__, identity(self._path), self.session)
+        hello = Hello(PROTOCOL, HANDSHAKE_VERSION, identity(self._path), self.session)
         try:
             return await Connection.open(socket_path, hello, self.name)
         except PermissionError as error:

@@ -12,7 +12,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, WrongVersion
 from wsaios.kernel.version import __version__
-from wsaios.scheduler.api.compatibility import is_compatible
+from wsaios.scheduler.api.compatibility import is_compatible, package_version
 from wsaios.scheduler.api.errors import decode_error
 from wsaios.scheduler.api.messages import (
     Closing,
@@ -250,7 +250,7 @@ class Connection(asyncio.Protocol):
         elif isinstance(greeting, Closing):
             self._welcome.set_exception(LedgerUnavailable(self._ledger, f"the scheduler refused: {greeting.reason}"))
         elif not is_compatible(greeting.protocol, greeting.version):
-            self._welcome.set_exception(WrongVersion(greeting.version, __version__))
+            self._welcome.set_exception(WrongVersion(package_version(greeting.version), __version__))
         else:
             self._welcome.set_result(None)
 

@@ -7,7 +7,7 @@ from typing import Final
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.version import __version__
-from wsaios.scheduler.api.compatibility import is_compatible
+from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION, is_compatible, package_version
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Hello, Welcome
 from wsaios.scheduler.service.service import Service
@@ -78,8 +78,8 @@ class SocketServer:
 
     def _admit(self, hello: Hello) -> Welcome:
         if not is_compatible(hello.protocol, hello.version):
-            raise WrongVersion(__version__, hello.version)
+            raise WrongVersion(__version__, package_version(hello.version))
         if hello.ledger != self._identity:
             reason = "its scheduler still uses another file that had this name before; restart that scheduler"
             raise LedgerUnavailable(str(self._ledger), reason)
-        return Welcome(PROTOCOL, __version__)
+        return Welcome(PROTOCOL, HANDSHAKE_VERSION)
