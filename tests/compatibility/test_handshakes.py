@@ -1,0 +1,103 @@
+"""Released clients and schedulers work with this version. The literal values are theirs; do not change them."""
+
+import asyncio
+from contextlib import closing
+
+import httpx
+import msgspec
+import pytest
+
+from wsaios import AsyncClient, Scheduler, __version__
+from wsaios.scheduler.api import http_frames
+from wsaios.sdk.transport.unix.address import identity
+from wsaios.server.app import Server
+
+HELLO, REQUEST, DONE, WELCOME = 0, 1, 3, 6
+SUBMIT = ["submit", "double", b'{"n":21}', {}, "token", False]
+KEY = "the-admin-key-of-the-tests-0123456789"
+
+
+def a_release_accepts(protocol, version):
+    return protocol == 3 and version.split(".")[:2] == ["0", "1"]
+
+
+def frame(message):
+    body = msgspec.msgpack.encode(message)
+    return len(body).to_bytes(4) + body
+
+
+async def receive(reader):
+    return msgspec.msgpack.decode(await reader.readexactly(int.from_bytes(await reader.readexactly(4))))
+
+
+@pytest.fixture
+def ledger(tmp_path):
+    return tmp_path / "work.db"
+
+
+@pytest.fixture
+def scheduler(ledger):
+    made = Scheduler(f"sqlite:///{ledger}")
+    made.add_handler("double", lambda n: n * 2)
+    return made
+
+
+async def test_a_released_client_runs_a_task_through_the_socket(scheduler, ledger):
+    async with scheduler:
+        reader, writer = await asyncio.open_unix_connection(f"{ledger}.sock")
+        with closing(writer):
+            writer.write(frame([HELLO, 3, "0.1.0", identity(ledger), "session"]))
+            kind, *welcome = await receive(reader)
+            assert kind == WELCOME
+            assert a_release_accepts(*welcome)
+            writer.write(frame([REQUEST, 1, SUBMIT]))
+            kind, number, task = await receive(reader)
+            assert (kind, number) == (DONE, 1)
+            writer.write(frame([REQUEST, 2, ["result", task]]))
+            assert await receive(reader) == [DONE, 2, b"42"]
+
+
+async def test_a_released_scheduler_accepts_this_client_on_the_socket(ledger):
+    received = []
+
+    async def released_scheduler(reader, writer):
+        with closing(writer):
+            received.append(await receive(reader))
+            writer.write(frame([WELCOME, 3, "0.1.0"]))
+            received.append(await receive(reader))
+            writer.write(frame([DONE, received[-1][1], 1]))
+
+    async with Scheduler(f"sqlite:///{ledger}"):
+        pass
+    async with (
+        await asyncio.start_unix_server(released_scheduler, f"{ledger}.sock"),
+        AsyncClient(f"sqlite:///{ledger}") as client,
+    ):
+        assert (await client.submit("double", {"n": 21})).id == "task_0000000000001"
+    (hello, protocol, version, _, _), (request, _, submit) = received
+    assert (hello, request) == (HELLO, REQUEST)
+    assert a_release_accepts(protocol, version)
+    assert submit[:4] == SUBMIT[:4]
+
+
+async def test_a_released_client_runs_a_task_through_the_service(scheduler, monkeypatch):
+    monkeypatch.setenv("WSAIOS_API_KEY", KEY)
+    server = Server(scheduler)
+
+    async def ask(request, version="3 0.1.0"):
+        headers = {"Authorization": f"Bearer {KEY}", "WSAIOS-Version": version}
+        response = await http.post("http://service/api/v1/client", content=frame(request), headers=headers)
+        return msgspec.msgpack.decode(response.content[4:])
+
+    async with server.lifespan(), httpx.AsyncClient(transport=httpx.ASGITransport(server.app)) as http:
+        kind, _, task = await ask(SUBMIT)
+        assert kind == DONE
+        assert await ask(["result", task]) == [DONE, 0, b"42"]
+        refusal = str(await ask(SUBMIT, "4 0.1.0+0.9.0"))
+        assert f"the scheduler runs wsaios {__version__}, this client is wsaios 0.9.0;" in refusal
+
+
+def test_a_released_service_accepts_the_header_of_this_client():
+    protocol, version = http_frames.VERSION.split(" ")
+    assert http_frames.VERSION_HEADER == "WSAIOS-Version"
+    assert a_release_accepts(int(protocol), version)
