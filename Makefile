@@ -60,16 +60,12 @@ demo-load: $(DEMO_READY) ## overload a service, and watch it alert, scale out an
 	@$(PY) demo/load.py $(addprefix --rate ,$(RATE))
 
 demo-cluster: $(CLUSTER_READY) ## run the demo's batch on a local cluster, killing a worker and the leader; ROWS=1000 for less
-	@tools/postgres.sh
-	@tools/redis.sh
+	@tools/apt_install.sh postgresql redis-server
 	@$(PULL)
 	@$(PY) -m demo.cluster $(addprefix --rows ,$(ROWS))
 
 test-setup: setup
-	@tools/postgres.sh
-	@tools/redis.sh
-	@tools/etcd.sh
-	@tools/mosquitto.sh
+	@tools/apt_install.sh postgresql pgbouncer openssl redis-server etcd-server mosquitto
 	@tools/grpcurl.sh $(VENV)
 # Tests start many processes. If Python may not write bytecode, each would compile the package again.
 	@$(PY) -m compileall -q src tests benchmarks
@@ -78,10 +74,7 @@ test: test-setup ## run the tests of every subsystem, except the slow ones
 	$(PYTEST) -m "not slow"
 
 test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and server outages
-	@tools/chromium.sh
-	@tools/prometheus.sh
-	@tools/iproute2.sh
-	@tools/rabbitmq.sh
+	@tools/apt_install.sh chromium prometheus iproute2 rabbitmq-server
 	-@$(PY) -m tests.servers.transformers_serve
 	$(PYTEST) -m slow
 # The OpenAI API again, with the previous major version of the official client.
@@ -125,7 +118,7 @@ crash: $(READY) ## kill a scheduler ROUNDS times and look for lost or repeated w
 chaos: $(READY) ## inject server, network and process faults for MINUTES, then into a cluster; LEDGER=sqlite, postgres or both
 	$(PY) -m tests.acceptance.chaos --minutes $(or $(MINUTES),10) --ledger $(or $(LEDGER),both)
 ifneq ($(LEDGER),sqlite)
-	@for program in postgres redis etcd iproute2; do tools/$$program.sh; done
+	@tools/apt_install.sh postgresql openssl redis-server etcd-server iproute2
 	$(PY) -m tests.acceptance.chaos.cluster
 endif
 

@@ -79,9 +79,9 @@ def _rounds(
 
 def _prepare(systems: list[System]) -> dict[str, str]:
     """Install the servers and peers where permitted. Return a reason for each system that cannot run."""
-    for server, script in (("redis", "redis.sh"), ("postgres", "postgres.sh")):
-        if any(system.server == server for system in systems):
-            subprocess.run([str(ROOT / "tools" / script)], stdout=sys.stderr, check=False)
+    packages = {"redis": "redis-server", "postgres": "postgresql"}
+    needed = [package for server, package in packages.items() if any(system.server == server for system in systems)]
+    subprocess.run([str(ROOT / "tools" / "apt_install.sh"), *needed], stdout=sys.stderr, check=False)
     peers = [system.name for system in systems if not system.ours]
     if not peers:
         return {}

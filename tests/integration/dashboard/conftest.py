@@ -57,7 +57,7 @@ def browser():
 
     program = shutil.which("chromium")
     if program is None:
-        lacking("Chromium is not installed; run tools/chromium.sh")
+        lacking("Chromium is not installed; run tools/apt_install.sh chromium")
     expect.set_options(timeout=45_000)
     with sync_playwright() as playwright:
         yield playwright.chromium.launch(executable_path=program, args=OFFLINE)

@@ -1,14 +1,11 @@
 """The private server of the tests: there when it is asked for, gone when it is not, and clearly missing."""
 
-import os
 import signal
-import subprocess
 from pathlib import Path
 
 import asyncpg
 import pytest
 
-from tests.architecture.modules import ROOT
 from tests.servers import postgres as server
 from tests.servers.postgres import GUARDED, SECRET, PostgresServer, served
 
@@ -60,30 +57,3 @@ def test_without_a_server_the_test_is_skipped_and_fails_in_ci(monkeypatch: pytes
     monkeypatch.setenv("CI", "true")
     with pytest.raises(pytest.fail.Exception, match="apt-get install postgresql"), served(durable=False):
         pass
-
-
-@pytest.mark.parametrize("may", [True, False])
-def test_the_package_is_installed_where_it_is_missing_and_may_be(tmp_path: Path, may: bool) -> None:
-    programs = tmp_path / "programs"
-    programs.mkdir()
-    for name, body in {"id": f"echo {0 if may else 1000}", "apt-get": 'echo "$@" >>calls', "mkdir": ""}.items():
-        (programs / name).write_text(f"#!/bin/sh\n{body}\n")
-        (programs / name).chmod(0o755)
-    script = (ROOT / "tools" / "postgres.sh").read_text()
-    for folder in ("/usr/lib/postgresql", "/usr/sbin"):
-        script = script.replace(folder, str(tmp_path / "none"))
-    settings = tmp_path / "createcluster.conf"
-    done = subprocess.run(
-        ["/bin/sh", "-c", script],
-        cwd=tmp_path,
-        env=os.environ | {"PATH": str(programs), "CREATECLUSTER_CONF": str(settings)},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert done.returncode == 0
-    assert "sudo apt-get install postgresql" in done.stderr
-    calls = (tmp_path / "calls").read_text().splitlines() if may else []
-    assert [call.split()[0] for call in calls] == (["update", "install"] if may else [])
-    assert not may or calls[1].split()[-3:] == ["postgresql", "pgbouncer", "openssl"]
-    assert settings.exists() == may
