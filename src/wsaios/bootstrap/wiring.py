@@ -46,7 +46,7 @@ from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.search.background import BackgroundSamplers
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.missing_handlers import MissingHandlerLog
-from wsaios.scheduler.service.service import Service
+from wsaios.scheduler.service.service import NO_IMPORTS, Importers, Service
 
 if TYPE_CHECKING:
     from wsaios.bootstrap.remote_lanes import RemoteLanes
@@ -80,6 +80,7 @@ class Wiring:
         handlers: Handlers,
         specs: dict[str, HandlerSpec],
         remote: Mapping[str, RemoteLane] | None = None,
+        importers: Importers = NO_IMPORTS,
     ) -> None:
         """Build the parts without starting them. `specs` may grow until `start`; after that, use `register_handler`."""
         check_settings(settings)
@@ -114,7 +115,6 @@ class Wiring:
         self.reader = reader = CallThread("wsaios-reader")
         self.reads = reads = cast("Any", LazyReads(self.ledger))
         read: Read = reader.call
-        self.callback_keys = callback_keys(settings)
         self.service = Service(
             self.loop,
             reads,
@@ -125,7 +125,8 @@ class Wiring:
             parsers=TRIGGER_PARSERS,
             expressions=Cel(),
             # A client needs no secret: the scheduler that runs the work signs its callback.
-            signs_callbacks=settings.only_client or bool(self.callback_keys),
+            signs_callbacks=settings.only_client or bool(callback_keys(settings)),
+            importers=importers,
         )
         self.service.component_calls.components = self.components
         self.engine.call_state = lambda call: call.answer(self.components)
@@ -170,7 +171,7 @@ class Wiring:
 
     def register_handler(self, spec: HandlerSpec) -> None:
         """Register a handler with the core, if the core is running."""
-        if self.loop.core is not None:
+        if self.loop.running() and self.loop.core is not None:
             self.loop.post(HandlerRegistered(spec))
 
     def load(self, facts: Iterable[tuple[str, str, object]]) -> None:

@@ -21,6 +21,7 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
 if TYPE_CHECKING:
+    from wsaios.sdk.cluster.membership import Membership
     from wsaios.sdk.embedded.scheduler import Scheduler
 
 
@@ -81,7 +82,7 @@ def serve(  # noqa: C901  # one argument for each option
         from wsaios.cli.workflow.follow import run_loop
         from wsaios.engines.invoke.handler_import import import_function
         from wsaios.ledger.location import locate
-        from wsaios.sdk.embedded.listed_handlers import add_listed_handlers
+        from wsaios.sdk.embedded.scheduler import view_of
         from wsaios.server import run
         from wsaios.server.app import Server
         from wsaios.server.http import HttpListener, Tls
@@ -101,7 +102,8 @@ def serve(  # noqa: C901  # one argument for each option
             scheduler = _scheduler(origin, app, ledger, config, standby=standby)
             for name in handler or ():
                 scheduler.add_handler(name, import_function(name, origin))
-            add_listed_handlers(scheduler, origin)
+            view = view_of(scheduler)
+            view.registry.add_listed_handlers(origin)
             if rules is not None:
                 await scheduler.watch_rules(origin / rules)
             server = Server(scheduler)
@@ -111,12 +113,12 @@ def serve(  # noqa: C901  # one argument for each option
                 from wsaios.server.grpc import GrpcListener
 
                 listeners.append(GrpcListener(server, host, grpc_port, tls))
-            configured = scheduler._models.config  # noqa: SLF001  # not part of the public API
+            configured = view.config
             if configured.mqtt is not None:
                 from wsaios.server.mqtt_listener import MqttListener
 
                 listeners.append(MqttListener(server, configured.mqtt, configured.folder))
-            _advertise(scheduler, advertise, [listener.address for listener in listeners])
+            _advertise(view.membership, advertise, [listener.address for listener in listeners])
 
             async def started() -> None:
                 if watch is not None:
@@ -134,10 +136,9 @@ def serve(  # noqa: C901  # one argument for each option
         run_loop(main())
 
 
-def _advertise(scheduler: "Scheduler", given: str | None, served: list[str]) -> None:
+def _advertise(membership: "Membership | None", given: str | None, served: list[str]) -> None:
     from wsaios.config.cluster import check_url
 
-    membership = scheduler._membership  # noqa: SLF001  # not part of the public API
     if membership is not None:
         # Other machines cannot connect to the address that stands for all interfaces.
         own, *others = (re.sub(r"(?<=//)(0\.0\.0\.0|\[::\]|)(?=:)", socket.gethostname(), each) for each in served)

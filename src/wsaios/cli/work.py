@@ -80,19 +80,18 @@ async def _work(
     from wsaios.bootstrap.settings import Settings
     from wsaios.engines.invoke.handler_import import import_function
     from wsaios.ledger.location import locate
-    from wsaios.sdk.embedded.listed_handlers import add_listed_handlers
-    from wsaios.sdk.embedded.scheduler import Scheduler
+    from wsaios.sdk.embedded.scheduler import Scheduler, view_of
     from wsaios.sdk.working_dir import lanes_from
 
     origin = Path.cwd()
     scheduler = Scheduler(ledger, config=config, settings=Settings(lanes_from(origin), who="wsaios work"))
     for name in handlers:
         scheduler.add_handler(name, import_function(name, origin), lane=lane)
-    add_listed_handlers(scheduler, origin)
+    view = view_of(scheduler)
+    view.registry.add_listed_handlers(origin)
     if rules is not None:
         await scheduler.watch_rules(origin / rules)
-    if (traces := scheduler._traces) is not None:  # noqa: SLF001  # not part of the public API
-        traces.share()
+    view.share_traces()
     await scheduler.watch_config()
     await scheduler.start()
     try:

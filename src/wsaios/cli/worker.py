@@ -68,10 +68,8 @@ def start(
         import signal
 
         from wsaios.cli.workflow.follow import run_loop
-        from wsaios.engines.invoke.handler_import import import_object
-        from wsaios.sdk.embedded.scheduler import Scheduler
         from wsaios.sdk.embedded.signals import Signals
-        from wsaios.sdk.worker import WorkerOptions, WorkerProgram
+        from wsaios.sdk.worker import WorkerOptions, WorkerProgram, app_registry
 
         origin = Path.cwd()
         try:
@@ -90,10 +88,7 @@ def start(
         )
 
         async def main() -> None:
-            found = None if app is None else import_object(app, origin, "--app")
-            if not isinstance(found, Scheduler | None):
-                raise InvalidInput("--app", f"{app} is {type(found).__name__}, not a wsaios.Scheduler")
-            program = WorkerProgram(config, origin, options, found)
+            program = WorkerProgram(config, origin, options, app_registry(app, origin, "--app"))
             signals = Signals(lambda: program.worker.drain(grace))
             signals.listen(signal.SIGTERM, signal.SIGINT)
             offered = f"{program.slots} slots for {', '.join(program.names)}"

@@ -6,22 +6,18 @@ from pathlib import Path
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.file import read_config
 from wsaios.config.ray_lane import LOCAL
-from wsaios.engines.invoke.handler_import import import_object
 from wsaios.engines.ray.pipe import Setup
 from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.transport import WorkerTransport
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.embedded.scheduler import Scheduler
-from wsaios.sdk.worker import WorkerOptions, WorkerProgram, lane_of
+from wsaios.sdk.worker import WorkerOptions, WorkerProgram, app_registry, lane_of
 
 
 def program_of(setup: Setup, name: str, transport: WorkerTransport) -> WorkerProgram:
     """Load the lane's handlers and models. On an existing cluster, the working directory is the uploaded folder."""
     lane, file = setup.ray, Path(setup.ray.file)
     folder = file.parent if lane.address == LOCAL else Path.cwd()
-    app = None if lane.app is None else import_object(lane.app, folder, "app")
-    if not isinstance(app, Scheduler | None):
-        raise InvalidInput("app", f"{lane.app} is {type(app).__name__}, not a wsaios.Scheduler")
+    app = app_registry(lane.app, folder, "app")
     # Ray shows an actor only its own GPUs, so they are numbered from 0. A share of a GPU is one device.
     gpus = {GPU: math.ceil(lane.gpus)} if lane.gpus else {}
     options = WorkerOptions(

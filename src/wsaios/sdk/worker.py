@@ -1,6 +1,4 @@
-"""Build the worker of a remote lane from the handlers and models of a `Scheduler` that is never started."""
-
-# ruff: noqa: SLF001  # a Scheduler already validates and describes handlers and models
+"""Build the worker of a remote lane from a `Registry` of handlers and models."""
 
 import asyncio
 import re
@@ -13,12 +11,13 @@ from typing import Final
 
 import msgspec
 
-from wsaios.bootstrap.lanes import MAX_SLOTS, usable_cpus
+from wsaios.bootstrap.lanes import MAX_SLOTS, lanes_of, usable_cpus
 from wsaios.bootstrap.log import StderrLog
+from wsaios.bootstrap.settings import Settings
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.file import Config, read_config
-from wsaios.config.lanes import RemoteLane, remote_lanes
-from wsaios.engines.invoke.handler_import import import_function
+from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes
+from wsaios.engines.invoke.handler_import import import_function, import_object
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.engines.remote.capacity import GPU
@@ -28,11 +27,13 @@ from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.errors import InvalidInput, MissingExtra, UnknownHandler
 from wsaios.kernel.ports.telemetry import LaneLoad
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
+from wsaios.monitoring.traces.setup import trace_exporter
 from wsaios.scheduler.planning.calls import amounts_of, check_integer, seconds
-from wsaios.sdk.definitions import register_handlers
-from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.sdk.builtin_handlers import BuiltinHandlers
 from wsaios.sdk.observed_engine import ObservedEngine
+from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.follower import Follower
+from wsaios.sdk.reload.models import ModelChanges
 
 _MAX_GPUS: Final = 1024
 
@@ -54,7 +55,8 @@ class WorkerProgram:
     """A worker with its handlers and models.
 
     Args:
-        app: Its handlers are offered too. Without it, only those in `options` or in the lane's table are.
+        app: The registry of the user's `Scheduler`. Its handlers are offered beside those in `options` or in the
+            lane's table.
         hosted: The worker's id and transport, if its host provides them, as a Ray actor does.
 
     Raises:
@@ -66,7 +68,7 @@ class WorkerProgram:
         path: str | None,
         folder: Path,
         options: WorkerOptions,
-        app: Scheduler | None = None,
+        app: Registry | None = None,
         hosted: tuple[str, WorkerTransport] | None = None,
     ) -> None:
         config = read_config(path, folder)
@@ -77,22 +79,26 @@ class WorkerProgram:
         self.slots = check_integer(
             "--slots", len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS
         )
-        self._host = host = app or Scheduler("sqlite:///:memory:", config=path and folder / path)
+        self._registry = registry = app or _registry_of(config)
+        # The cache of answers is in the ledger, which a worker cannot reach.
+        registry.connect(lambda _: None, None)
         wanted = list(options.handlers or lane.handlers)
         for name in wanted:
             self._add(name, config, folder)
         if app is not None:
-            wanted += [each.name for each in app._handlers if each.name not in {API_HANDLER, CALLBACK_HANDLER}]
-        self._handlers = {each.name: each for each in host._handlers if each.name in wanted}
+            wanted += [each.name for each in app.handlers if each.name not in {API_HANDLER, CALLBACK_HANDLER}]
+        self._handlers = {each.name: each for each in registry.handlers if each.name in wanted}
         self.names = sorted(self._handlers)
         if not self.names:
             raise InvalidInput("--handler", f"give at least one, or list the handlers in [lanes.{self.lane}]")
+        configured = self._handlers.keys() & {MODEL + name for name in config.models}
         self._follower = Follower(config, StderrLog())
-        self._follower.parts.append(host._config.models.part)
-        host._config.models.wanted = {name for name in config.models if MODEL + name in self._handlers}.__contains__
-        self._schemas = {name: host._schemas.get(name) or arguments_schema(it) for name, it in self._handlers.items()}
+        self._follower.parts.append(ModelChanges(registry, configured.__contains__).part)
+        self._schemas = {
+            name: registry.schemas.get(name) or arguments_schema(it) for name, it in self._handlers.items()
+        }
         kinds = {
-            name: host._specs[name].kind or ("async" if handler.coroutine else "thread")
+            name: registry.specs[name].kind or ("async" if handler.coroutine else "thread")
             for name, handler in self._handlers.items()
         }
         processes = {"process": Processes(folder=str(folder))}
@@ -104,9 +110,9 @@ class WorkerProgram:
         except ModuleNotFoundError as error:
             raise MissingExtra(f"{error.name}, which a worker needs,", lane.engine) from error
         self._machine = machine
-        emit = None if host._traces is None else host._traces.emit
+        emit = None if registry.traces is None else registry.traces.emit
         self._engine = ObservedEngine(
-            host._handlers, lanes, warn, emit, {"wsaios.worker.id": worker, "wsaios.lane": self.lane}
+            registry.handlers, lanes, warn, emit, {"wsaios.worker.id": worker, "wsaios.lane": self.lane}
         )
         self.worker = Worker(
             worker,
@@ -122,67 +128,88 @@ class WorkerProgram:
 
     async def run(self) -> None:
         """Serve until `worker` has been drained."""
-        models = self._host._models
+        models = self._registry.models
         models.served = {name: model for name, model in models.served.items() if f"{MODEL}{name}" in self._handlers}
-        # The cache of answers is in the ledger, which a worker cannot reach.
-        models.answers = None
-        if (traces := self._host._traces) is not None:
+        if (traces := self._registry.traces) is not None:
             traces.start()
             traces.share()
         try:
             await self._follower.read()
             self._follower.choose()
             self._follower.watch(self._follow)
-            models.preload()
+            self._registry.start()
             await self.worker.run()
         finally:
             await self._follower.close()
-            await models.unload()
+            await self._registry.stop()
             if traces is not None:
                 await traces.stop()
 
     async def _follow(self) -> None:
-        before = self._follower.config
         self._follower.choose()
-        if self._follower.config is not before:
-            self._host._models.preload()
 
     def serving_metrics(self, host: str, port: int) -> AbstractAsyncContextManager[str]:
         """Serve Prometheus metrics during the block, and yield their URL."""
         from wsaios.monitoring.metrics import endpoint, exposition  # noqa: PLC0415  # needs an extra
 
         async def scrape() -> bytes:
-            load = LaneLoad(self.slots, len(self.worker._engine.running()))
-            return exposition.worker_text(self.lane, load, self._engine.outcomes(), connected=self.worker._hears())
+            load = LaneLoad(self.slots, len(self._engine.running()))
+            return exposition.worker_text(self.lane, load, self._engine.outcomes(), connected=self.worker.connected())
 
         return endpoint.serving(scrape, host, port)
 
     def _add(self, name: str, config: Config, folder: Path) -> None:
-        host, model = self._host, name.removeprefix(MODEL)
-        if name in host._handlers:
+        registry, model = self._registry, name.removeprefix(MODEL)
+        if name in registry.handlers:
             return
-        host._specs.pop(name, None)
+        # A scheduler has a spec for each handler that a remote lane lists, even without the function.
+        registry.specs.pop(name, None)
         if name.startswith(MODEL) and model in config.models:
-            host._add_model(model, config.models[model])
+            registry.add_model(model, config.models[model])
         elif name.startswith(MODEL):
-            register_handlers(host, host._specs, [name])
+            registry.require([name])
         elif ":" in name:
             lane = "process" if self._options.processes else "thread"
             function = import_function(name, folder)
             plain = not Handlers().add(name, function, batched=self._options.batch_size is not None).coroutine
-            host.add_handler(name, function, lane=lane if plain else "default", batch_size=self._options.batch_size)
+            registry.add_handler(name, function, lane=lane if plain else "default", batch_size=self._options.batch_size)
         else:
             raise UnknownHandler(name, "give MODULE:FUNCTION, model/NAME, or a handler of the Scheduler in --app")
 
     def _registration(self) -> Registration:
-        options, specs = self._options, self._host._specs
+        options, specs = self._options, self._registry.specs
         offers = {name: Offer(specs[name], schema) for name, schema in self._schemas.items() if name in specs}
         return Registration(self.slots, offers, options.weight, options.labels, options.resources)
 
     async def _measure(self) -> Load:
-        served = self._host._models.served
+        served = self._registry.models.served
         loaded = frozenset(f"{MODEL}{name}" for name, model in served.items() if model.pool.loaded)
         return Load(*self._machine.cpu_and_memory(), await asyncio.to_thread(self._machine.gpu), loaded)
+
+
+def app_registry(name: str | None, folder: Path, field: str) -> Registry | None:
+    """Import the `Scheduler` at MODULE:NAME, if one is named, and return its registry. Raises `InvalidInput`."""
+    if name is None:
+        return None
+    from wsaios.sdk.embedded.scheduler import Scheduler, view_of  # noqa: PLC0415  # most workers need none
+
+    app = import_object(name, folder, field)
+    if not isinstance(app, Scheduler):
+        raise InvalidInput(field, f"{name} is {type(app).__name__}, not a wsaios.Scheduler")
+    return view_of(app).registry
+
+
+def _registry_of(config: Config) -> Registry:
+    if config.plugins is not None:
+        # A plugin registers its handlers with a `Scheduler`. This one is never started.
+        from wsaios.sdk.embedded.scheduler import Scheduler, view_of  # noqa: PLC0415  # most workers need none
+
+        return view_of(Scheduler("sqlite:///:memory:", config=config.file)).registry
+    log, settings = StderrLog(), Settings(local_lanes(config.lanes))
+    registry = Registry(config, lanes_of(settings), log, traces=trace_exporter(config.traces, log))
+    # A worker leaves whatever it does not finish to the scheduler.
+    BuiltinHandlers(registry, settings, log, leaving=lambda: True)
+    return registry
 
 
 def _new_id() -> str:

@@ -1,7 +1,5 @@
 """`Server`: a scheduler's network API as an ASGI app."""
 
-# ruff: noqa: SLF001  # this package composes a Scheduler with the gateways, through what is not its public API
-
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -11,9 +9,7 @@ from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
-from wsaios.scheduler.runtime.change_feed import ChangeFeed
-from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
-from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.server.access.gate import Access
 from wsaios.server.models import model_api, online_wait_s, prepare_models
@@ -45,35 +41,37 @@ class Server:
 
     def __init__(self, scheduler: Scheduler) -> None:
         self.scheduler = scheduler
-        prepare_models(scheduler)
-        scheduler._monitor.enable_by_default()
+        self._view = view = view_of(scheduler)
+        registry = view.registry
+        prepare_models(registry)
+        view.enable_alerts()
         self._views: dict[str, tuple[HandlerSpec, HandlerView]] = {}
-        catalog = Catalog(scheduler._specs.keys, self._handler_view)
-        for name in scheduler._specs:
+        catalog = Catalog(registry.specs.keys, self._handler_view)
+        for name in registry.specs:
             catalog.schema(name)
-        responder, wiring = GatewayResponder(scheduler), scheduler._wiring
-        access = Access(responder, scheduler._specs, config=scheduler._models.config.access)
-        scheduler._config.follower.parts.append(checked_setting(lambda _: None, access.set_quotas, "access"))
-        wiring.step_handlers.check_quotas = access.check_child
+        responder = GatewayResponder(scheduler)
+        access = Access(responder, registry.specs, config=view.config.access)
+        view.on_reload(checked_setting(lambda _: None, access.set_quotas, "access"))
+        view.limit_child_workflows(access.check_child)
         self.gateway = Gateway(
             access=access,
             catalog=catalog,
-            feed=self._feed,
-            role=self._role,
-            read_table=partial(UploadedRows, scheduler._handlers, models=scheduler._models.served),
+            feed=view.change_feed,
+            role=view.role,
+            read_table=partial(UploadedRows, registry.handlers, models=registry.models.served),
             write_table=write_table,
             input_ids=InputIds(responder),
-            log=wiring.log,
-            endpoint_health=scheduler._models.endpoint_health,
-            model_api=partial(model_api, scheduler),
-            online=OnlineCalls(self._chunk_queues, responder),
-            online_wait_s=partial(online_wait_s, scheduler),
-            openai=BatchRunner(responder, access, wiring.log, wiring.settings.limits.payload_bytes),
+            log=view.log,
+            endpoint_health=registry.models.endpoint_health,
+            model_api=partial(model_api, registry.models),
+            online=OnlineCalls(view.chunk_queues, responder),
+            online_wait_s=partial(online_wait_s, registry.models),
+            openai=BatchRunner(responder, access, view.log, view.max_payload_bytes),
         )
-        provider = None if scheduler._traces is None else scheduler._traces.provider
+        provider = None if registry.traces is None else registry.traces.provider
         self.app = build_app(self.gateway, ROUTES, self.lifespan, provider)
         self.app.router.routes.extend(client_protocol.routes.bind(self.gateway))
-        self.app.router.routes.extend(metrics_routes(scheduler._enable_metrics().scrape).bind(self.gateway))
+        self.app.router.routes.extend(metrics_routes(view.metrics().scrape).bind(self.gateway))
         self.app.router.routes.extend(dashboard_routes())
 
     @asynccontextmanager
@@ -94,31 +92,17 @@ class Server:
             finally:
                 await self.scheduler.stop()
 
-    def _role(self) -> str | None:
-        scheduler = self.scheduler
-        if scheduler._started and scheduler.on_standby:
-            return "standby"
-        return "owner" if scheduler._started and scheduler._wiring.loop.running() else None
-
-    def _feed(self) -> ChangeFeed | None:
-        # The feed is not thread-safe, so an app on another event loop polls.
-        usable = self._role() == "owner" and self.scheduler.home.is_current()
-        return self.scheduler._wiring.loop.waiters.changes if usable else None
-
-    def _chunk_queues(self) -> ChunkQueues | None:
-        return None if self._feed() is None else self.scheduler._wiring.loop.chunks
-
     def _handler_view(self, name: str) -> HandlerView | None:
         """Describe a handler, once for each time that it is registered. One that `access` hides has no view."""
-        spec, handler = self.scheduler._specs.get(name), self.scheduler._handlers.get(name)
+        registry = self._view.registry
+        spec, handler = registry.specs.get(name), registry.handlers.get(name)
         if spec is None or spec.implicit:
             return None
         known = self._views.get(name)
         if known is None or known[0] is not spec:
-            schema = self.scheduler._schemas.get(name)
+            schema = registry.schemas.get(name)
             if handler is None:
-                remote = self.scheduler._wiring.remote
-                schema = (remote and remote.schemas.get(name)) or {"type": "object"}
+                schema = self._view.worker_schema(name) or {"type": "object"}
             elif schema is None:
                 schema = arguments_schema(handler)
             view = HandlerView(name, spec.lane, spec.batch_size, schema)

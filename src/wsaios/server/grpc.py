@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.server.app import Server
 from wsaios.server.http import Tls
 
@@ -32,7 +33,7 @@ class GrpcListener:
     def __init__(self, server: Server, host: str, port: int, tls: Tls | None) -> None:
         gateway = server.gateway
         backend = Backend(gateway.access, gateway.catalog, gateway.feed, gateway.waits.at_most, gateway.log)
-        if (traces := server.scheduler._traces) is not None:  # noqa: SLF001  # not part of the public API
+        if (traces := view_of(server.scheduler).registry.traces) is not None:
             backend = backend._replace(traced=traces.serving_rpc)
         self._rpc = RpcServer(backend)
         shown = f"[{host}]" if ":" in host else host or "0.0.0.0"  # noqa: S104  # what an empty host means to sockets

@@ -1,7 +1,5 @@
 """Take work from the broker of the ``[mqtt]`` table."""
 
-# ruff: noqa: SLF001  # this package composes a Scheduler with the gateways, through what is not its public API
-
 import os
 import ssl
 from contextlib import AbstractAsyncContextManager
@@ -10,6 +8,7 @@ from pathlib import Path
 from wsaios.config.mqtt import MqttConfig
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.monitoring.metrics.exposition import mqtt_metrics
+from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.server.access.identity import Identity, role_of
 from wsaios.server.app import Server
 
@@ -40,7 +39,7 @@ class MqttListener:
         backend = Backend(gateway.access, gateway.catalog, lambda: gateway.role() == "owner", gateway.log)
         identity = Identity("mqtt", config.tenant, role_of(config.role))
         subscriber = self._subscriber = Subscriber(backend, broker, config.prefix, identity)
-        metrics = server.scheduler._enable_metrics()
+        metrics = view_of(server.scheduler).metrics()
         metrics.others.append(lambda: mqtt_metrics(subscriber.counts, connected=subscriber.connected))
         self.address = config.broker
         gateway.protocols.mqtt = config

@@ -1,7 +1,5 @@
 """Answers every request for the gateways, whether the scheduler owns the ledger or stands by."""
 
-# ruff: noqa: SLF001  # this package composes a Scheduler with the gateways, through what is not its public API
-
 import asyncio
 from collections.abc import AsyncGenerator
 from itertools import count
@@ -12,6 +10,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import Batch as BatchRow
+from wsaios.ledger.location import locate
 from wsaios.scheduler.api.requests import (
     A,
     BatchAbort,
@@ -25,12 +24,11 @@ from wsaios.scheduler.api.requests import (
     Ranges,
     Request,
     SubmitOne,
-    TriggerAct,
 )
 from wsaios.scheduler.api.streams import CompletionStream
-from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.handles import Batch
-from wsaios.sdk.transport.connect import OpenUpload, open_upload
+from wsaios.sdk.transport.connect import OpenUpload
 
 _ADMISSION_POLLS: Final = 500
 _MAX_FOLLOWED: Final = 100_000_000
@@ -44,32 +42,32 @@ class GatewayResponder:
 
     def __init__(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
+        self._ask = view_of(scheduler).ask
+        self._has_intake = locate(scheduler.url).remote
         self._uploads: dict[int, tuple[OpenUpload, str]] = {}
         self._streams: dict[int, CompletionStream] = {}
         self._handles = count(_FIRST_FORWARDED)
 
     async def ask(self, request: Request[A]) -> A:
         """Return the answer to a request, or raise its error."""
-        scheduler = self._scheduler
+        standby = self._scheduler.standby
         answer: Any
-        if isinstance(request, TriggerAct):
-            answer = await scheduler._send_to_triggers(request)
-        elif isinstance(request, SubmitOne) and request.token and scheduler._location.remote:
+        if isinstance(request, SubmitOne) and request.token and self._has_intake:
             # A standby writes to PostgreSQL's intake, which knows idempotency keys but no tokens. The owner does the
             # same, because the two attempts of one request can reach different servers.
             options = {"idempotency_key": f"client:{request.token}", **request.options}
-            answer = await scheduler._send(msgspec.structs.replace(request, options=options))
-        elif isinstance(request, BatchOpen) and scheduler.standby is not None and scheduler.standby.waiting:
+            answer = await self._ask(msgspec.structs.replace(request, options=options))
+        elif isinstance(request, BatchOpen) and standby is not None and standby.waiting:
             # A client finds its upload again by its key after a lost connection.
             keyed = msgspec.structs.replace(request, key=request.key or f"client:{uuid4()}")
             answer = next(self._handles)
-            self._uploads[answer] = await open_upload(scheduler.standby.client._transport, keyed), request.key
+            self._uploads[answer] = await standby.open_upload(keyed), request.key
         elif isinstance(request, BatchRows | BatchSeal | BatchAbort) and request.handle >= _FIRST_FORWARDED:
             answer = await self._forward(request)
         elif isinstance(request, FollowOpen | FollowNext | FollowEnd):
             answer = await self._follow(request)
         else:
-            answer = await scheduler._send(request)
+            answer = await self._ask(request)
         found: A = answer
         return found
 
@@ -101,7 +99,7 @@ class GatewayResponder:
         self._uploads.pop(request.handle, None)
         # On PostgreSQL a repeated request finds the batch by its key only after the owner has admitted it.
         for _ in range(_ADMISSION_POLLS if key and answer is not None else 0):
-            if await self._scheduler._send(BatchFind(key)) is not None:
+            if await self._ask(BatchFind(key)) is not None:
                 break
             await asyncio.sleep(_POLL_S)
         return answer

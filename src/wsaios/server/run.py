@@ -1,7 +1,5 @@
 """Run a scheduler and its listeners until a signal arrives."""
 
-# ruff: noqa: SLF001  # this package composes a Scheduler with the gateways, through what is not its public API
-
 import asyncio
 import signal
 from collections.abc import Awaitable, Callable, Sequence
@@ -9,6 +7,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from typing import Protocol
 
 from wsaios.bootstrap.open_files import allow_many_connections
+from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.sdk.embedded.signals import Signals
 from wsaios.server.app import Server
 
@@ -32,9 +31,8 @@ async def serve(server: Server, listeners: Sequence[Listener], started: Callable
         WsaiosError: the scheduler cannot start, or had to stop by itself.
     """
     allow_many_connections()
-    scheduler, stop = server.scheduler, asyncio.Event()
-    if scheduler._traces is not None:
-        scheduler._traces.share()
+    view, stop = view_of(server.scheduler), asyncio.Event()
+    view.share_traces()
     signals = Signals(stop.set)
     signals.listen(signal.SIGTERM, signal.SIGINT)
     async with AsyncExitStack() as stack:
@@ -42,13 +40,13 @@ async def serve(server: Server, listeners: Sequence[Listener], started: Callable
         for listener in listeners:
             stack.callback(listener.close)
         # A handler that calls stop() ends the server, as it ends Scheduler.run.
-        scheduler._runs.add(stop)
+        view.set_on_stop(stop)
         await stack.enter_async_context(server.lifespan())
         for listener in listeners:
             await stack.enter_async_context(listener.listening())
         stack.callback(server.gateway.waits.close)
         await started()
-        failed, stopping = asyncio.ensure_future(scheduler._wait_stopped()), asyncio.ensure_future(stop.wait())
+        failed, stopping = asyncio.ensure_future(view.wait_stopped()), asyncio.ensure_future(stop.wait())
         stack.callback(failed.cancel)
         stack.callback(stopping.cancel)
         await asyncio.wait((failed, stopping), return_when=asyncio.FIRST_COMPLETED)

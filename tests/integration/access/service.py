@@ -52,7 +52,7 @@ class User(Operations):
 class Service:
     def __init__(self, scheduler):
         self.scheduler = scheduler
-        specs = scheduler._specs  # noqa: SLF001  # as the server does
+        specs = scheduler._registry.specs  # noqa: SLF001  # as the server does
         self.access = Access(SchedulerResponder(scheduler), specs, read_config(None, Path.cwd()).access)
         self.a, self.b, self.root = self.user("a"), self.user("b"), self.user("default", "admin")
 

@@ -49,7 +49,7 @@ def environment(monkeypatch, tmp_path):
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def smol(one_thread):
     required_model(SMOL)
-    every = Models(Config(Path.cwd()), StderrLog())
+    every = Models(Config(Path.cwd()), StderrLog(), lambda: None)
     yield every.find(f"hf:{SMOL}", None).pool
     await every.unload()
 

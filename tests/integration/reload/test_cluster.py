@@ -53,7 +53,7 @@ async def test_every_node_follows_the_key_and_keeps_its_configuration_if_the_key
                 await etcd.put(KEY, (limit(3) + model("c")).encode(), 0)
                 await becomes(partial(answer, leader), "c")
                 await becomes(partial(limits, leader), {"key:db": 3})
-                await until(lambda: standby._models.config.models["chat"].options == {"tag": "c"})
+                await until(lambda: standby._registry.models.config.models["chat"].options == {"tag": "c"})
                 await etcd.put(KEY, (limit(-1) + model("d")).encode(), 0)
                 await until(lambda: f'{KEY}, limits."key:db".running' in worker.output.replace("\\", ""))
                 await leader.stop()

@@ -115,7 +115,7 @@ async def test_calls_on_a_replaced_or_removed_model_finish_before_it_is_unloaded
         held = [await scheduler.submit("model/chat", {"prompt": "hold"})]
         await until(Path("a.called").exists)
         write(model("b") + "running = 2\n")
-        await until(lambda: scheduler._models.served["chat"].running == 2)
+        await until(lambda: scheduler._registry.models.served["chat"].running == 2)
         held.append(await scheduler.submit("model/chat", {"prompt": "hold"}))
         waiting = await scheduler.submit("model/chat", {"prompt": "hi"})
         await until(Path("b.called").exists)
@@ -142,7 +142,7 @@ async def test_an_applied_version_outlives_a_restart_until_the_file_is_edited(ca
     for start in (watching, partial(wsaios.Scheduler, LEDGER)):
         async with start() as scheduler:
             assert await limits(scheduler) == {"key:new": 2}
-            assert scheduler._models.served["chat"].config.options == {"tag": "b"}
+            assert scheduler._registry.models.served["chat"].config.options == {"tag": "b"}
     write(limit(3))
     async with watching() as scheduler:
         assert await limits(scheduler) == {"key:db": 3}
@@ -165,7 +165,7 @@ async def test_secrets_come_from_the_own_file_and_are_never_stored_or_shown():
     async with watching() as scheduler:
         commands = ["diff new-secret.toml", "apply next.toml", "apply new-secret.toml", "versions --json"]
         shown = [(await command("config", *each.split())).output for each in commands]
-        assert scheduler._models.served["chat"].config.options == {"tag": "b", "token": "hunter2"}
+        assert scheduler._registry.models.served["chat"].config.options == {"tag": "b", "token": "hunter2"}
     assert "models.chat.options.db: it holds a secret" in shown[2]
     assert "hunter" not in "".join(shown)
     assert not any(b"hunter" in path.read_bytes() for path in Path().glob("work.db*") if path.is_file())
@@ -176,7 +176,7 @@ async def test_a_standby_follows_an_applied_version_and_keeps_it_when_it_takes_o
     write(limit(2) + model("b"), "next.toml")
     async with watching(url) as leader, watching(url, standby=True) as standby:
         await command("config", "apply", "next.toml", "--ledger", url)
-        await until(lambda: standby._models.served["chat"].config.options == {"tag": "b"})
+        await until(lambda: standby._registry.models.served["chat"].config.options == {"tag": "b"})
         await leader.stop()
         await until(lambda: not standby.on_standby)
         assert (await limits(standby), await answer(standby)) == ({"key:db": 2}, "b")

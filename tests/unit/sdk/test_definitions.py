@@ -1,17 +1,20 @@
 """What runs call is made known once; what failed is told apart, and tried again with the next run."""
 
 import asyncio
-from types import SimpleNamespace
+from pathlib import Path
 from typing import Any, cast
 
 import pytest
 
+from wsaios.bootstrap.lanes import lanes_of
+from wsaios.bootstrap.settings import Settings
+from wsaios.config.file import Config
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.workflows import WorkflowService
-from wsaios.sdk import definitions
-from wsaios.sdk.definitions import HandlerResolver, restore_run_handlers
+from wsaios.sdk.embedded import run_handlers
+from wsaios.sdk.embedded.run_handlers import HandlerResolver, register_plan_handlers, restore_run_handlers
+from wsaios.sdk.registry import Registry
 from wsaios.sdk.workflows import Workflow
 
 
@@ -19,9 +22,7 @@ class Shelf:
     """Has handlers, the plans of versions and a log; what is not as it should be breaks in its own way."""
 
     def __init__(self) -> None:
-        self._wiring = SimpleNamespace(step_handlers=SimpleNamespace(by_name=dict))
-        self.handlers: list[str] = []
-        self.specs: dict[str, HandlerSpec] = {}
+        self.registry = Registry(Config(Path.cwd()), lanes_of(Settings()), self)
         self.told: list[tuple[str, str, str]] = []
 
     async def plan(self, version: str) -> WorkflowPlan:
@@ -32,12 +33,10 @@ class Shelf:
         flow.step("one", handler=f"json:{version}")
         return flow.check()
 
-    def add_handler(self, name: str, function: Any, **options: Any) -> None:
-        """Register one."""
-        if name == "json:dump":
+    def register(self, plan: WorkflowPlan) -> None:
+        if plan.steps[0].handler == "json:dump":
             raise OSError("no room")
-        self.handlers.append(name)
-        self.specs[name] = HandlerSpec(name, "default")
+        register_plan_handlers(self.registry, {}, plan)
 
     def warning(self, event: str, **fields: Any) -> None:
         """Something is odd."""
@@ -52,16 +51,16 @@ async def test_a_version_that_fails_is_named_and_keeps_no_other_from_being_known
     ready_index = Shelf()
     versions = ["absent", "dump", "loads", "nothing"]
     failed = await restore_run_handlers(
-        ready_index, ready_index.specs, cast("WorkflowService", ready_index), ready_index, versions
+        ready_index.register, cast("WorkflowService", ready_index), ready_index, versions
     )
-    assert (failed, ready_index.handlers) == ({"absent", "dump", "nothing"}, ["json:loads"])
+    assert (failed, list(ready_index.registry.specs)) == ({"absent", "dump", "nothing"}, ["json:loads"])
     kinds = [(kind, version) for kind, version, _ in ready_index.told]
     assert kinds == [("warning", "absent"), ("error", "dump"), ("warning", "nothing")]
     assert ready_index.told[1][2] == "OSError: no room"
 
 
 async def test_what_failed_is_tried_again_with_the_next_run_and_not_with_each(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(definitions, "RETRY_INTERVAL_S", 0.05)
+    monkeypatch.setattr(run_handlers, "RETRY_INTERVAL_S", 0.05)
     tried: list[set[str]] = []
     good = {"fine"}
 
@@ -87,7 +86,7 @@ async def test_what_failed_is_tried_again_with_the_next_run_and_not_with_each(mo
 async def test_what_no_run_asks_for_again_is_left_alone_and_so_is_all_behind_the_end(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(definitions, "RETRY_INTERVAL_S", 0.01)
+    monkeypatch.setattr(run_handlers, "RETRY_INTERVAL_S", 0.01)
     tried: list[set[str]] = []
 
     async def recall(versions: set[str]) -> set[str]:

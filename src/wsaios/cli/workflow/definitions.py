@@ -47,7 +47,7 @@ def check(
     """
     from wsaios.config.file import read_config
     from wsaios.kernel.errors import InvalidDefinition
-    from wsaios.sdk.definitions import look_up
+    from wsaios.sdk.registry import look_up
     from wsaios.sdk.workflows import read_plan
 
     with reporting_errors(as_json=as_json):

@@ -155,19 +155,20 @@ class Worker:
     async def _beat(self) -> None:
         while True:
             self._load = await self._measure()
-            if self._hears() and (overdue := self._link.overdue()):
+            if self.connected() and (overdue := self._link.overdue()):
                 self._send(self._link.sent - len(overdue) + 1, *overdue)
             self._send(0, self._heartbeat())
             await asyncio.sleep(self._config.heartbeat_s)
             self._missed += 1
 
-    def _hears(self) -> bool:
+    def connected(self) -> bool:
+        """Return whether the scheduler still answers this worker's heartbeats."""
         return self._missed <= self._config.missed_heartbeats
 
     def _heartbeat(self) -> Heartbeat:
         held = sum(len(work.attempts) for work in self._engine.running())
         return Heartbeat(
-            self._registration(), self._load, self._state, held, self._link.sent, self._codec.dropped, self._hears()
+            self._registration(), self._load, self._state, held, self._link.sent, self._codec.dropped, self.connected()
         )
 
     async def _obey(self) -> None:
@@ -190,7 +191,7 @@ class Worker:
 
     def _may_start_over(self, command: Command) -> bool:
         """Return whether to drop all calls for an owner that is older than the current one, or of another ledger."""
-        if self._hears():
+        if self.connected():
             return False
         if command.ledger != self._ledger or self._missed > _RESTORE_PATIENCE * self._config.missed_heartbeats:
             return True

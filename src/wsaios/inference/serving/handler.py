@@ -3,11 +3,11 @@
 import asyncio
 from collections.abc import Sequence
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
-from wsaios.config.models import ModelConfig
+from wsaios.config.models import OPENAI, ModelConfig
 from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp
@@ -30,6 +30,7 @@ from wsaios.kernel.ports.span import Emit
 from wsaios.scheduler.planning.model_inputs import model_input
 
 Backend = OpenAiModel | CustomModel | TransformersBackend
+_CALLS_PER_RESERVED: Final = 8
 
 
 class _Unusable(GiveUp):
@@ -78,6 +79,22 @@ class ServedModel:
     def embeds(self) -> bool:
         """Whether the model computes vectors rather than texts."""
         return self.backend.api == "embeddings"
+
+    def online_share(self) -> float:
+        """Return the share of its calls that a service keeps free for online calls.
+
+        By default a local model reserves none, because an idle instance costs far more than an idle connection.
+
+        Raises:
+            InvalidInput: the model reserves all its calls.
+        """
+        reserved = self.config.online_reserved
+        if reserved is None:
+            reserved = self.running // _CALLS_PER_RESERVED if self.config.backend == OPENAI else 0
+        if reserved >= self.running:
+            reason = f"must be less than running, which is {self.running}"
+            raise InvalidInput(f"models.{self.name}.online_reserved", reason)
+        return reserved / self.running
 
     def input_of(self, row: object, asked: ModelConfig | None = None) -> ModelInput:
         """Return the input for a task's arguments. Raises `InvalidInput` if they are not valid.

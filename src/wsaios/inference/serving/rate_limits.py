@@ -26,9 +26,6 @@ class RateLimits:
     """Spreads a model's calls evenly over each minute. A configured limit takes precedence over an announced one.
 
     Each row reserves the average tokens of recent rows, and the scheduler corrects that when its answer arrives.
-
-    Attributes:
-        publish: Called with the handler's new spec whenever its limit changes.
     """
 
     def __init__(self, config: ModelConfig, *, remote: bool) -> None:
@@ -39,12 +36,16 @@ class RateLimits:
         self._rows = 0
         self._average = self._reserved = min(_FIRST_ROW_TOKENS, self._given.get(TOKENS, _FIRST_ROW_TOKENS))
         self._spec: HandlerSpec | None = None
-        self.publish: Callable[[HandlerSpec], None] = lambda _: None
+        self._publish: Callable[[HandlerSpec], None] = lambda _: None
 
-    def attach(self, spec: HandlerSpec) -> HandlerSpec:
-        """Remember the handler's own spec, and return it with the model's limits added."""
-        self._spec = spec
+    def attach(self, spec: HandlerSpec, publish: Callable[[HandlerSpec], None]) -> HandlerSpec:
+        """Return the handler's own spec with the model's limits added, and `publish` it again whenever they change."""
+        self._spec, self._publish = spec, publish
         return self._limited(spec)
+
+    def detach(self) -> None:
+        """Publish no further changes."""
+        self._spec = None
 
     def reserve(self, share: float) -> None:
         """Keep this share of the concurrent calls free for the interactive class."""
@@ -73,7 +74,7 @@ class RateLimits:
 
     def _changed(self) -> None:
         if self._spec is not None:
-            self.publish(self._limited(self._spec))
+            self._publish(self._limited(self._spec))
 
     def _limited(self, spec: HandlerSpec) -> HandlerSpec:
         own = spec.limit or Limit(f"handler:{spec.name}")

@@ -3,7 +3,7 @@
 import asyncio
 import inspect
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -96,17 +96,18 @@ def _local_name(name: str) -> str:
 
 
 class Models:
-    """The models of one scheduler or batch run, apart from the built-in ones.
+    """The models of one `Registry`, apart from the built-in ones.
+
+    `answers` returns where the models keep cached answers, or None while there is no ledger.
 
     Attributes:
         served: The models that have been added, by name.
-        answers: Where the models keep cached answers. The owner of the ledger sets it.
     """
 
-    def __init__(self, config: Config, log: Log) -> None:
+    def __init__(self, config: Config, log: Log, answers: Callable[[], Records | None]) -> None:
         self.config = config
         self.served: dict[str, ServedModel] = {}
-        self.answers: Records | None = None
+        self._answers = answers
         self._log = log
         self._budget = MemoryBudget(config.model_pool.memory_mib)
         self._preloading: dict[str, asyncio.Task[None]] = {}
@@ -148,14 +149,14 @@ class Models:
         pool = Pool(name, config, create, self._budget, self._log.warning)
         model = ServedModel(name, config, backend, pool, running, config.batch_size or rows)
         if config.cache:
-            model.cache = AnswerCache(lambda: self.answers, partial(cache_scope, model), config.cache_ttl_s)
+            model.cache = AnswerCache(self._answers, partial(cache_scope, model), config.cache_ttl_s)
         return model
 
     def retire(self, name: str) -> None:
         """Remove a model if it exists, and unload it when its calls have finished."""
         model = self.served.pop(name, None)
         if model is not None:
-            model.limits.publish = lambda _: None
+            model.limits.detach()
             self._retired[model] = asyncio.create_task(self._unload_when_idle(model, self._preloading.pop(name, None)))
 
     def find(self, name: str, base_url: str | None, running: int | None = None, **settings: Any) -> ServedModel | None:

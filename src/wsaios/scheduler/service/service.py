@@ -1,9 +1,8 @@
 """The entry point through which every gateway uses a scheduler."""
 
-from collections.abc import (
-    Mapping,
-)
+from collections.abc import Callable, Mapping
 from functools import partial
+from typing import Final, NamedTuple
 
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import (
@@ -14,6 +13,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import Reads, Totals
 from wsaios.kernel.task import Batch, HandlerSpec
 from wsaios.kernel.trigger import TriggerParsers
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.component_calls import ComponentCallService
 from wsaios.scheduler.service.control import ControlService
@@ -32,6 +32,17 @@ from wsaios.scheduler.service.workers import WorkerService
 from wsaios.scheduler.service.workflows import WorkflowService
 
 
+class Importers(NamedTuple):
+    """How a scheduler registers the handlers that new work names. Each raises if that work cannot run there."""
+
+    for_workflow: Callable[[WorkflowPlan], None]
+    for_trigger: Callable[[str], None]
+
+
+NO_IMPORTS: Final = Importers(lambda _: None, lambda _: None)
+"""For a client, which leaves handlers to the scheduler that runs the work."""
+
+
 class Service:
     """The use cases of one scheduler, grouped by subject."""
 
@@ -47,6 +58,7 @@ class Service:
         parsers: TriggerParsers | None = None,
         expressions: Expressions | None = None,
         signs_callbacks: bool = True,
+        importers: Importers = NO_IMPORTS,
     ) -> None:
         """Compose the services.
 
@@ -60,6 +72,7 @@ class Service:
             parsers: validate triggers when they are declared; without them a trigger is validated when it is loaded.
             expressions: validate workflow definitions that clients send.
             signs_callbacks: whether this scheduler, or the one that will run the work, can sign callbacks.
+            importers: register the handlers that workflows and triggers name.
         """
         specs = {} if specs is None else specs
         posted = partial(post, loop)
@@ -68,7 +81,9 @@ class Service:
         self.inspector = Inspector(reads, read, lambda: loop.core, clock)
         self.submissions = SubmitService(loop, clock, limits, specs, signs_callbacks=signs_callbacks)
         self.waits = WaitService(loop, reads, read, self.inspector)
-        self.workflows = WorkflowService(loop, reads, read, clock, expressions, signs_callbacks=signs_callbacks)
+        self.workflows = WorkflowService(
+            loop, reads, read, clock, expressions, signs_callbacks=signs_callbacks, prepare=importers.for_workflow
+        )
         self.control = ControlService(loop, self.workflows)
         self.settings = SettingsService(loop)
         self.component_calls = ComponentCallService(loop, reads, read)
@@ -79,7 +94,7 @@ class Service:
         self.goals = GoalService(loop, self.records)
         self.locks = LockService(loop, self.records, clock)
         check = self.workflows.versions.check_start
-        self.triggers = TriggerService(posted, limits.payload_bytes, parsers, check, specs.get)
+        self.triggers = TriggerService(posted, limits.payload_bytes, parsers, check, specs.get, importers.for_trigger)
 
     async def batch(self, number: int) -> Batch:
         """Return the stored record of a batch.

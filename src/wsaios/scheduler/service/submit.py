@@ -159,14 +159,6 @@ class SubmitService:
         ids = await self._post(lambda token: Submit(token, tasks), len(tasks), size)
         return [int(number) for number in ids]
 
-    def check(self, options: Mapping[str, Any]) -> None:
-        """Validate task options without submitting anything.
-
-        Raises:
-            InvalidInput: an option is invalid; the error names it.
-        """
-        self._calls.build("check", {}, options, None, self._clock.now_us())
-
     async def submit_many(
         self,
         handler: str,

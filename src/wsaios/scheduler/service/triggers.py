@@ -29,8 +29,9 @@ class TriggerService:
         parsers: TriggerParsers | None,
         check: Check,
         handler: Callable[[str], HandlerSpec | None],
+        import_handler: Callable[[str], None],
     ) -> None:
-        """Create the service. The caller may set `importing` to a function that registers a handler by name.
+        """Create the service.
 
         Args:
             post: Sends an event to the core.
@@ -38,13 +39,14 @@ class TriggerService:
             parsers: Validate a trigger when it is declared. If None, the scheduler that fires it validates it.
             check: Rejects a trigger that could not start its workflow.
             handler: Returns the spec of a registered handler, or None.
+            import_handler: Imports and registers a MODULE:FUNCTION.
         """
         self._post = post
         self._max_data_bytes = max_data_bytes
         self._parsers = parsers
         self._check = check
         self._handler = handler
-        self.importing: Callable[[str], None] = lambda _: None
+        self._import_handler = import_handler
 
     def want(self, spec: TriggerSpec) -> None:
         """Import and register the function that a trigger names as MODULE:FUNCTION, unless it is registered.
@@ -56,7 +58,7 @@ class TriggerService:
         """
         name = "" if isinstance(spec.start, StartWorkflow) else spec.start.handler
         if ":" in name and not spec.owner and self._handler(name) is None:
-            self.importing(name)
+            self._import_handler(name)
 
     async def put(self, spec: TriggerSpec) -> TriggerView:
         """Create a trigger, or update the one with the same name.

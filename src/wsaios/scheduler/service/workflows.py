@@ -69,16 +69,17 @@ class WorkflowService:
         expressions: Expressions | None,
         *,
         signs_callbacks: bool,
+        prepare: Callable[[WorkflowPlan], None],
     ) -> None:
+        """Use `prepare` to register the handlers that a plan calls; it raises if the plan cannot run here."""
         self._loop = loop
         self._reads = reads
         self._read = read
         self._post = partial(post, loop)
-        self.versions = VersionService(reads, read, self._post, clock, self.plan, lambda plan: self.ready(plan))  # noqa: PLW0108  # `ready` is assigned later
+        self.versions = VersionService(reads, read, self._post, clock, self.plan, prepare)
         self._language = expressions or NoLanguage()
         self._signs = signs_callbacks
-        self.ready: Callable[[WorkflowPlan], None] = lambda _: None
-        """Registers the handlers that a plan calls, or raises. The scheduler that runs the work sets it."""
+        self._prepare = prepare
 
     async def start(
         self,
@@ -97,7 +98,7 @@ class WorkflowService:
             IdempotencyConflict: the key already belongs to a different run.
         """
         values = bind_input(plan.definition, given)
-        self.ready(plan)
+        self._prepare(plan)
         new = with_run_options(NewRun(plan, msgspec.json.encode(values).decode()), options)
         new.child_of = child_of
         refuse_unsigned(new.callback, signs=self._signs)
@@ -137,7 +138,7 @@ class WorkflowService:
             UnknownRun, UnknownHandler: the run cannot be replayed.
         """
         run = await self._run(number)
-        self.ready(await self.plan(run.version))
+        self._prepare(await self.plan(run.version))
 
     def check(self, content: bytes) -> WorkflowPlan:
         """Validate a definition sent by a client and return its plan. A very large one can take seconds.

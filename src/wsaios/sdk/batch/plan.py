@@ -6,7 +6,6 @@ from typing import Any
 
 import msgspec
 
-from wsaios.bootstrap.handlers import check_lane, spec_of
 from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
@@ -23,10 +22,10 @@ from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.limit import REQUESTS, Limit
+from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
-from wsaios.scheduler.planning.calls import check_integer, check_name, retries, stages_of
+from wsaios.scheduler.planning.calls import check_integer, check_name, stages_of
 from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.sdk.batch.budget import Budget
 from wsaios.sdk.batch.input_file import InputFile, InputTable
@@ -39,11 +38,10 @@ from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
+from wsaios.sdk.registry import Registry
 from wsaios.tables.content import OnBytes
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
 from wsaios.tables.options import TableOptions
-
-MAX_WAIT_S = 0.01
 
 
 class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,10 +95,10 @@ class BatchPlan(msgspec.Struct, frozen=True):
     """A validated batch that is ready to run.
 
     Attributes:
+        registry: the handlers and models. No model is loaded yet.
         specs: the handlers that each row passes through, in order.
         key: identifies the batch; equal for the same input, mapping, handlers, prompt, model and options.
         folder: the working directory of the command.
-        models: the models among the handlers, apart from built-in ones. They are not loaded yet.
         revisions: a fingerprint of each handler's source or server address, by handler name.
         kept: the input columns to copy into the results, or None without ``--keep-columns``.
     """
@@ -111,13 +109,17 @@ class BatchPlan(msgspec.Struct, frozen=True):
     intake: RowSelection
     checked: CheckedInput
     paths: Paths
-    handlers: Handlers
+    registry: Registry
     specs: tuple[HandlerSpec, ...]
     key: str
     folder: Path
-    models: Models
     revisions: dict[str, str]
     kept: KeptColumns | None = None
+
+    @property
+    def models(self) -> Models:
+        """The models among the handlers, apart from built-in ones."""
+        return self.registry.models
 
     @property
     def openai_format(self) -> bool:
@@ -207,27 +209,20 @@ def prepare(
     paths = Paths.of(request.out)
     if file.path.resolve() in {paths.results, paths.errors}:
         raise InvalidInput("--out", f"{request.out} would overwrite the input; name another file")
-    handlers = Handlers()
-    models = _models(request, folder)
+    registry = _registry_with_models(request, folder)
+    handlers, models = registry.handlers, registry.models
     if models.config.limits:
         on_note("the file's [limits] apply only once a scheduler has stored them; for this run use --running or --rate")
     request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
-    handler, size, required, accepted = _callee(request, handlers, models, folder)
+    handler, required, accepted = _add_callee(request, registry, folder, whole_requests=lines is not None)
     prompts = _prompts(request, models, folder, lines)
     if request.overflow not in OVERFLOWS:
         raise InvalidInput("--overflow", f"must be one of {', '.join(OVERFLOWS)}, not {request.overflow!r:.80}")
     check_integer("--buffer", request.buffer, 1, MAX_BUFFER)
     stages_of(request.callee, request.way or (), "--then")
-    if lines is not None and isinstance(models.served[str(request.model)].backend, OpenAiModel):
-        size = request.batch_size or 1  # each line is a request of its own, even for embeddings
-    then_handlers = [_then_handler(each, handlers, models, folder) for each in request.then]
-    tries = retries({"max_attempts": request.max_attempts} if request.max_attempts is not None else {})
-    lanes = lanes_of(Settings(local_lanes(models.config.lanes)))
-    specs = tuple(
-        spec_of(each, check_lane(each, lanes, remote_lanes(models.config.lanes)), rows, MAX_WAIT_S, tries)
-        for each, rows in ((handler, size), *then_handlers)
-    )
-    specs = tuple(_limited(spec, request, models) for spec in specs)
+    for stage in request.then:
+        _add_stage(stage, _attempt_options(request), registry, folder)
+    specs = tuple(registry.specs.values())
     request.budget.check(request.model, models, handlers)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts)
     on_size(file.size_bytes)
@@ -253,7 +248,7 @@ def prepare(
     paths.check_format(checked.rows, kept)
     key = _key(request, columns, checked, {"reading": table.reading(), **_model_fingerprints(prompts, models)})
     return BatchPlan(
-        request, file, table, intake, checked, paths, handlers, specs, key, folder, models, _revisions(handlers), kept
+        request, file, table, intake, checked, paths, registry, specs, key, folder, _revisions(handlers), kept
     )
 
 
@@ -269,19 +264,22 @@ def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRe
     return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines
 
 
-def _models(request: BatchRequest, folder: Path) -> Models:
+def _registry_with_models(request: BatchRequest, folder: Path) -> Registry:
     """Find the models that ``--model`` and ``--then`` name. The configuration is read only if it can matter."""
     names = [each.removeprefix(MODEL) for each in request.then if each.startswith(MODEL)]
     wanted = names or request.model is not None or request.config is not None
     wanted = wanted or request.lane not in {None, *lanes_of(Settings())}
-    models = Models(read_config(request.config, folder) if wanted else Config(folder), StderrLog())
+    config = read_config(request.config, folder) if wanted else Config(folder)
+    # Only the first handler may run in the lane that lists it; `prepare` looks that up.
+    registry = Registry(config, lanes_of(Settings(local_lanes(config.lanes))), StderrLog(), routes={})
+    models = registry.models
     base_url = None if request.base_url is None else check_base_url("--base-url", request.base_url)
     cache: dict[str, Any] = {"cache": True} if request.cache else {}
     for name in names:
         models.find(name, base_url, **cache)
     if request.model is not None:
         check_name("--model", request.callee)
-        _limit(request, request.callee, models)  # rejects an invalid --running before the model gets it
+        _limit_options(request, models)  # rejects an invalid --running before the model gets it
         models.find(request.model, base_url, request.running, **request.budget.model_settings(), **cache)
     if request.cache and not models.served:
         raise InvalidInput("--cache", "applies only to a model, and not to the built-in one")
@@ -289,7 +287,7 @@ def _models(request: BatchRequest, folder: Path) -> Models:
         raise InvalidInput(
             "--base-url", "applies only to a model that is not declared or built in, such as openai:NAME"
         )
-    return models
+    return registry
 
 
 def _prompts(request: BatchRequest, models: Models, folder: Path, lines: RequestLines | None) -> Prompts | None:
@@ -310,59 +308,62 @@ def _remote_lane(request: BatchRequest, models: Models) -> dict[str, RemoteLane]
     return {name: lane for name, lane in remote_lanes(models.config.lanes).items() if name == request.lane}
 
 
-def _callee(
-    request: BatchRequest, handlers: Handlers, models: Models, folder: Path
-) -> tuple[Handler, int, frozenset[str], frozenset[str] | None]:
-    """Return the first handler, its batch size, and the required and accepted argument names (None: any)."""
-    size = request.batch_size
+def _add_callee(
+    request: BatchRequest, registry: Registry, folder: Path, *, whole_requests: bool
+) -> tuple[Handler, frozenset[str], frozenset[str] | None]:
+    """Register the first handler, and return it with the required and accepted argument names (None: any)."""
+    size, lane, models = request.batch_size, request.lane, registry.models
     if size is not None:
         check_integer("--batch-size", size, 1, MAX_BATCH_SIZE)
+    options = _attempt_options(request) | _limit_options(request, models)
     if request.model is None:
         function = (function_or_stand_in if _remote_lane(request, models) else import_function)(request.callee, folder)
-        handler = handlers.add(request.callee, function, lane=request.lane, batched=size is not None)
+        handler = registry.add_handler(request.callee, function, options, lane=lane, batch_size=size)
         fields = arguments_taken(function, None, batched=True) if handler.batched else ()
         required = frozenset((*handler.required, *(each.name for each in fields if each.required)))
-        return handler, size or 1, required, handler.accepts
+        return handler, required, handler.accepts
     if (served := models.served.get(request.model)) is not None:
         if _remote_lane(request, models):
             allow_missing_class(served)
-        handler = handlers.add(request.callee, served, lane=request.lane, batched=True)
-        columns = frozenset({"text"} if served.embeds else {"prompt", "messages"})
-        return handler, size or served.batch_size, frozenset(), columns
+        if whole_requests and isinstance(served.backend, OpenAiModel):
+            size = size or 1  # each line is a request of its own, even for embeddings
+        handler = registry.install_model(served, options, lane=lane, batch_size=size)
+        return handler, frozenset(), frozenset({"text"} if served.embeds else {"prompt", "messages"})
     model = resolve(request.model)
-    handler = handlers.add(request.callee, model.function, lane=request.lane or model.lane, batched=True)
+    handler = registry.add_handler(
+        request.callee, model.function, options, lane=lane or model.lane, batch_size=size or model.batch_size
+    )
     names = frozenset({model.argument})
-    return handler, size or model.batch_size, names, names
+    return handler, names, names
 
 
-def _limited(spec: HandlerSpec, request: BatchRequest, models: Models) -> HandlerSpec:
-    spec = msgspec.structs.replace(spec, limit=_limit(request, spec.name, models))
-    served = models.served.get(spec.name.removeprefix(MODEL)) if spec.name.startswith(MODEL) else None
-    return spec if served is None else served.limits.attach(spec)
+def _add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder: Path) -> None:
+    """Register a ``--then`` handler."""
+    if not stage.startswith(MODEL):
+        registry.add_handler(stage, import_function(stage, folder, "--then"), options)
+    elif (served := registry.models.served.get(stage.removeprefix(MODEL))) is not None:
+        registry.install_model(served, options)
+    else:
+        model = resolve(stage.removeprefix(MODEL))
+        registry.add_handler(stage, model.function, options, lane=model.lane, batch_size=model.batch_size)
 
 
-def _limit(request: BatchRequest, handler: str, models: Models) -> Limit | None:
-    """Return the limit on a handler. It is not part of the batch key, so a later run can change it."""
-    served = models.served.get(handler.removeprefix(MODEL)) if handler.startswith(MODEL) else None
-    running = None if served is None else served.running
-    if handler != request.callee:
-        return of_handler(handler, running, None, None)
+def _attempt_options(request: BatchRequest) -> dict[str, Any]:
+    return {} if request.max_attempts is None else {"max_attempts": request.max_attempts}
+
+
+def _limit_options(request: BatchRequest, models: Models) -> dict[str, Any]:
+    """Validate and return the first handler's limit. It is not part of the batch key, so a later run can change it."""
+    served = models.served.get(request.callee.removeprefix(MODEL)) if request.callee.startswith(MODEL) else None
     if served is None or request.running is not None or _remote_lane(request, models):
         running = request.running
     elif request.learn and isinstance(served.backend, OpenAiModel):
         running = served.config.running
+    else:
+        running = served.running
     rates = None if request.rate is None else {REQUESTS: rate_of("--rate", request.rate)}
-    return of_handler(handler, running, rates, request.learn)
-
-
-def _then_handler(stage: str, handlers: Handlers, models: Models, folder: Path) -> tuple[Handler, int]:
-    """Register a ``--then`` handler, and return it with its batch size."""
-    if not stage.startswith(MODEL):
-        return handlers.add(stage, import_function(stage, folder, "--then")), 1
-    if (served := models.served.get(stage.removeprefix(MODEL))) is not None:
-        return handlers.add(stage, served, batched=True), served.batch_size
-    model = resolve(stage.removeprefix(MODEL))
-    return handlers.add(stage, model.function, lane=model.lane, batched=True), model.batch_size
+    of_handler(request.callee, running, rates, request.learn)
+    return {"running": running, "rates": rates, "learn": request.learn}
 
 
 def _revisions(handlers: Handlers) -> dict[str, str]:

@@ -104,9 +104,9 @@ class BatchRun:
         if not location.remote and (location.path is None or not location.path.exists()):
             refuse_unknown(plan, plan.paths.existing())
         settings = Settings(lanes_from(plan.folder), grace_s=self._grace_s, serves=False)
-        lanes, specs = plan.models.config.lanes, {spec.name: spec for spec in plan.specs}
-        settings = replace(settings, lanes=local_lanes(lanes, settings.lanes))
-        self._wiring = Wiring(self._url, settings, plan.handlers, specs, plan.remote)
+        settings = replace(settings, lanes=local_lanes(plan.models.config.lanes, settings.lanes))
+        self._wiring = Wiring(self._url, settings, plan.registry.handlers, plan.registry.specs, plan.remote)
+        plan.registry.connect(self._wiring.register_handler, Records(Dispatcher(self._wiring.service).ask, ANSWERS))
         # Other work in the ledger must not start, so hold everything until this batch is identified.
         self._wiring.loop.post(Hold(held=True))
         await self._wiring.start(f"batch run of {plan.file.path.name}")
@@ -121,7 +121,7 @@ class BatchRun:
                 await self._read_committed()
         finally:
             await self._wiring.stop()
-            await plan.models.unload()
+            await plan.registry.stop()
         if not self._work.cancelled():
             self._work.result()
         if not final:
@@ -205,9 +205,6 @@ class BatchRun:
     async def _run(self, batch: Batch) -> None:
         wiring, listener = self._wiring, self._listener
         await refuse_paused(wiring, self._url, self._plan, batch)
-        for model in self._plan.models.served.values():
-            model.limits.publish = wiring.register_handler
-        self._plan.models.answers = Records(Dispatcher(wiring.service).ask, ANSWERS)
         await self._plan.models.load(skip=self._plan.request.model if self._plan.remote else None)
         TUNING.expect_requests(self._plan.models.concurrent_requests)
         for note in await describe_limits(wiring, self._plan, batch):

@@ -1,55 +1,22 @@
 """Register handlers and models with a scheduler."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, TypeVar
 
-import msgspec
-
-from wsaios.bootstrap.handlers import check_lane, check_preemptible, check_replaced, spec_of
-from wsaios.bootstrap.wiring import Wiring
-from wsaios.config.lanes import RemoteLane
-from wsaios.config.models import ModelConfig
-from wsaios.engines.invoke.handlers import Handlers
-from wsaios.inference.serving.handler import ServedModel
-from wsaios.inference.serving.registry import Models, declaration
-from wsaios.kernel.codec.json_value import checked
+from wsaios.inference.serving.registry import declaration
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
 from wsaios.scheduler.planning.calls import (
-    ATTEMPT_OPTIONS,
-    CALL_DEFAULTS,
-    USAGE_OPTIONS,
-    check_integer,
     check_name,
-    retries,
-    seconds,
 )
-from wsaios.scheduler.planning.limits import of_handler
-from wsaios.scheduler.service.service import Service
-from wsaios.sdk.embedded.loop_binding import LoopBinding
-
-if TYPE_CHECKING:
-    from wsaios.monitoring.traces.export import Exporter
+from wsaios.sdk.registry import Registry
 
 F = TypeVar("F", bound=Callable[..., Any])
-_OWN_OPTIONS: Final = ("preemptible", "running", "rates", "learn", "schema")
-_HANDLER_OPTIONS: Final = (*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS, *_OWN_OPTIONS)
 
 
 class Registration:
     """Provides `handler`, `add_handler` and `add_model` for `Scheduler`."""
 
-    home: LoopBinding
-    _wiring: Wiring
-    _service: Service
-    _handlers: Handlers
-    _models: Models
-    _specs: dict[str, HandlerSpec]
-    _schemas: dict[str, dict[str, Any] | None]
-    _remote: dict[str, RemoteLane]
-    _routes: dict[str, str]
-    _traces: "Exporter | None"
-    _started: bool
+    _registry: Registry
 
     def handler(
         self,
@@ -107,43 +74,7 @@ class Registration:
         **options: Any,
     ) -> None:
         """Register a function as a handler without using a decorator; the arguments are those of `handler`."""
-        if batch_size is not None:
-            check_integer("batch_size", batch_size, 1, MAX_BATCH_SIZE)
-        preemptible = options.pop("preemptible", False)
-        schema = checked(options.pop("schema", None), "schema")
-        if not isinstance(schema, dict | None):
-            raise InvalidInput("schema", f"must be a JSON Schema as a dict, not {type(schema).__name__}")
-        limit = of_handler(name, options.pop("running", None), options.pop("rates", None), options.pop("learn", None))
-        unknown = set(options) - {*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS}
-        if unknown:
-            raise InvalidInput(
-                min(unknown), f"unknown handler option; valid options: {', '.join(sorted(_HANDLER_OPTIONS))}"
-            )
-        seconds("max_wait_s", max_wait_s, 0.0, 3600.0)
-        tries = retries({key: value for key, value in options.items() if key in (*ATTEMPT_OPTIONS, *USAGE_OPTIONS)})
-        calls = {key: value for key, value in options.items() if key in CALL_DEFAULTS and value is not None}
-        self._service.submissions.check(calls)
-        before = self._handlers.get(check_name("name", name))
-        handler = self._handlers.add(
-            name, function, lane=lane or self._routes.get(name), batched=batch_size is not None
-        )
-        try:
-            kind = check_lane(handler, self._wiring.lanes, self._remote)
-            check_preemptible(preemptible, kind)
-            check_replaced(before, handler, kind)
-        except InvalidInput:
-            self._handlers.put_back(name, before)
-            raise
-        spec = spec_of(handler, kind, batch_size or 1, max_wait_s, tries, calls)
-        if preemptible or limit is not None:
-            spec = msgspec.structs.replace(spec, preemptible=preemptible, limit=limit)
-        self._schemas[name] = schema
-        self._register(spec)
-
-    def _register(self, spec: HandlerSpec) -> None:
-        self._specs[spec.name] = spec
-        if self._wiring.loop.running():
-            self._wiring.register_handler(spec)
+        self._registry.add_handler(name, function, options, lane=lane, batch_size=batch_size, max_wait_s=max_wait_s)
 
     def add_model(self, name: str, backend: object = "openai", **options: Any) -> None:
         """Register a model as the handler ``model/NAME``. It is loaded for its first task, and unloaded by `stop`.
@@ -164,20 +95,4 @@ class Registration:
         Raises:
             InvalidInput: an option is invalid, or the name is in use.
         """
-        self._add_model(check_name("name", name), *declaration(name, backend, options))
-
-    def _add_model(self, name: str, config: ModelConfig, source: object = None) -> None:
-        handler = check_name("name", f"{MODEL}{name}")
-        if handler in self._handlers:
-            raise InvalidInput("name", f"the model {name!r} is already declared, in code or in the configuration file")
-        self._install_model(self._models.add(name, config, source))
-
-    def _install_model(self, model: ServedModel) -> None:
-        handler = f"{MODEL}{model.name}"
-        self.add_handler(handler, model, batch_size=model.batch_size, running=model.running)
-        if self._traces is not None:
-            model.trace(self._traces.emit)
-        model.limits.publish = self._register
-        self._register(model.limits.attach(self._specs[handler]))
-        if self._started:
-            self._models.preload()
+        self._registry.add_model(check_name("name", name), *declaration(name, backend, options))

@@ -2,34 +2,30 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
-from wsaios.bootstrap.celery_apps import celery_handlers
-from wsaios.bootstrap.http_handler import HttpHandler
-from wsaios.bootstrap.lanes import CALLBACK_LANE
+from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.ledgers import ledger_url
-from wsaios.bootstrap.settings import GRACE_S, Settings, allows_private, check_settings
+from wsaios.bootstrap.log import StderrLog
+from wsaios.bootstrap.settings import GRACE_S, Settings
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.config.file import read_config
-from wsaios.config.lanes import local_lanes, remote_lanes, routes_of
-from wsaios.engines.callback import CALLBACK_OPTIONS, Callback
-from wsaios.engines.invoke.handlers import Handlers
+from wsaios.config.file import Config, read_config
+from wsaios.config.lanes import local_lanes
 from wsaios.engines.local.slot_release import releasing_slot
 from wsaios.inference.serving.cache import ANSWERS
-from wsaios.inference.serving.registry import Models
-from wsaios.kernel.errors import InvalidInput, NotPossible
+from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.states import State
-from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, HandlerSpec, LaneSpec
+from wsaios.kernel.task import API_HANDLER, MODEL, LaneSpec
 from wsaios.ledger.location import locate
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.monitoring.traces.setup import trace_exporter, trace_loop
@@ -41,37 +37,29 @@ from wsaios.scheduler.components.optimizer import ParamOptimizer
 from wsaios.scheduler.components.relations import RelationStore
 from wsaios.scheduler.components.rules import RuleEngine
 from wsaios.scheduler.components.state import StateStore
-from wsaios.scheduler.planning.calls import (
-    seconds,
-)
-from wsaios.scheduler.planning.limits import limits_of
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
+from wsaios.scheduler.service.service import Importers
 from wsaios.scheduler.service.submit import Limits
-from wsaios.sdk.definitions import (
-    Definition,
-    HandlerResolver,
-    check_lanes,
-    name_in,
-    plan_from,
-    register_handlers,
-    register_plan_handlers,
-    restore_run_handlers,
-)
+from wsaios.sdk.builtin_handlers import BuiltinHandlers
+from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.embedded.actions import Actions
+from wsaios.sdk.embedded.arguments import chosen_settings
 from wsaios.sdk.embedded.folder_watcher import FolderWatcher, WatchedFile
-from wsaios.sdk.embedded.lanes import lanes_of
 from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
 from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy, iterate_on_loop, on_scheduler_loop
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.embedded.plugins import Plugins
 from wsaios.sdk.embedded.registration import Registration
 from wsaios.sdk.embedded.rule_folder import RuleFolder
+from wsaios.sdk.embedded.run_handlers import HandlerResolver, check_lanes, register_plan_handlers, restore_run_handlers
 from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_standby, may_stand_by
 from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
+from wsaios.sdk.embedded.view import Role, SchedulerView
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.operations import Operations
+from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings
@@ -79,7 +67,8 @@ from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
 
 if TYPE_CHECKING:
-    from wsaios.sdk.cluster.members import Health, Role
+    from wsaios.sdk.cluster.members import Health
+    from wsaios.sdk.cluster.members import Role as MemberRole
     from wsaios.sdk.cluster.membership import Membership
     from wsaios.sdk.embedded.metrics import Metrics
 
@@ -110,7 +99,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         InvalidInput: names the invalid setting.
     """
 
-    def __init__(  # noqa: PLR0915  # one statement for each part
+    def __init__(
         self,
         ledger: str | None = None,
         *,
@@ -125,88 +114,91 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
     ) -> None:
         super().__init__()
         self.url = ledger_url(ledger)
-        others = [lanes, limits, policy, fair_share]
-        if settings is not None and (grace_s != GRACE_S or any(each is not None for each in others)):
-            raise InvalidInput("settings", "cannot be combined with any argument but the ledger; put the others in it")
-        chosen = settings or Settings(
-            lanes=lanes_of(lanes or {}),
-            limits=limits if isinstance(limits, Limits) else Limits(),
-            bounds=() if limits is None or isinstance(limits, Limits) else tuple(limits_of(limits)),
-            grace_s=seconds("grace_s", grace_s),
-            policy=policy,
-            fair_share=fair_share,
-        )
-        check_settings(chosen)
+        chosen = chosen_settings(settings, lanes, limits, grace_s, policy, fair_share)
         configured = read_config(config, Path.cwd())
         chosen = msgspec.structs.replace(chosen, lanes=local_lanes(configured.lanes, chosen.lanes))
-        self._remote, self._routes = remote_lanes(configured.lanes), routes_of(configured.lanes)
-        self._handlers = Handlers()
-        self._specs: dict[str, HandlerSpec] = {}
-        self._schemas: dict[str, dict[str, Any] | None] = {}
-        self._wiring = Wiring(
-            self.url, configured_settings(chosen, configured), self._handlers, self._specs, self._remote
+        log, local = StderrLog(), {} if chosen.only_client else lanes_of(chosen)
+        self._registry = registry = Registry(configured, local, log, traces=trace_exporter(configured.traces, log))
+        self._wiring = wiring = Wiring(
+            self.url,
+            configured_settings(chosen, configured),
+            registry.handlers,
+            registry.specs,
+            registry.remote,
+            Importers(self._prepare_workflow, lambda name: registry.require((name,))),
         )
-        self._traces = trace_exporter(configured.traces, self._wiring.log)
-        if self._traces is not None:
-            trace_loop(self._wiring.loop, self._traces)
-        self._service = self._wiring.service
+        self._service = wiring.service
         self._dispatcher = Dispatcher(self._service)
-        self._declarations = Declarations(self._service.triggers.declare, self._declaration_failed)
-        self.triggers = Triggers(self._send_to_triggers)
         self._location = locate(self.url)
         self._can_stand_by = may_stand_by(self._location, standby, serves=chosen.serves)
         self._started = False
         self._stopping: asyncio.Future[None] | None = None
         self.home = LoopBinding()
         self.standby: Standby | None = None
-        self._counting: set[str] = set()
+        self._counting = {API_HANDLER}
         self._stats = {"ok": 0, "fail": 0}
-        self._api = HttpHandler(allow_private=allows_private(chosen))
-        self.add_handler(API_HANDLER, self._api)
-        self.count(API_HANDLER)
-        self._callback = Callback(self._wiring.callback_keys, allow_private=allows_private(chosen))
-        if self._wiring.callback_keys:
-            self.add_handler(CALLBACK_HANDLER, self._callback, lane=CALLBACK_LANE, **CALLBACK_OPTIONS)
-        self._models = Models(configured, self._wiring.log)
-        self._models.answers = Records(self._dispatcher.ask, ANSWERS)
-        changes = ModelChanges(self._models, self._handlers, self._specs, self._install_model, self._register)
-        changes.wanted = lambda name: self._routes.get(f"{MODEL}{name}") not in self._remote
-        self._config = SchedulerConfig(self._wiring, chosen, configured, changes)
-        for name, model in configured.models.items():
-            if changes.wanted(name):
-                self._add_model(name, model)
-        existing = celery_handlers(configured.celery, self._wiring.log.warning, self._wiring.lifecycle.leaving)
-        for name, function, options in existing:
-            self.add_handler(name, function, **options)
-        self._service.workflows.ready = self._ready
-        self._service.triggers.importing = lambda name: register_handlers(self, self._specs, (name,))
-        recall = partial(restore_run_handlers, self, self._specs, self._service.workflows, self._wiring.log)
-        self._resolver = HandlerResolver(recall)
-        self._startup = Startup(self._wiring.lifecycle)
-        self._ownership = Ownership(self.url, self._wiring, self._resolver, self._declarations)
-        self._monitor = Monitor(self._wiring, self._models, self._remote)
+        self._rule_folders: list[RuleFolder] = []
+        self._metrics: Metrics | None = None
+        self._register_configured(chosen, configured)
+        self._assemble_ownership(chosen, configured)
+        self.triggers = Triggers(self._send_to_triggers)
+        self.goals: GoalQueue = cast("Any", LoopBoundProxy(self.home, wiring.components.goals))
+        self.state: StateStore = cast("Any", LoopBoundProxy(self.home, wiring.components.state))
+        self.relations: RelationStore = cast("Any", LoopBoundProxy(self.home, wiring.components.relations))
+        self.rules: RuleEngine = cast("Any", LoopBoundProxy(self.home, wiring.components.rules))
+        self.optimizer: ParamOptimizer = cast("Any", LoopBoundProxy(self.home, wiring.components.optimizer))
+        self.executor = Actions(self)
+        self._plugins = Plugins(self, wiring, configured, self._monitor.listeners)
+
+    def _register_configured(self, settings: Settings, config: Config) -> None:
+        """Register the built-in handlers and the configured models, and prepare to follow changes to them."""
+        registry, wiring = self._registry, self._wiring
+        registry.connect(wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
+        if registry.traces is not None:
+            trace_loop(wiring.loop, registry.traces)
+        self._built_in = BuiltinHandlers(registry, settings, wiring.log, wiring.lifecycle.leaving)
+        self._config = SchedulerConfig(wiring, settings, config, ModelChanges(registry, registry.runs_locally))
+        for name, model in config.models.items():
+            if registry.runs_locally(f"{MODEL}{name}"):
+                registry.add_model(name, model)
+
+    def _assemble_ownership(self, settings: Settings, config: Config) -> None:
+        """Create the parts that acquire the ledger, and those that run only while this scheduler owns it."""
+        wiring = self._wiring
+        self._declarations = Declarations(self._service.triggers.declare, self._declaration_failed)
+        self._resolver = HandlerResolver(
+            partial(restore_run_handlers, self._register_plan, self._service.workflows, wiring.log)
+        )
+        wiring.loop.waiters.begun = self._resolver.begun
+        self._startup = Startup(wiring.lifecycle)
+        self._ownership = Ownership(self.url, wiring, self._resolver, self._declarations)
+        self._folders = FolderWatcher(self, wiring.log)
+        self._monitor = Monitor(wiring, self._registry.models, self._registry.remote)
         self._ownership.duties.append(self._monitor)
         self._config.follower.parts.append(checked_setting(self._monitor.check, self._monitor.configure, "alerts"))
         self._config.follower.parts.append(checked_setting(lambda _: None, self._monitor.detect, "anomalies"))
-        if chosen.serves and not chosen.only_client:
+        if settings.serves and not settings.only_client:
             self._ownership.prerequisites += [self._config, self._service.rollouts]
         self._membership: Membership | None = None
-        if configured.cluster is not None and chosen.serves:
+        if config.cluster is not None and settings.serves:
             from wsaios.sdk.cluster import membership  # noqa: PLC0415  # httpx is slow to import
 
-            self._membership = membership.Membership(configured.cluster, self._describe, self._wiring.log)
-        self._rule_folders: list[RuleFolder] = []
-        self._metrics: Metrics | None = None
-        self._folders = FolderWatcher(self, self._wiring.log)
-        self._wiring.loop.waiters.begun = self._resolver.begun
-        components = self._wiring.components
-        self.goals: GoalQueue = cast("Any", LoopBoundProxy(self.home, components.goals))
-        self.state: StateStore = cast("Any", LoopBoundProxy(self.home, components.state))
-        self.relations: RelationStore = cast("Any", LoopBoundProxy(self.home, components.relations))
-        self.rules: RuleEngine = cast("Any", LoopBoundProxy(self.home, components.rules))
-        self.optimizer: ParamOptimizer = cast("Any", LoopBoundProxy(self.home, components.optimizer))
-        self.executor = Actions(self)
-        self._plugins = Plugins(self, self._wiring, configured, self._monitor.listeners)
+            self._membership = membership.Membership(config.cluster, self._describe, wiring.log)
+
+    def _view(self) -> SchedulerView:
+        return SchedulerView(
+            registry=self._registry,
+            membership=self._membership,
+            role=self._role,
+            ask=self._ask,
+            metrics=self._enable_metrics,
+            wait_stopped=self._wait_stopped,
+            set_on_stop=self._runs.add,
+            _wiring=self._wiring,
+            _home=self.home,
+            _follower=self._config.follower,
+            _monitor=self._monitor,
+        )
 
     async def start(self) -> None:
         """Acquire the ledger, recover the work of a crashed owner, and start running tasks.
@@ -306,8 +298,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             self._wiring.lifecycle.drained = self._startup.ending()
         await self._replace_earlier()
         self.home.bind()
-        if self._traces is not None:
-            self._traces.start()
+        if self._registry.traces is not None:
+            self._registry.traces.start()
         STARTED.add(self)
         self._wiring.loop.waiters.listen(self._count_closed, waits=False)
         lease_s = self._wiring.settings.lease_s
@@ -324,9 +316,9 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         if self._membership is not None:
             self._membership.join()
         self._plugins.start()
-        self._models.preload()
+        self._registry.start()
 
-    def _describe(self) -> "tuple[Role, Health, int]":
+    def _describe(self) -> "tuple[MemberRole, Health, int]":
         """Return this scheduler's role, health and epoch, for its record in etcd."""
         health: Health = "drained" if self._wiring.lifecycle.drained else "healthy"
         if self.standby is not None and self.standby.waiting:
@@ -334,11 +326,19 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         running = self._wiring.loop.running() and self._wiring.loop.core is not None
         return "leader", health if running else "no ledger", self._ownership.epoch
 
-    def _ready(self, plan: WorkflowPlan) -> None:
+    def _role(self) -> Role | None:
+        if self._started and self.on_standby:
+            return "standby"
+        return "owner" if self._started and self._wiring.loop.running() else None
+
+    def _prepare_workflow(self, plan: WorkflowPlan) -> None:
         """Check that a workflow can run here, and register the handlers that it calls."""
-        check_lanes(plan, [*self._wiring.lanes, *self._remote])
-        register_plan_handlers(self, self._specs, plan)
-        check_arguments(plan, self._specs.get)
+        check_lanes(plan, [*self._registry.lanes, *self._registry.remote])
+        self._register_plan(plan)
+        check_arguments(plan, self._registry.specs.get)
+
+    def _register_plan(self, plan: WorkflowPlan) -> None:
+        register_plan_handlers(self._registry, self._wiring.step_handlers.by_name(), plan)
 
     async def _wait_stopped(self) -> BaseException:
         return await (self._ownership if self.standby is None else self.standby).wait_stopped()
@@ -361,11 +361,10 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         if self._metrics is not None:
             await self._metrics.ports.aclose()
         await self._plugins.stop()
-        await self._api.close()
-        await self._callback.close()
-        await self._models.unload()
-        if self._traces is not None:
-            await self._traces.stop()
+        await self._built_in.close()
+        await self._registry.stop()
+        if self._registry.traces is not None:
+            await self._registry.traces.stop()
         self.home.unbind()
 
     @on_scheduler_loop
@@ -584,6 +583,10 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             self._declarations.discard(request.name)
         return await self._send(request)
 
+    def _ask(self, request: Request[A], /) -> Awaitable[A]:
+        send = self._send_to_triggers if isinstance(request, TriggerAct) else self._send
+        return send(request)
+
     def _declaration_failed(self, name: str, error: BaseException) -> None:
         self._wiring.log.error("a trigger could not be declared", trigger=name, reason=str(error))
 
@@ -599,3 +602,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         for each in closed:
             if each.handler in self._counting:
                 self._stats["ok" if each.outcome.state == State.SUCCEEDED else "fail"] += 1
+
+
+def view_of(scheduler: Scheduler) -> SchedulerView:
+    """Return what other packages may use of a scheduler. It is no method, because it is not part of the public API."""
+    return scheduler._view()  # noqa: SLF001  # see above

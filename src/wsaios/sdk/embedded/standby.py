@@ -12,10 +12,12 @@ from wsaios.kernel.errors import Fenced, InvalidInput, LedgerOwned, LedgerUnavai
 from wsaios.kernel.ports.log import Log
 from wsaios.ledger.location import Location, locate
 from wsaios.ledger.sqlite.standby import SqliteWatch
+from wsaios.scheduler.api.requests import BatchOpen
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.handles import Batch, Task, ranges_of
 from wsaios.sdk.remote.client import AsyncClient
+from wsaios.sdk.transport.connect import OpenUpload, open_upload
 
 if TYPE_CHECKING:
     from wsaios.sdk.cluster.membership import Membership
@@ -99,6 +101,10 @@ class Standby:
         self._next_s = 0.0
         self._task: asyncio.Task[None] | None = None
         self._ended: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
+
+    async def open_upload(self, request: BatchOpen) -> OpenUpload:
+        """Start the upload of a batch to the owner."""
+        return await open_upload(self.client._transport, request)  # noqa: SLF001  # a user's client has submit_many
 
     async def begin(self) -> None:
         """Acquire the ledger, or go on standby if it is owned. Other errors of `Ownership.take` propagate."""

@@ -5,11 +5,11 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any, overload
 
-from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.trigger import When
 from wsaios.scheduler.planning.triggers import declare
 from wsaios.scheduler.planning.triggers.declare import Arguments
 from wsaios.sdk.embedded.loop_binding import LoopBinding
+from wsaios.sdk.registry import Registry
 from wsaios.sdk.triggers import Declarations, F
 
 
@@ -22,7 +22,7 @@ class TriggerDeclarations(ABC):
 
     home: LoopBinding
     _declarations: Declarations
-    _handlers: Handlers
+    _registry: Registry
 
     @overload
     def cron(
@@ -128,7 +128,7 @@ class TriggerDeclarations(ABC):
             return None
 
         def register(function: F) -> F:
-            known = [each.name for each in self._handlers if each.function is function]
+            known = [each.name for each in self._registry.handlers if each.function is function]
             called = known[0] if known else str(getattr(function, "__name__", type(function).__name__))
             if not known:
                 self.add_handler(called, function)

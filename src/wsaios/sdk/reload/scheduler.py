@@ -58,7 +58,6 @@ class SchedulerConfig:
     def __init__(self, wiring: Wiring, given: Settings, config: Config, models: ModelChanges) -> None:
         """Load the rules. `given` are the settings from code alone."""
         self.follower = Follower(config, wiring.log)
-        self.models = models
         self._wiring = wiring
         self._given = given
         self._sent: Settings | None = None

@@ -1,0 +1,102 @@
+"""`SchedulerView`: what the server, a worker and the commands use of a scheduler, beyond its public API."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Literal, Protocol
+
+from wsaios.bootstrap.wiring import Wiring
+from wsaios.config.file import Config
+from wsaios.kernel.ports.log import Log
+from wsaios.monitoring.runner.monitor import Monitor
+from wsaios.scheduler.api.requests import A, Request
+from wsaios.scheduler.runtime.change_feed import ChangeFeed
+from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
+from wsaios.sdk.embedded.loop_binding import LoopBinding
+from wsaios.sdk.registry import Registry
+from wsaios.sdk.reload.follower import Follower, Part
+
+if TYPE_CHECKING:
+    from wsaios.sdk.cluster.membership import Membership
+    from wsaios.sdk.embedded.metrics import Metrics
+
+Role = Literal["owner", "standby"]
+
+
+class Ask(Protocol):
+    """Answers a request in this process if the scheduler owns the ledger, and otherwise through the owner."""
+
+    def __call__(self, request: Request[A], /) -> Awaitable[A]:
+        """Return the answer, or raise the request's error."""
+
+
+@dataclass(frozen=True)
+class SchedulerView:
+    """One scheduler's role, requests, change feed and configuration. `view_of` returns it.
+
+    Attributes:
+        registry: Its handlers and models.
+        membership: Its record in etcd; None outside a cluster.
+        role: Returns its role, or None while it is not running.
+        ask: Answers a request.
+        metrics: Starts counting, if that has not begun, and returns its metrics.
+        wait_stopped: Waits until it has stopped by itself and will not restart, and returns the cause.
+        set_on_stop: Takes an event to set when `Scheduler.stop` is called.
+    """
+
+    registry: Registry
+    membership: "Membership | None"
+    role: Callable[[], Role | None]
+    ask: Ask
+    metrics: "Callable[[], Metrics]"
+    wait_stopped: Callable[[], Awaitable[BaseException]]
+    set_on_stop: Callable[[asyncio.Event], None]
+    _wiring: Wiring
+    _home: LoopBinding
+    _follower: Follower
+    _monitor: Monitor
+
+    @property
+    def log(self) -> Log:
+        """The scheduler's log."""
+        return self._wiring.log
+
+    @property
+    def config(self) -> Config:
+        """The configuration that is in force."""
+        return self._follower.config
+
+    @property
+    def max_payload_bytes(self) -> int:
+        """The size of a task's largest arguments."""
+        return self._wiring.settings.limits.payload_bytes
+
+    def change_feed(self) -> ChangeFeed | None:
+        """Return the feed of committed changes. It is not thread-safe, so only the owner's event loop gets it."""
+        return self._wiring.loop.waiters.changes if self.role() == "owner" and self._home.is_current() else None
+
+    def chunk_queues(self) -> ChunkQueues | None:
+        """Return the queues of streamed answers, under the same conditions as `change_feed`."""
+        return None if self.change_feed() is None else self._wiring.loop.chunks
+
+    def worker_schema(self, handler: str) -> dict[str, Any] | None:
+        """Return the JSON Schema that workers have announced for a handler's arguments, if any."""
+        remote = self._wiring.remote
+        return None if remote is None else remote.schemas.get(handler)
+
+    def on_reload(self, part: Part) -> None:
+        """Give every later configuration to `part`, which may reject it."""
+        self._follower.parts.append(part)
+
+    def enable_alerts(self) -> None:
+        """Turn alerts on, unless the configuration turns them off."""
+        self._monitor.enable_by_default()
+
+    def limit_child_workflows(self, check: Callable[[str, int], Awaitable[None]]) -> None:
+        """Call `check` with the tenant and the depth before a child workflow starts. It may raise `QuotaExceeded`."""
+        self._wiring.step_handlers.check_quotas = check
+
+    def share_traces(self) -> None:
+        """Export the spans of the whole process with the scheduler's own, if tracing is on."""
+        if self.registry.traces is not None:
+            self.registry.traces.share()

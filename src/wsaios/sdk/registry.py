@@ -1,0 +1,243 @@
+"""`Registry`: the handlers and models that a scheduler, a worker or a batch run can call."""
+
+import time
+from collections.abc import Callable, Collection, Iterable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from msgspec.structs import replace
+
+from wsaios.bootstrap.handlers import check_lane, check_preemptible, check_replaced, spec_of
+from wsaios.config.file import Config
+from wsaios.config.lanes import remote_lanes, routes_of
+from wsaios.config.models import ModelConfig
+from wsaios.engines.invoke.handler_import import import_function
+from wsaios.engines.invoke.handlers import Handler, Handlers
+from wsaios.inference.models import resolve
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.registry import Models, declaration, is_served
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler
+from wsaios.kernel.ports.log import Log
+from wsaios.kernel.task import MAX_BATCH_SIZE, MAX_PAYLOAD_BYTES, MODEL, HandlerSpec, LaneSpec
+from wsaios.scheduler.api.records import Records
+from wsaios.scheduler.planning.calls import (
+    ATTEMPT_OPTIONS,
+    CALL_DEFAULTS,
+    USAGE_OPTIONS,
+    TaskBuilder,
+    check_integer,
+    check_name,
+    retries,
+    seconds,
+)
+from wsaios.scheduler.planning.limits import of_handler
+
+if TYPE_CHECKING:
+    from wsaios.monitoring.traces.export import Exporter
+
+_OWN_OPTIONS: Final = ("preemptible", "running", "rates", "learn", "schema")
+_HANDLER_OPTIONS: Final = (*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS, *_OWN_OPTIONS)
+
+
+class Registry:
+    """Validates and holds handlers and models. It runs nothing, and needs no ledger.
+
+    Args:
+        config: Gives the remote lanes, and the prices and memory budget of models.
+        lanes: The local lanes that handlers may name.
+        log: Receives the warnings of models.
+        routes: The lane of each handler that names none. Defaults to the handlers that the configured lanes list.
+        traces: Receives the spans of model calls.
+
+    Attributes:
+        handlers: The functions, for an engine.
+        specs: Their descriptions, for the core. A scheduler adds those of handlers that only workers have.
+        schemas: The JSON Schemas that were given for handlers' arguments.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        lanes: Mapping[str, LaneSpec],
+        log: Log,
+        *,
+        routes: Mapping[str, str] | None = None,
+        traces: "Exporter | None" = None,
+    ) -> None:
+        self.lanes = lanes
+        self.remote = remote_lanes(config.lanes)
+        self.routes = routes_of(config.lanes) if routes is None else routes
+        self.traces = traces
+        self.handlers = Handlers()
+        self.specs: dict[str, HandlerSpec] = {}
+        self.schemas: dict[str, dict[str, Any] | None] = {}
+        self.models = Models(config, log, lambda: self._answers)
+        self._on_change: Callable[[HandlerSpec], None] = lambda _: None
+        self._answers: Records | None = None
+        self._started = self._serves_online = False
+
+    def connect(self, on_change: Callable[[HandlerSpec], None], answers: Records | None) -> None:
+        """Report every later spec to `on_change`, and keep the models' cached answers in `answers`, if given."""
+        self._on_change, self._answers = on_change, answers
+
+    def start(self) -> None:
+        """Start to load the models that have `preload` set, including those that are added before `stop`."""
+        self._started = True
+        self.models.preload()
+
+    async def stop(self) -> None:
+        """Unload all models."""
+        self._started = False
+        await self.models.unload()
+
+    def add_handler(
+        self,
+        name: str,
+        function: Callable[..., Any],
+        options: Mapping[str, Any] | None = None,
+        *,
+        lane: str | None = None,
+        batch_size: int | None = None,
+        max_wait_s: float = 0.01,
+        implicit: bool = False,
+    ) -> Handler:
+        """Register a function; see `Scheduler.handler`. An `implicit` handler cannot be named over the network.
+
+        Raises:
+            InvalidInput: an option is invalid, or the function cannot be a handler. Nothing has changed.
+        """
+        options = dict(options or {})
+        if batch_size is not None:
+            check_integer("batch_size", batch_size, 1, MAX_BATCH_SIZE)
+        preemptible = options.pop("preemptible", False)
+        schema = checked(options.pop("schema", None), "schema")
+        if not isinstance(schema, dict | None):
+            raise InvalidInput("schema", f"must be a JSON Schema as a dict, not {type(schema).__name__}")
+        limit = of_handler(name, options.pop("running", None), options.pop("rates", None), options.pop("learn", None))
+        unknown = set(options) - {*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS}
+        if unknown:
+            raise InvalidInput(
+                min(unknown), f"unknown handler option; valid options: {', '.join(sorted(_HANDLER_OPTIONS))}"
+            )
+        seconds("max_wait_s", max_wait_s, 0.0, 3600.0)
+        tries = retries({key: value for key, value in options.items() if key in (*ATTEMPT_OPTIONS, *USAGE_OPTIONS)})
+        calls = {key: value for key, value in options.items() if key in CALL_DEFAULTS and value is not None}
+        # Building a task validates the defaults.
+        TaskBuilder(MAX_PAYLOAD_BYTES).build("check", {}, calls, None, time.time_ns() // 1000)
+        before = self.handlers.get(check_name("name", name))
+        handler = self.handlers.add(name, function, lane=lane or self.routes.get(name), batched=batch_size is not None)
+        try:
+            kind = check_lane(handler, self.lanes, self.remote)
+            check_preemptible(preemptible, kind)
+            check_replaced(before, handler, kind)
+        except InvalidInput:
+            self.handlers.put_back(name, before)
+            raise
+        spec = spec_of(handler, kind, batch_size or 1, max_wait_s, tries, calls)
+        self.schemas[name] = schema
+        self.publish(replace(spec, preemptible=preemptible, limit=limit, implicit=implicit))
+        return handler
+
+    def publish(self, spec: HandlerSpec) -> None:
+        """Store a handler's new or changed spec, and report it."""
+        self.specs[spec.name] = spec
+        self._on_change(spec)
+
+    def add_model(self, name: str, config: ModelConfig, source: object = None, *, implicit: bool = False) -> None:
+        """Register a model as the handler ``model/NAME``. `source` replaces the class that `config` names.
+
+        Raises:
+            InvalidInput: a setting is invalid, or the name is in use.
+        """
+        if check_name("name", f"{MODEL}{name}") in self.handlers:
+            raise InvalidInput("name", f"the model {name!r} is already declared, in code or in the configuration file")
+        self.install_model(self.models.add(name, config, source), implicit=implicit)
+
+    def install_model(
+        self,
+        model: ServedModel,
+        options: Mapping[str, Any] | None = None,
+        *,
+        lane: str | None = None,
+        batch_size: int | None = None,
+        implicit: bool = False,
+    ) -> Handler:
+        """Register the handler of one of `models`. The other arguments override the model's own settings."""
+        name, options = f"{MODEL}{model.name}", {"running": model.running, **(options or {})}
+        size = batch_size or model.batch_size
+        handler = self.add_handler(name, model, options, lane=lane, batch_size=size, implicit=implicit)
+        if self.traces is not None:
+            model.trace(self.traces.emit)
+        self.publish(model.limits.attach(self.specs[name], self.publish))
+        if self._started:
+            self.models.preload()
+        return handler
+
+    def reserve_for_online_calls(self) -> None:
+        """Keep a share of each model's calls free for online calls, also in later configurations.
+
+        Raises:
+            InvalidInput: a model reserves all its calls.
+        """
+        self._serves_online = True
+        for model in self.models.served.values():
+            model.limits.reserve(self.reserved_share(model))
+
+    def reserved_share(self, model: ServedModel) -> float:
+        """Return the share of a model's calls to keep free. Raises `InvalidInput` if that would be all of them."""
+        return model.online_share() if self._serves_online else 0.0
+
+    def runs_locally(self, name: str) -> bool:
+        """Return whether the handler with this name is not listed by a remote lane."""
+        return self.routes.get(name) not in self.remote
+
+    def add_listed_handlers(self, folder: Path) -> None:
+        """Import each ``MODULE:FUNCTION`` that a local lane lists and is not registered, searching `folder` first."""
+        for name, lane in self.routes.items():
+            if ":" in name and self.runs_locally(name) and name not in self.specs:
+                self.add_handler(name, import_function(name, folder, f"lanes.{lane}.handlers"))
+
+    def require(self, names: Iterable[str], *, imports: bool = True) -> None:
+        """Check that these handlers exist. With `imports`, add a missing MODULE:FUNCTION or model as implicit.
+
+        Raises:
+            UnknownHandler: lists every name that cannot be resolved.
+        """
+        missing: dict[str, str] = {}
+        for name in dict.fromkeys(names):
+            if not name or name in self.specs:
+                continue
+            if not imports or not (name.startswith(MODEL) or ":" in name):
+                missing[name] = "no handler of this name is registered"
+                continue
+            try:
+                self._add_implicit(name)
+            except CallerError as error:
+                missing[name] = str(error).removeprefix(f"handler {name!r}: ")
+        if missing:
+            raise UnknownHandler(", ".join(missing), "; ".join(dict.fromkeys(missing.values())))
+
+    def _add_implicit(self, name: str) -> None:
+        model = name.removeprefix(MODEL)
+        if not name.startswith(MODEL):
+            self.add_handler(name, import_function(name, Path.cwd(), "handler"), implicit=True)
+        elif is_served(model, [each.removeprefix(MODEL) for each in self.specs if each.startswith(MODEL)]):
+            self.add_model(model, *declaration(model, "openai", {}), implicit=True)
+        else:
+            built_in = resolve(model)
+            self.add_handler(name, built_in.function, lane=built_in.lane, batch_size=built_in.batch_size, implicit=True)
+
+
+def look_up(name: str, models: Collection[str] = ()) -> Handler | None:
+    """Import and describe a MODULE:FUNCTION handler without a scheduler; return None for any other name.
+
+    `models` are the names of the declared models.
+
+    Raises:
+        CallerError: the function or model does not exist.
+    """
+    if name.startswith(MODEL):
+        is_served(name.removeprefix(MODEL), models)
+        return None
+    return Handlers().add(name, import_function(name, Path.cwd(), "handler")) if ":" in name else None
