@@ -63,7 +63,7 @@ TRAVEL: dict[str, Callable[[Any], Any]] = {
 
 
 @pytest.mark.parametrize("way", TRAVEL)
-def test_every_error_arrives_as_it_left(kinds: list[type[BaseException]], way: str) -> None:
+def test_every_error_survives_serialization_unchanged(kinds: list[type[BaseException]], way: str) -> None:
     for kind in kinds:
         error = sample(kind)
         arrived = TRAVEL[way](error)

@@ -54,7 +54,7 @@ def test_importing_any_module_connects_registers_and_reads_nothing(tmp_path: Pat
         ("import wsaios.second", "cannot be imported by itself"),
     ],
 )
-def test_the_probe_tells_what_a_module_does_on_import(tmp_path: Path, code: str, told: str) -> None:
+def test_the_probe_reports_what_a_module_does_on_import(tmp_path: Path, code: str, told: str) -> None:
     package = tmp_path / "src" / "wsaios"
     package.mkdir(parents=True)
     (package / "__init__.py").touch()

@@ -77,7 +77,7 @@ def test_differences_between_pins_and_environment_are_named() -> None:
         "cuda-bindings==13.0",
     ],
 )
-def test_only_exact_wanted_versions_may_stand_among_the_pins(line: str) -> None:
+def test_pins_must_be_exact_versions_of_required_packages(line: str) -> None:
     pinned, problems = pins.read_pins(f"# versions\n{line}\nrich==15.0.0\n")
     assert pinned == {"rich": "15.0.0"}
     assert len(problems) == 1

@@ -71,7 +71,7 @@ def test_without_ensurepip_and_without_rights_it_says_what_to_install(machine: P
     assert not (machine / ".venv").exists()
 
 
-def test_without_ensurepip_but_with_rights_it_adds_the_package_and_goes_on(machine: Path) -> None:
+def test_without_ensurepip_but_with_rights_it_adds_the_package_and_continues(machine: Path) -> None:
     python_without_ensurepip(machine)
     program(machine, "id", "echo 0")
     program(machine, "apt-get", 'echo "$@" >>calls\n[ "$1" = update ] || touch added')

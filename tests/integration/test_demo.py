@@ -57,7 +57,7 @@ def test_some_four_thousand_are_found_each_name_and_text_once(functions: Path) -
     assert all(text.strip() == text != "" and "\n" not in text for text in texts)
 
 
-def test_things_stand_under_the_names_that_people_write(functions: Path) -> None:
+def test_functions_are_listed_under_their_public_names(functions: Path) -> None:
     names = {row["name"] for row in rows_of(functions)}
     assert {"gzip.compress", "os.getcwd", "os.path.join", "asyncio.run", "subprocess.run", "time.strptime"} <= names
     assert not {"posix.getcwd", "posixpath.join", "asyncio.runners.run"} & names

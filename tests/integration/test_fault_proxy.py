@@ -110,7 +110,7 @@ def test_latency_is_added_in_each_direction_and_keeps_the_order(proxy: FaultProx
         assert returned(connection, b"y")[0] == b"y"
 
 
-def test_a_slow_way_takes_no_more_bytes_than_it_may(proxy: FaultProxy) -> None:
+def test_a_throttled_link_passes_no_more_bytes_than_allowed(proxy: FaultProxy) -> None:
     data = bytes(40_000)
     with connected(proxy) as connection:
         proxy.set(Fault(bytes_per_s=100_000))
@@ -130,7 +130,9 @@ def test_a_cut_resets_both_sides_and_lets_new_connections_pass(proxy: FaultProxy
         assert returned(connection, b"y")[0] == b"y"
 
 
-def test_while_the_way_is_cut_new_connections_are_reset_and_reach_nobody(proxy: FaultProxy, echo: Echo) -> None:
+def test_while_the_link_is_cut_new_connections_are_reset_and_never_reach_the_server(
+    proxy: FaultProxy, echo: Echo
+) -> None:
     proxy.set(Fault(cut=True))
     assert is_reset(proxy)
     assert echo.open == 0
@@ -139,7 +141,7 @@ def test_while_the_way_is_cut_new_connections_are_reset_and_reach_nobody(proxy: 
         assert returned(connection, b"y")[0] == b"y"
 
 
-def test_a_black_hole_accepts_and_swallows_and_neither_side_hears_of_it(proxy: FaultProxy, echo: Echo) -> None:
+def test_a_black_hole_accepts_and_discards_data_without_either_side_noticing(proxy: FaultProxy, echo: Echo) -> None:
     with connected(proxy) as before:
         returned(before, b"x")
         proxy.set(Fault(black_hole=True))
@@ -168,7 +170,7 @@ def test_a_server_behind_that_is_not_there_is_a_reset(proxy: FaultProxy, echo: E
     assert is_reset(proxy)
 
 
-def test_whoever_stops_ends_what_is_open(echo: Echo) -> None:
+def test_stopping_the_proxy_closes_open_connections(echo: Echo) -> None:
     proxy = FaultProxy(lambda: echo.port)
     proxy.start()
     with connected(proxy) as connection:

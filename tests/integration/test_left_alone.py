@@ -48,7 +48,7 @@ async def test_an_unknown_lane_is_waited_for(url: str) -> None:
         assert await scheduler.result(task.id, timeout_s=30) == 8
 
 
-async def test_the_concurrency_key_of_a_handler_holds_for_what_came_before_anybody_knew_it(url: str) -> None:
+async def test_the_concurrency_key_of_a_handler_applies_to_tasks_submitted_before_it_was_registered(url: str) -> None:
     async with AsyncClient(url) as client:
         first, second, other = [await client.submit("alone", {"n": n}) for n in range(3)]
         # Whoever holds the ledger for that takes in what was left before.

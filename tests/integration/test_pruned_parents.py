@@ -9,7 +9,7 @@ from wsaios import AsyncClient, Scheduler, Settings, errors
 from wsaios.scheduler.core.tasks.admission import WAITING_FOR_TIME
 
 
-async def test_a_key_stands_for_its_task_also_when_what_that_waited_for_was_pruned(url: str) -> None:
+async def test_an_idempotency_key_returns_its_task_even_after_its_parent_was_pruned(url: str) -> None:
     scheduler = Scheduler(url, settings=Settings(retention_s=0))
     scheduler.add_handler("one", lambda number=0: number)
     async with scheduler, AsyncClient(url) as client:

@@ -28,7 +28,7 @@ def test_no_seed_turns_a_check_red(outcomes: list[Result | str]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
-def test_every_change_every_fault_and_every_deed_happened(outcomes: list[Result | str]) -> None:
+def test_every_transition_fault_and_operation_occurs(outcomes: list[Result | str]) -> None:
     results = [outcome for outcome in outcomes if isinstance(outcome, Result)]
 
     assert missing(results) == []

@@ -28,7 +28,7 @@ def test_the_order_of_sets_of_strings_decides_nothing() -> None:
     assert _say("1") == _say("2")
 
 
-def test_the_command_runs_one_seed_and_tells_what_it_met() -> None:
+def test_the_command_runs_one_seed_and_reports_what_occurred() -> None:
     found = subprocess.run(
         [sys.executable, "-m", "tests.simulation", "--seed", "7", "--steps", "40"],
         cwd=_ROOT,

@@ -26,7 +26,7 @@ def command(source: str, handler: str = "work:shout", *options: str) -> list[str
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(OTHERS))
-def test_another_batch_under_the_same_out_is_refused_and_says_what_differs(folder: Folder, name: str) -> None:
+def test_another_batch_with_the_same_out_is_refused_with_the_differences(folder: Folder, name: str) -> None:
     arguments, difference = OTHERS[name]
     folder.texts("a.csv", 5)
     folder.texts("b.csv", 6)
@@ -39,7 +39,7 @@ def test_another_batch_under_the_same_out_is_refused_and_says_what_differs(folde
 
 
 @pytest.mark.slow
-def test_an_input_that_changed_before_the_batch_was_done_is_another_one(folder: Folder) -> None:
+def test_an_input_that_changed_before_the_batch_finished_is_a_different_batch(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     assert folder.run(*command("a.csv"), WSAIOS_FAILPOINT="batch.before_rename").status == -9
     folder.texts("a.csv", 6)
@@ -94,7 +94,7 @@ def test_the_same_batch_under_another_out_is_not_run_again(folder: Folder) -> No
 
 
 @pytest.mark.slow
-def test_fresh_runs_every_row_anew_and_is_the_batch_from_then_on(folder: Folder) -> None:
+def test_fresh_reruns_every_row_and_replaces_the_batch(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     first = folder.batch("a.csv", "work:shout", "--json")
     fresh = folder.batch("a.csv", "work:shout", "--json", "--fresh")
@@ -104,7 +104,7 @@ def test_fresh_runs_every_row_anew_and_is_the_batch_from_then_on(folder: Folder)
 
 
 @pytest.mark.slow
-def test_fresh_gives_up_what_an_unfinished_run_left(folder: Folder) -> None:
+def test_fresh_cancels_the_rows_of_an_unfinished_run(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     assert folder.run(*command("a.csv"), WSAIOS_FAILPOINT="driver.before_dispatch").status == -9
     fresh = folder.run(*command("a.csv"), "--fresh", "--json")
@@ -114,7 +114,7 @@ def test_fresh_gives_up_what_an_unfinished_run_left(folder: Folder) -> None:
 
 
 @pytest.mark.slow
-def test_rows_that_another_files_fresh_run_gave_up_run_when_they_are_wanted_again(folder: Folder) -> None:
+def test_rows_cancelled_by_a_fresh_run_for_another_file_run_when_requested_again(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     folder.texts("b.csv", 2)
     assert folder.run(*command("a.csv"), WSAIOS_FAILPOINT="driver.before_dispatch").status == -9
@@ -174,7 +174,7 @@ def test_the_ledger_is_what_ledger_or_the_environment_says(folder: Folder) -> No
     assert "wsaios.db" not in folder.names()
 
 
-def test_it_serves_no_door(folder: Folder) -> None:
+def test_a_batch_run_opens_no_client_socket(folder: Folder) -> None:
     folder.texts("a.csv", 3)
     with traced(folder, batch_arguments("a.csv", "work:endless")) as run:
         assert run.wait_for(3)

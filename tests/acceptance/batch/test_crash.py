@@ -42,9 +42,7 @@ def arguments() -> list[str]:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_killed_at_random_moments_it_goes_on_where_it_was(
-    folder: Folder, undisturbed: tuple[bytes, bytes], seed: int
-) -> None:
+def test_a_batch_killed_at_random_moments_resumes(folder: Folder, undisturbed: tuple[bytes, bytes], seed: int) -> None:
     rng = random.Random(seed)
     folder.texts("in.csv", ROWS)
     calls = 0
@@ -69,7 +67,7 @@ def test_killed_at_random_moments_it_goes_on_where_it_was(
 
 
 @pytest.mark.parametrize("place", PLACES)
-def test_killed_between_two_writes_it_goes_on_where_it_was(
+def test_a_batch_killed_between_two_writes_resumes(
     folder: Folder, undisturbed: tuple[bytes, bytes], place: str
 ) -> None:
     folder.texts("in.csv", ROWS)

@@ -61,7 +61,7 @@ def test_batches_are_listed_with_their_counts(finished: tuple[Folder, str]) -> N
     assert [part for part in (batch_id, "finished", "in.csv", "work:picky", "14") if part not in text] == []
 
 
-def test_a_batch_says_where_it_stands_and_where_its_files_are(finished: tuple[Folder, str]) -> None:
+def test_a_batch_shows_its_progress_and_the_paths_of_its_files(finished: tuple[Folder, str]) -> None:
     folder, batch_id = finished
     view = asked(folder, "batch", "status", batch_id)
     assert (view["id"], view["meta"]["out"]) == (batch_id, str(folder.path / "r.jsonl"))
@@ -151,7 +151,7 @@ def test_what_does_not_exist_or_does_not_fit_is_refused(finished: tuple[Folder, 
     assert batch_id not in folder.names()
 
 
-def test_a_row_in_line_says_that_no_scheduler_lives_when_none_does(folder: Folder) -> None:
+def test_a_queued_row_says_when_no_scheduler_is_running(folder: Folder) -> None:
     folder.texts("in.csv", 40)
     folder.batch("in.csv", "work:shout", WSAIOS_FAILPOINT="driver.before_dispatch")
     last = asked(folder, "task", "list", "--state", "ready")[-1]
@@ -164,7 +164,7 @@ def test_a_row_in_line_says_that_no_scheduler_lives_when_none_does(folder: Folde
     assert died["detail"] == "attempt 1 was running; no scheduler owns this ledger now"
 
 
-def test_a_row_in_line_names_the_batch_run_that_lets_nobody_in(folder: Folder) -> None:
+def test_a_queued_row_names_the_batch_run_that_accepts_no_clients(folder: Folder) -> None:
     folder.texts("in.csv", 40)
     with traced(folder, batch_arguments("in.csv", "work:endless")) as run:
         run.wait_for(1)
@@ -176,7 +176,7 @@ def test_a_row_in_line_names_the_batch_run_that_lets_nobody_in(folder: Folder) -
             assert f"pid {run.process.pid}" in detail
 
 
-def test_what_a_handler_says_stays_in_its_cell(folder: Folder) -> None:
+def test_text_from_a_handler_stays_in_its_table_cell(folder: Folder) -> None:
     folder.texts("in.csv", 1)
     folder.write("work.py", "def f(text):\n    raise ValueError('one\\ntwo \\x1b[31mred')\n")
     batch_id = folder.batch("in.csv", "work:f", "--max-attempts", "1", "--json").summary["id"]
@@ -250,7 +250,7 @@ def test_tasks_and_a_batch_are_paused_and_resumed_without_an_owner(folder: Folde
     assert folder.run("batch", "pause", view["id"]).out == f"{view['id']} is finished\n"
 
 
-async def test_through_the_door_a_running_task_is_seen_and_cancelled(owned: tuple[Folder, Scheduler]) -> None:
+async def test_a_running_task_is_shown_and_cancelled_over_the_socket(owned: tuple[Folder, Scheduler]) -> None:
     folder, scheduler = owned
     task = await scheduler.submit("waits", {"text": "a"})
     (seen,) = await asyncio.to_thread(asked, folder, "task", "list", "--state", "running")
@@ -260,7 +260,7 @@ async def test_through_the_door_a_running_task_is_seen_and_cancelled(owned: tupl
     assert (await task.status()).reason == "enough"
 
 
-async def test_through_the_door_a_failed_task_is_replayed(owned: tuple[Folder, Scheduler]) -> None:
+async def test_a_failed_task_is_replayed_over_the_socket(owned: tuple[Folder, Scheduler]) -> None:
     folder, scheduler = owned
     batch = await scheduler.submit_many("fails", [{"text": "a"}, {"text": "b"}])
     await batch.wait(timeout_s=30)
@@ -352,7 +352,7 @@ def test_doctor_has_nothing_to_say_about_a_ledger_that_is_not_there_yet(folder: 
     assert (done.status, "not there yet" in done.out, "wsaios.db" in folder.names()) == (0, True, False)
 
 
-async def test_what_ended_goes_only_while_no_scheduler_lives(owned: tuple[Folder, Scheduler]) -> None:
+async def test_the_prune_command_works_only_while_no_scheduler_runs(owned: tuple[Folder, Scheduler]) -> None:
     folder, scheduler = owned
     await asyncio.wait([asyncio.ensure_future((await scheduler.submit("fails", {"text": "a"})).result())])
     refused = await asyncio.to_thread(folder.run, "ledger", "prune", "--older-than-days", "0")
@@ -363,7 +363,7 @@ async def test_what_ended_goes_only_while_no_scheduler_lives(owned: tuple[Folder
     assert await asyncio.to_thread(asked, folder, "ledger", "check") == {"sound": True, "contradictions": []}
 
 
-async def test_a_ledger_moves_only_while_no_scheduler_lives(owned: tuple[Folder, Scheduler]) -> None:
+async def test_a_ledger_moves_only_while_no_scheduler_runs(owned: tuple[Folder, Scheduler]) -> None:
     folder, scheduler = owned
     await scheduler.submit("fails", {"text": "a"}, delay_s=3600)
     move = ("ledger", "copy", "wsaios.db", "copy.db")

@@ -33,9 +33,7 @@ def test_no_row_is_lost_at_a_rate_limit(folder: Folder, handler: str, options: t
         (("--running", "0"), "running: must be an integer from 1 to"),
     ],
 )
-def test_a_bound_that_is_none_is_refused_before_anything_runs(
-    folder: Folder, options: tuple[str, ...], told: str
-) -> None:
+def test_an_invalid_limit_is_refused_before_anything_runs(folder: Folder, options: tuple[str, ...], told: str) -> None:
     folder.texts("in.csv", 2)
     done = folder.batch("in.csv", "work:shout", *options)
     assert done.status == 2

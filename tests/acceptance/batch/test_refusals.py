@@ -158,7 +158,7 @@ IN_A_PROCESS = (
 
 
 @pytest.mark.parametrize("name", sorted(CASES))
-def test_it_is_refused_with_what_and_where_and_nothing_is_created(
+def test_bad_input_is_refused_with_cause_and_location_and_nothing_is_created(
     folder: Folder, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     case = CASES[name]
@@ -175,7 +175,7 @@ def test_it_is_refused_with_what_and_where_and_nothing_is_created(
 
 
 @pytest.mark.slow
-def test_a_refusal_is_an_object_for_those_that_asked_for_one(folder: Folder) -> None:
+def test_a_refusal_is_a_json_object_when_json_is_requested(folder: Folder) -> None:
     done = folder.run("batch", "run", "nowhere.csv", *MAPPED, "--json")
     assert done.status == 2
     assert done.summary["error"] == {"type": "InputError", "message": "nowhere.csv: no such file"}
@@ -196,7 +196,7 @@ def test_a_name_that_is_not_text_is_refused(folder: Folder, options: tuple[str, 
         assert held(folder) == before
 
 
-def test_what_nobody_expected_shows_its_traceback_and_leaves_with_70(folder: Folder) -> None:
+def test_an_unexpected_error_shows_its_traceback_and_exits_with_70(folder: Folder) -> None:
     folder.write("sitecustomize.py", "import wsaios.sdk.batch.plan as plan\nplan.wanted_columns = None\n")
     folder.write("in.csv", GOOD)
     path = ":".join([".", folder.environment().get("PYTHONPATH", "")])

@@ -55,7 +55,7 @@ def test_a_limit_takes_the_first_rows(folder: Folder) -> None:
     assert [line["id"] for line in folder.lines("r.jsonl")] == [1, 2, 3, 4]
 
 
-def test_failed_rows_stand_in_a_file_of_their_own(folder: Folder) -> None:
+def test_failed_rows_are_written_to_their_own_file(folder: Folder) -> None:
     folder.texts("in.csv", 14)
     done = folder.batch("in.csv", "work:picky", "--id", "name", "--max-attempts", "1")
     assert done.status == 1

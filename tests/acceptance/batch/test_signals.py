@@ -13,7 +13,7 @@ COMMAND = batch_arguments("in.csv", "work:slow", "--id", "name")
 
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_what_runs_may_end_and_the_next_run_does_the_rest(folder: Folder, number: signal.Signals) -> None:
+def test_running_rows_may_finish_and_the_next_run_does_the_rest(folder: Folder, number: signal.Signals) -> None:
     folder.texts("in.csv", 100)
     with traced(folder, COMMAND) as run:
         assert run.wait_for(40)
@@ -58,7 +58,7 @@ def test_what_does_not_end_in_its_grace_time_waits_for_the_next_run(folder: Fold
     assert folder.batch("in.csv", "work:endless").status == 0
 
 
-def test_a_second_sigint_leaves_at_once(folder: Folder) -> None:
+def test_a_second_sigint_exits_at_once(folder: Folder) -> None:
     folder.texts("in.csv", 3)
     with traced(folder, [*batch_arguments("in.csv", "work:endless"), "--grace", "600"]) as run:
         assert run.wait_for(3)
@@ -69,7 +69,7 @@ def test_a_second_sigint_leaves_at_once(folder: Folder) -> None:
     assert (stopped.status, "nothing is lost" in stopped.err) == (130, True)
 
 
-def test_signals_are_heard_while_a_coroutine_blocks_the_loop(folder: Folder) -> None:
+def test_signals_are_handled_while_a_coroutine_blocks_the_loop(folder: Folder) -> None:
     folder.texts("in.csv", 2)
     folder.write("work.py", folder.read("work.py") + b"\nasync def blocking(text):\n    endless(text)\n")
     with traced(folder, [*batch_arguments("in.csv", "work:blocking")]) as run:
@@ -81,7 +81,7 @@ def test_signals_are_heard_while_a_coroutine_blocks_the_loop(folder: Folder) -> 
     assert stopped.status == 130
 
 
-def test_stopped_while_rows_are_taken_in_nothing_of_them_is_left(folder: Folder) -> None:
+def test_a_stop_while_rows_are_admitted_leaves_none_of_them(folder: Folder) -> None:
     folder.texts("in.csv", 200_000)
     with traced(folder, [*COMMAND, "--json"], PYTHONUNBUFFERED="1") as run:
         run.wait_for_note("accepting")

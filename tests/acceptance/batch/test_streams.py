@@ -26,7 +26,7 @@ def by_shell(folder: Folder, command: str, **extra: str) -> Done:
 
 
 @pytest.mark.slow
-def test_a_batch_goes_on_when_the_reader_of_its_progress_leaves(folder: Folder) -> None:
+def test_a_batch_continues_when_the_reader_of_its_progress_leaves(folder: Folder) -> None:
     folder.texts("in.csv", SLOW)
     line = " ".join(batch_arguments("in.csv", "work:slow"))
     done = by_shell(folder, f"$WSAIOS {line} 2>&1 | head -n 1; exit ${{PIPESTATUS[0]}}")
@@ -34,7 +34,7 @@ def test_a_batch_goes_on_when_the_reader_of_its_progress_leaves(folder: Folder) 
     assert len(folder.lines("r.jsonl")) == SLOW
 
 
-def test_a_batch_goes_on_when_progress_finds_no_room(folder: Folder) -> None:
+def test_a_batch_continues_when_its_progress_output_finds_the_disk_full(folder: Folder) -> None:
     folder.texts("in.csv", 20)
     line = " ".join(batch_arguments("in.csv", "work:picky", "--max-attempts", "1"))
     done = by_shell(folder, f"$WSAIOS {line} 2>/dev/full")
@@ -43,7 +43,7 @@ def test_a_batch_goes_on_when_progress_finds_no_room(folder: Folder) -> None:
 
 
 @pytest.mark.slow
-def test_a_batch_goes_on_when_its_terminal_is_closed(folder: Folder) -> None:
+def test_a_batch_continues_when_its_terminal_is_closed(folder: Folder) -> None:
     folder.texts("in.csv", SLOW)
     leader, follower = pty.openpty()
     process = subprocess.Popen(
@@ -62,7 +62,7 @@ def test_a_batch_goes_on_when_its_terminal_is_closed(folder: Folder) -> None:
 
 
 @pytest.mark.slow
-def test_the_status_is_that_of_the_batch_when_nobody_reads_the_summary(folder: Folder) -> None:
+def test_the_exit_status_is_that_of_the_batch_when_the_summary_is_not_read(folder: Folder) -> None:
     folder.texts("in.csv", 4)
     good = " ".join(batch_arguments("in.csv", "work:shout"))
     assert by_shell(folder, f"$WSAIOS {good} | true; exit ${{PIPESTATUS[0]}}").status == 0
@@ -71,7 +71,7 @@ def test_the_status_is_that_of_the_batch_when_nobody_reads_the_summary(folder: F
 
 
 @pytest.mark.slow
-def test_a_ledger_that_cannot_grow_is_said_in_the_words_of_the_command(folder: Folder) -> None:
+def test_a_ledger_that_cannot_grow_is_reported_as_an_error_of_the_command(folder: Folder) -> None:
     folder.texts("in.csv", 8000)
     line = " ".join(batch_arguments("in.csv", "work:shout", "--quiet"))
     done = by_shell(folder, f"ulimit -f 300; $WSAIOS {line}")
@@ -84,14 +84,14 @@ def test_a_ledger_that_cannot_grow_is_said_in_the_words_of_the_command(folder: F
 
 
 @pytest.mark.slow
-def test_looking_ends_well_when_the_reader_has_seen_enough(folder: Folder) -> None:
+def test_read_only_commands_exit_cleanly_when_their_pipe_closes_early(folder: Folder) -> None:
     folder.texts("in.csv", 1000)
     assert folder.batch("in.csv", "work:shout", "--quiet").status == 0
     done = by_shell(folder, "$WSAIOS task list --limit 1000 | head -n 1; exit ${PIPESTATUS[0]}")
     assert (done.status, done.out.split()[0], done.err) == (0, "task", "")
 
 
-def test_output_without_room_is_said_and_is_no_defect(folder: Folder) -> None:
+def test_output_to_a_full_device_is_reported_as_an_ordinary_error(folder: Folder) -> None:
     folder.texts("in.csv", 4)
     line = " ".join(batch_arguments("in.csv", "work:shout", "--json"))
     done = by_shell(folder, f"$WSAIOS {line} --quiet >/dev/full")

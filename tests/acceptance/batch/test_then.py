@@ -47,7 +47,7 @@ def test_a_row_that_fails_at_the_first_handler_names_that_one(folder: Folder) ->
     assert error["handler"] == "way:cut"
 
 
-def test_a_killed_run_goes_on_between_two_handlers(folder: Folder) -> None:
+def test_a_killed_run_continues_between_two_handlers(folder: Folder) -> None:
     folder.texts("in.csv", 40)
     folder.write("way.py", WAY.replace("no threes", "never").replace('== "3"', '== "0"'))
     with traced(folder, batch_arguments("in.csv", "way:cut", *THEN)) as run:

@@ -77,7 +77,7 @@ def receiver() -> Iterator[Receiver]:
 
 
 @pytest.mark.parametrize("place", PLACES)
-def test_killed_between_an_end_and_its_call(tmp_path: Path, receiver: Receiver, place: str) -> None:
+def test_a_kill_between_a_task_finishing_and_its_callback(tmp_path: Path, receiver: Receiver, place: str) -> None:
     site = Site(f"sqlite:///{tmp_path}/work.db")
     assert site.live(receiver, place) == -9
     assert site.live(receiver) == 0
@@ -85,7 +85,9 @@ def test_killed_between_an_end_and_its_call(tmp_path: Path, receiver: Receiver, 
 
 
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
-def test_killed_while_it_calls(request: pytest.FixtureRequest, tmp_path: Path, receiver: Receiver, kind: str) -> None:
+def test_a_kill_during_a_callback(
+    request: pytest.FixtureRequest, tmp_path: Path, receiver: Receiver, kind: str
+) -> None:
     postgres = kind == "postgres"
     site = Site(request.getfixturevalue("postgres").fresh() if postgres else f"sqlite:///{tmp_path}/work.db")
     rng = random.Random(kind)

@@ -18,7 +18,7 @@ BY_NAME = {scenario.name: scenario for scenario in SCENARIOS}
 @pytest.mark.parametrize(
     "name", ["server_crash", "backend_kill", "pool_exhaustion", "crash_recovery", "net_black_hole"]
 )
-def test_on_postgresql_nothing_is_lost_when(name: str, durable_postgres: PostgresServer, tmp_path: Path) -> None:
+def test_on_postgresql_no_fault_loses_a_task(name: str, durable_postgres: PostgresServer, tmp_path: Path) -> None:
     scenario = BY_NAME[name]
     # Whether an owner is back within its lease, before one that stands by takes over, is a matter of time.
     figures = run(scenario._replace(repeats=scenario.workers > 1), tmp_path, BRIEF, durable_postgres)

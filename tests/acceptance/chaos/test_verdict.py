@@ -80,13 +80,13 @@ def test_a_fault_that_everything_recovered_from_is_green(tmp_path: Path) -> None
         (lambda ends: [ends[0]._replace(state=State.FAILED), *ends[1:]], None, "1 tasks failed"),
     ],
 )
-def test_what_must_not_be_is_red(tmp_path: Path, ends: Any, line: Line | None, expected: str) -> None:
+def test_each_violation_fails_the_verdict(tmp_path: Path, ends: Any, line: Line | None, expected: str) -> None:
     lines = [*told_at(moments()), *([line] if line else [])]
     (found,) = judged(tmp_path, Still(ends(ends_at(moments()))), lines).wrong()
     assert expected in found
 
 
-def test_what_is_left_and_what_contradicts_is_red(tmp_path: Path) -> None:
+def test_unfinished_tasks_and_contradictions_fail_the_verdict(tmp_path: Path) -> None:
     place = Still(ends_at(moments()), left=3, contradictions=("a row is torn",))
     assert judged(tmp_path, place, told_at(moments())).wrong() == ["3 tasks have not ended", "a row is torn"]
 
@@ -120,7 +120,7 @@ def test_the_long_call_may_be_lost_but_is_in_no_other_figure(tmp_path: Path) -> 
     assert judged(tmp_path, Still(ends), [line, *told]).wrong() == ["1 acknowledged tasks are lost"]
 
 
-def test_work_that_never_goes_on_is_red(tmp_path: Path) -> None:
+def test_work_that_never_continues_is_red(tmp_path: Path) -> None:
     never = moments((10.0, 30.0))
     figures = judged(tmp_path, Still(ends_at(never)), told_at(never))
     assert figures.wrong() == ["nothing was acknowledged, or nothing ended, after the fault"]
@@ -149,7 +149,7 @@ def test_a_lower_rate_afterwards_is_slow(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("minutes", ["-1", "0", "nan"])
-def test_no_time_is_no_test(minutes: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_run_of_zero_length_is_refused(minutes: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["--minutes", minutes])
     assert ended.value.code == 2

@@ -18,7 +18,7 @@ def test_later_turns_die_at_later_hits_too() -> None:
     assert {death.hit for death in deaths if death.failpoint in SELDOM} == {1, 2}
 
 
-def test_every_kind_of_death_comes_with_both_ways_to_acknowledge() -> None:
+def test_every_kind_of_crash_is_combined_with_both_acknowledgement_modes() -> None:
     deaths = [death for number in range(60) for death in plan(5, number).deaths]
 
     kinds, ways = ("failpoint", "random", "submit", "execution"), ("journal", "pipe")

@@ -55,7 +55,7 @@ def run(folder: Path, out: str, *options: str) -> tuple[int, str]:
     return done.returncode, done.stderr + done.stdout
 
 
-def test_the_tutorials_batch_goes_on_after_kill_9_and_ends_as_if_undisturbed(tmp_path: Path) -> None:
+def test_the_tutorials_batch_continues_after_kill_9_and_ends_as_if_undisturbed(tmp_path: Path) -> None:
     folder = prepared(tmp_path)
     told = killed_on_its_way(folder)
     assert not (folder / "many.jsonl").exists(), told

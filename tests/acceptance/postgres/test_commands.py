@@ -30,7 +30,7 @@ FLOW = '{"name": "held", "steps": [{"id": "only", "handler": "held:held", "args"
 
 
 @pytest.mark.parametrize("command", [batch_arguments("in.csv", "held:held"), ["workflow", "run", "flow.json"]])
-def test_what_draws_the_progress_does_not_end_the_work(
+def test_losing_the_progress_terminal_does_not_stop_the_work(
     durable_postgres: PostgresServer, tmp_path: Path, command: list[str]
 ) -> None:
     def read() -> None:

@@ -17,7 +17,7 @@ OUTCOMES = "SELECT id, convert_from(result, 'UTF8'), body::text FROM outcome"
 SUCCEEDED = {State.SUCCEEDED: ROWS}
 
 
-async def test_a_killed_owner_is_followed_at_once_on_the_same_machine(durable_postgres: PostgresServer) -> None:
+async def test_a_killed_owner_is_replaced_at_once_on_the_same_machine(durable_postgres: PostgresServer) -> None:
     url = durable_postgres.fresh()
     with owner(url, ROWS, 0.2) as first:
         first.hear("batch")
@@ -33,7 +33,7 @@ async def test_a_killed_owner_is_followed_at_once_on_the_same_machine(durable_po
     assert await ask(durable_postgres, url, "SELECT epoch, lease_until_us, clean FROM owner") == [(2, None, True)]
 
 
-async def test_a_dead_owner_on_another_machine_is_followed_when_its_lease_is_over(postgres: PostgresServer) -> None:
+async def test_a_dead_owner_on_another_machine_is_replaced_when_its_lease_expires(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     with owner(url, ROWS, 30.0) as first:
         first.hear("batch")
@@ -47,7 +47,7 @@ async def test_a_dead_owner_on_another_machine_is_followed_when_its_lease_is_ove
             assert await all_ended(postgres, url, ROWS) == SUCCEEDED
 
 
-async def test_a_second_owner_is_told_who_the_first_is(postgres: PostgresServer) -> None:
+async def test_a_second_owner_gets_an_error_naming_the_first(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     with owner(url) as first:
         first.hear("owner")
@@ -60,7 +60,7 @@ async def test_a_second_owner_is_told_who_the_first_is(postgres: PostgresServer)
             third.hear("LedgerOwned")
 
 
-async def test_an_owner_that_stops_makes_room_at_once(postgres: PostgresServer) -> None:
+async def test_an_owner_that_stops_releases_the_ledger_at_once(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     with owner(url, ROWS, 0.5) as first:
         first.hear("batch")
@@ -71,7 +71,7 @@ async def test_an_owner_that_stops_makes_room_at_once(postgres: PostgresServer) 
             assert await all_ended(postgres, url, ROWS) == SUCCEEDED
 
 
-async def test_an_owner_that_stood_still_commits_nothing_any_more(durable_postgres: PostgresServer) -> None:
+async def test_a_frozen_owner_commits_nothing_after_it_is_replaced(durable_postgres: PostgresServer) -> None:
     url = durable_postgres.fresh()
     with owner(url, ROWS, 2.0) as first:
         first.hear("batch")

@@ -42,7 +42,7 @@ def disk() -> Iterator[FullVfs]:
     apsw.set_default_vfs(before)
 
 
-def test_a_full_disk_is_said_and_nothing_is_half_written(tmp_path: Path, disk: FullVfs) -> None:
+def test_a_full_disk_is_reported_and_nothing_is_half_written(tmp_path: Path, disk: FullVfs) -> None:
     desk = Desk(SqliteLedger(tmp_path / "work.db"))
     desk.write(shards=[shard(1)])
     desk.add(task(1))
@@ -59,7 +59,7 @@ def test_a_full_disk_is_said_and_nothing_is_half_written(tmp_path: Path, disk: F
     desk.ledger.close()
 
 
-def test_an_owner_stops_on_a_full_disk_and_lets_go(tmp_path: Path, disk: FullVfs) -> None:
+def test_an_owner_stops_on_a_full_disk_and_releases_the_ledger(tmp_path: Path, disk: FullVfs) -> None:
     first = SqliteLedger(tmp_path / "work.db")
     first.open(1, "first")
     disk.full = True

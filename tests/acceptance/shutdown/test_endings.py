@@ -144,7 +144,7 @@ async def test_a_handler_waits_for_the_stop_of_another_scheduler(tmp_path: Path)
 
 
 @pytest.mark.slow
-async def test_a_takeover_that_is_stuck_does_not_keep_who_leaves(
+async def test_a_stuck_takeover_does_not_block_shutdown(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def stuck(self: Ownership) -> None:
@@ -226,7 +226,7 @@ async def test_a_signal_ends_a_run_whose_start_is_stuck_behind_a_lock(
         await holder.close()
 
 
-def test_a_sigterm_while_the_block_is_left_does_not_cut_the_stop_short(tmp_path: Path) -> None:
+def test_a_sigterm_while_the_with_block_exits_does_not_cut_the_stop_short(tmp_path: Path) -> None:
     with started([*PROGRAM, str(tmp_path), f"sqlite:///{tmp_path}/work.db", "block", "600"], tmp_path) as leaving:
         assert (leaving.process.wait(LIMIT_S), leaving.errors.read_text("utf-8")) == (-signal.SIGTERM, "")
     assert tasks(tmp_path)["only"][0] == State.SUCCEEDED

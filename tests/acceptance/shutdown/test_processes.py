@@ -36,7 +36,7 @@ def test_a_killed_scheduler_leaves_no_worker_behind(tmp_path: Path, name: str, m
 
 
 @pytest.mark.slow
-def test_a_killed_scheduler_loses_no_call_that_waited_beyond_the_slots(tmp_path: Path) -> None:
+def test_a_killed_scheduler_loses_no_prefetched_call(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "tests.acceptance.shutdown.short_program", str(tmp_path)]
     with started(command, tmp_path, ROOT) as serving:
         assert serving.process.wait(short_program.LIMIT_S) == -signal.SIGKILL
@@ -58,7 +58,7 @@ def test_a_killed_scheduler_loses_no_call_that_waited_beyond_the_slots(tmp_path:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", [AS_FILE, AS_MODULE])
-def test_control_c_for_all_of_them_lets_workers_end_what_they_do(tmp_path: Path, command: tuple[str, ...]) -> None:
+def test_ctrl_c_to_the_process_group_lets_workers_finish_their_calls(tmp_path: Path, command: tuple[str, ...]) -> None:
     with started([*command, str(tmp_path), "wait", "wait"], tmp_path, ROOT) as serving:
         serving.serving()
         family = serving.family()
@@ -75,7 +75,7 @@ def test_control_c_for_all_of_them_lets_workers_end_what_they_do(tmp_path: Path,
 
 
 @pytest.mark.slow
-def test_a_program_without_a_guard_is_told_so(tmp_path: Path) -> None:
+def test_a_program_without_a_main_guard_gets_an_error_saying_so(tmp_path: Path) -> None:
     (tmp_path / "bare.py").write_text(
         "import asyncio\n"
         "from wsaios import Scheduler, errors\n"

@@ -21,7 +21,7 @@ def outcomes(folder: Path) -> list[tuple[str, int]]:
     return [(str(result), int(str(fence))) for result, fence in rows]
 
 
-def test_a_stale_owner_stands_down_and_changes_nothing(tmp_path: Path) -> None:
+def test_a_stale_owner_steps_down_and_changes_nothing(tmp_path: Path) -> None:
     names = ("coroutine", "thread")
     with started(program(tmp_path, LONG_S, *names), tmp_path) as first:
         first.serving()

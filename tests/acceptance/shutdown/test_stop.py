@@ -27,7 +27,7 @@ def drain(folder: Path, *calls: str) -> None:
 
 @pytest.mark.slow
 @BOTH
-def test_what_runs_may_end(tmp_path: Path, number: signal.Signals) -> None:
+def test_running_tasks_may_finish(tmp_path: Path, number: signal.Signals) -> None:
     names = ("coroutine:at_least_once", "thread:at_least_once", "coroutine:at_most_once", "thread:at_most_once")
     with started(program(tmp_path, LONG_S, *names), tmp_path) as serving:
         serving.serving()
@@ -85,7 +85,7 @@ def test_what_does_not_end_in_time_goes_back_into_the_queue(tmp_path: Path, numb
 
 
 @pytest.mark.slow
-def test_what_may_run_once_and_does_not_end_in_time_is_said_to_be_lost(tmp_path: Path) -> None:
+def test_an_at_most_once_task_that_outlasts_the_grace_period_is_marked_lost(tmp_path: Path) -> None:
     names = ("coroutine:at_most_once", "thread:at_most_once")
     with started(program(tmp_path, 0.2, *names), tmp_path) as serving:
         serving.serving()
@@ -103,7 +103,7 @@ def test_what_may_run_once_and_does_not_end_in_time_is_said_to_be_lost(tmp_path:
 
 @pytest.mark.slow
 @BOTH
-def test_a_sigint_during_the_stop_leaves_at_once(tmp_path: Path, number: signal.Signals) -> None:
+def test_a_sigint_during_the_stop_exits_at_once(tmp_path: Path, number: signal.Signals) -> None:
     names = ("coroutine:at_least_once", "thread:at_least_once")
     with started(program(tmp_path, LONG_S, *names), tmp_path) as serving:
         serving.serving()

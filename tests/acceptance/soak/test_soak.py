@@ -45,7 +45,7 @@ def test_on_postgresql_the_tables_are_watched(postgres: PostgresServer, tmp_path
     assert all(sample.values["tables_mib"] > 0 and sample.values["connections"] > 0 for sample in result.samples)
 
 
-def test_what_grows_is_told_and_ends_with_one(
+def test_growth_is_reported_and_exits_with_1(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     samples = [soak.Sample(float(at), {"rss_mib": 40.0 + at / 10, "descriptors": 20.0}) for at in range(300)]

@@ -35,7 +35,7 @@ async def test_an_exception_is_a_failure_with_its_name_and_message(
 
 
 @pytest.mark.parametrize("name", ["exit", "raise"])
-async def test_work_goes_on_after_a_handler_that_raised(exact: Rig, lane: str, name: str) -> None:
+async def test_work_continues_after_a_handler_that_raised(exact: Rig, lane: str, name: str) -> None:
     bad = [exact.work(name, lane) for _ in range(10)]
     good = [exact.work("echo", lane, number) for number in range(10)]
     ends = await exact.ends(await exact.submit(*bad, *good))
@@ -43,7 +43,7 @@ async def test_work_goes_on_after_a_handler_that_raised(exact: Rig, lane: str, n
 
 
 @pytest.mark.parametrize("name", ["retry", "retry_returned"])
-async def test_a_handler_may_ask_for_another_time(exact: Rig, lane: str, name: str) -> None:
+async def test_a_handler_may_ask_to_be_retried_later(exact: Rig, lane: str, name: str) -> None:
     end = await one(exact, name, lane)
     assert end.verdict == Verdict.RETRY_AFTER
     assert end.retry_after_s == 2.5
@@ -51,7 +51,7 @@ async def test_a_handler_may_ask_for_another_time(exact: Rig, lane: str, name: s
     assert end.failure.message == "busy"
 
 
-async def test_a_call_that_a_service_refused_is_told_from_other_failures(exact: Rig, lane: str) -> None:
+async def test_a_call_that_a_service_refused_is_distinguished_from_other_failures(exact: Rig, lane: str) -> None:
     end = await one(exact, "refused", lane)
     assert (end.verdict, end.retry_after_s) == (Verdict.REFUSED, 2.5)
     assert end.failure is not None
@@ -99,7 +99,7 @@ async def test_a_payload_of_one_mebibyte_arrives_whole(exact: Rig, lane: str) ->
     assert msgspec.json.decode(end.result) == text
 
 
-async def test_what_a_handler_notes_is_reported_before_its_end(exact: Rig, lane: str) -> None:
+async def test_progress_of_a_handler_is_reported_before_its_outcome(exact: Rig, lane: str) -> None:
     (ref,) = await exact.submit(exact.work("echo", lane, 1))
     await exact.ends([ref])
     told = [type(report).__name__ for report in exact.about(ref)]
@@ -107,7 +107,7 @@ async def test_what_a_handler_notes_is_reported_before_its_end(exact: Rig, lane:
     assert (told[0] == "Started") == exact.engine.capabilities.reports_started
 
 
-async def test_results_are_right_whatever_the_pipe_does(rig: Rig, lane: str) -> None:
+async def test_results_are_right_despite_transport_faults(rig: Rig, lane: str) -> None:
     works = [rig.work("echo" if number % 3 else "raise", lane, number) for number in range(60)]
     wanted = await rig.submit(*works)
     numbers: dict[tuple[int, int], int] = {ref: number for number, ref in enumerate(wanted)}

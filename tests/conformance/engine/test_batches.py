@@ -49,7 +49,7 @@ async def test_an_answer_of_the_wrong_shape_fails_every_row_and_says_so(
         assert gave in end.failure.message
 
 
-async def test_asking_for_another_time_holds_for_all_rows(exact: Rig, lane: str) -> None:
+async def test_retry_after_applies_to_all_rows(exact: Rig, lane: str) -> None:
     ends = await exact.ends(await exact.submit(exact.work("rows_retry", lane, "a", "b")))
     assert [(end.verdict, end.retry_after_s) for end in ends] == [(Verdict.RETRY_AFTER, 1.0)] * 2
 

@@ -28,7 +28,7 @@ async def test_a_coroutine_that_runs_ends_as_cancelled(exact: Rig) -> None:
     assert end.failure is not None
 
 
-async def test_a_coroutine_that_heeds_no_cancel_ends_with_its_own_answer(exact: Rig) -> None:
+async def test_a_coroutine_that_ignores_cancellation_ends_with_its_own_result(exact: Rig) -> None:
     wanted = await exact.submit(exact.work("stubborn", "default", "held"))
     await exact.began("held")
     exact.engine.cancel(wanted)
@@ -49,7 +49,7 @@ async def test_a_thread_that_runs_ends_with_its_own_answer(exact: Rig) -> None:
     assert (end.verdict, end.result) == (Verdict.SUCCEEDED, b'"held"')
 
 
-async def test_a_micro_batch_goes_on_while_one_of_its_rows_is_wanted(exact: Rig) -> None:
+async def test_a_micro_batch_continues_while_one_of_its_rows_is_wanted(exact: Rig) -> None:
     wanted = await exact.submit(exact.work("rows_hold", "default", "a", "b", "c"))
     await exact.began("a", "b", "c")
     exact.engine.cancel(wanted[:2])

@@ -8,7 +8,7 @@ from tests.conformance.engine.rig import Rig, refs
 from wsaios.kernel.ports.engine import AttemptRef, Receipt, Verdict
 
 
-async def test_a_probe_tells_what_runs(exact: Rig, lane: str) -> None:
+async def test_a_probe_reports_running_attempts(exact: Rig, lane: str) -> None:
     held = await exact.submit(exact.work("hold", lane, "held"))
     await exact.began("held")
     done = await exact.submit(exact.work("echo", lane, 1))

@@ -81,7 +81,7 @@ async def test_what_was_rejected_may_be_submitted_again(exact: Rig, lane: str) -
     assert end.verdict == Verdict.SUCCEEDED
 
 
-async def test_a_work_is_not_begun_after_its_time(exact: Rig, lane: str) -> None:
+async def test_an_expired_attempt_is_not_started(exact: Rig, lane: str) -> None:
     late = exact.work("echo", lane, "late", not_after_us=NOW_US - 1)
     in_time = exact.work("echo", lane, "in time", not_after_us=NOW_US + 1_000_000)
     assert await exact.engine.submit([late, in_time]) == [REJECTED, ACCEPTED]

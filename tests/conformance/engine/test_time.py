@@ -14,7 +14,7 @@ async def test_a_call_that_ends_in_time_is_not_touched(exact: Rig, lane: str) ->
     assert {end.verdict for end in ends} == {Verdict.SUCCEEDED}
 
 
-async def test_a_coroutine_out_of_time_ends_as_timed_out(exact: Rig) -> None:
+async def test_a_coroutine_that_times_out_ends_as_timed_out(exact: Rig) -> None:
     (end,) = await exact.ends(await exact.submit(exact.work("hold", "default", timeout_s=SHORT_S)))
     assert end.verdict == Verdict.TIMED_OUT
     assert end.freed
@@ -22,7 +22,7 @@ async def test_a_coroutine_out_of_time_ends_as_timed_out(exact: Rig) -> None:
     assert "0.02 s" in end.failure.message
 
 
-async def test_a_coroutine_that_goes_on_keeps_its_slot_until_it_ends(exact: Rig) -> None:
+async def test_a_coroutine_that_continues_keeps_its_slot_until_it_ends(exact: Rig) -> None:
     wanted = await exact.submit(exact.work("stubborn", "default", "held", timeout_s=SHORT_S))
     (end,) = await exact.ends(wanted)
     assert (end.verdict, end.freed) == (Verdict.TIMED_OUT, False)
@@ -34,7 +34,7 @@ async def test_a_coroutine_that_goes_on_keeps_its_slot_until_it_ends(exact: Rig)
     assert exact.engine.capacity()["default"] == 4
 
 
-async def test_a_thread_out_of_time_is_told_at_once_and_freed_once(exact: Rig) -> None:
+async def test_a_thread_that_times_out_is_reported_at_once_and_its_slot_freed_once(exact: Rig) -> None:
     wanted = await exact.submit(exact.work("hold", "thread", "held", timeout_s=SHORT_S))
     (end,) = await exact.ends(wanted)
     assert (end.verdict, end.freed) == (Verdict.TIMED_OUT, False)
@@ -53,7 +53,7 @@ async def test_the_time_of_a_micro_batch_is_that_of_the_whole_call(exact: Rig, l
     await exact.until(lambda: all(end.freed or exact.of(Freed, ref) for end, ref in zip(ends, wanted, strict=True)))
 
 
-async def test_many_limits_come_due_each_for_its_own(exact: Rig) -> None:
+async def test_many_timeouts_each_expire_at_their_own_time(exact: Rig) -> None:
     works = [exact.work("hold", "default", number, timeout_s=0.01 + number / 10_000) for number in range(100)]
     kept = exact.work("hold", "default", "kept", timeout_s=60.0)
     ends = await exact.ends((await exact.submit(*works, kept))[:-1])

@@ -19,7 +19,7 @@ async def yielded(rig: Rig, ref: AttemptRef, times: int = 1) -> Yielded:
     return rig.of(Yielded, ref)[-1]
 
 
-async def test_a_call_that_is_asked_stops_gives_its_slot_away_and_goes_on_when_resumed(exact: Rig) -> None:
+async def test_a_preempted_call_releases_its_slot_and_continues_when_resumed(exact: Rig) -> None:
     (ref,) = await exact.submit(exact.work("steps", "default", "steps"))
     await exact.began("steps")
     for turn in range(1, 4):
@@ -38,7 +38,7 @@ async def test_a_call_that_is_asked_stops_gives_its_slot_away_and_goes_on_when_r
     assert exact.engine.capacity()["default"] == SLOTS
 
 
-async def test_what_stopped_stays_so_until_it_is_resumed_while_others_run(exact: Rig) -> None:
+async def test_a_suspended_call_stays_suspended_until_resumed_while_others_run(exact: Rig) -> None:
     (ref,) = await exact.submit(exact.work("steps", "default", "rests"))
     await exact.began("rests")
     exact.engine.preempt([ref])
@@ -53,7 +53,7 @@ async def test_what_stopped_stays_so_until_it_is_resumed_while_others_run(exact:
     assert end.verdict == Verdict.SUCCEEDED
 
 
-async def test_a_call_that_used_up_its_time_stops_by_itself_and_gets_more(exact: Rig) -> None:
+async def test_a_call_that_used_up_its_quantum_suspends_itself_and_gets_another(exact: Rig) -> None:
     (ref,) = await exact.submit(exact.work("steps", "default", "long", quantum_us=1))
     assert await yielded(exact, ref) == Yielded(*ref, used_up=True)
     exact.engine.resume([Resumed(ref, 1)])
@@ -65,7 +65,7 @@ async def test_a_call_that_used_up_its_time_stops_by_itself_and_gets_more(exact:
     assert len(exact.of(Yielded, ref)) == 2
 
 
-async def test_what_stopped_and_is_cancelled_ends_as_cancelled(exact: Rig) -> None:
+async def test_a_suspended_call_that_is_cancelled_ends_as_cancelled(exact: Rig) -> None:
     (ref,) = await exact.submit(exact.work("steps", "default", "ends"))
     await exact.began("ends")
     exact.engine.preempt([ref])
@@ -76,7 +76,7 @@ async def test_what_stopped_and_is_cancelled_ends_as_cancelled(exact: Rig) -> No
     assert exact.engine.capacity()["default"] == SLOTS
 
 
-async def test_nothing_is_asked_of_threads_of_what_is_unknown_and_of_what_runs_on(exact: Rig) -> None:
+async def test_preempt_and_resume_ignore_threads_and_unknown_or_running_calls(exact: Rig) -> None:
     wanted = await exact.submit(exact.work("steps", "thread", "thread"), exact.work("steps", "default", "runs"))
     await exact.began("thread", "runs")
     exact.engine.preempt([AttemptRef(999_999, 1), wanted[0]])
@@ -89,7 +89,7 @@ async def test_nothing_is_asked_of_threads_of_what_is_unknown_and_of_what_runs_o
 
 
 @pytest.mark.parametrize("lane", ["thread", "process"])
-async def test_what_waits_beyond_the_slots_comes_back_when_it_is_asked_for(exact: Rig, lane: str) -> None:
+async def test_prefetched_calls_are_returned_on_request(exact: Rig, lane: str) -> None:
     names = [f"full {number}" for number in range(LANES[lane].slots)]
     full = await exact.submit(*[exact.work("hold", lane, name) for name in names])
     await exact.began(*names)

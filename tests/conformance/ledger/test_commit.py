@@ -23,7 +23,7 @@ ALL = LiveAfter(0, (1 << 63) - 1, 1000)
 STRANGE = '\0client \N{SNOWMAN} \U0001f600 "quote" back\\slash\n\x7f\u2028'
 
 
-def test_an_accepted_task_is_told_as_it_was_given(desk: Desk) -> None:
+def test_an_accepted_task_is_read_back_unchanged(desk: Desk) -> None:
     given = body(
         priority=-3,
         attempts=2,
@@ -135,7 +135,7 @@ def test_an_outcome_in_a_state_of_no_ended_task_is_refused(desk: Desk) -> None:
     assert ids(desk.ask(ALL).tasks) == [7]
 
 
-def test_an_ended_task_leaves_the_live_ones(desk: Desk) -> None:
+def test_a_finished_task_is_removed_from_the_live_tasks(desk: Desk) -> None:
     one, two = desk.add(task(7), task(8, State.RUNNING, fence=2))
     two.body.history.append((int(State.FAILED), 5, 2, STRANGE))
     gone = [outcome(one), outcome(two, State.FAILED, fence=3, key=-1, expires_us=77)]
@@ -189,7 +189,7 @@ def test_results_find_their_tasks_in_any_order(desk: Desk) -> None:
     assert [view and view.result for view in views] == [results[1], None, results[2], results[0], Payload(5, 2, b"")]
 
 
-def test_a_replayed_task_lives_again_and_its_outcome_is_gone(desk: Desk) -> None:
+def test_a_replayed_task_is_live_again_and_its_outcome_is_gone(desk: Desk) -> None:
     (one,) = desk.add(task(7, fence=2))
     desk.end(outcome(one, State.FAILED), results=[Payload(7, 0, b"null")])
     desk.write(replayed=[task(7, fence=3)])
@@ -265,7 +265,7 @@ def test_links_are_a_set(desk: Desk) -> None:
     assert desk.ask(DependentsOf(1, 10)).links == [(1, 4)]
 
 
-def test_releases_are_told_to_the_next_owner_until_they_are_done(desk: Desk) -> None:
+def test_pending_releases_are_given_to_the_next_owner_until_they_are_done(desk: Desk) -> None:
     desk.write(releases=[5, 3])
     desk.write(releases=[4, 3])
     desk.write(releases_done=[5, 9])
@@ -308,7 +308,7 @@ def test_a_batch_is_replaced_as_a_whole(desk: Desk) -> None:
     assert desk.reopen().batches == [sealed]
 
 
-def test_a_key_stands_for_its_task_until_it_is_over(desk: Desk) -> None:
+def test_an_idempotency_key_maps_to_its_task_until_it_expires(desk: Desk) -> None:
     row = IdempotencyRow("t", STRANGE, 7, "digest", desk.now_us + 100)
     desk.write(keys=[row])
     asked = (("t", STRANGE), ("t", "other"), ("other", STRANGE))
@@ -322,7 +322,7 @@ def test_a_key_stands_for_its_task_until_it_is_over(desk: Desk) -> None:
     assert desk.ask(IdempotencyOf(asked, desk.now_us)).keys == [again]
 
 
-def test_what_has_no_digest_gives_way_to_the_latest_word(desk: Desk) -> None:
+def test_a_key_without_a_digest_is_replaced_by_the_latest_write(desk: Desk) -> None:
     sent = [IdempotencyRow("t", STRANGE, task, "", desk.now_us + 100) for task in (7, 8, 9)]
     desk.write(keys=sent[:1])
     desk.write(keys=sent[1:])
@@ -364,7 +364,7 @@ def test_purging_spares_ids_of_other_slots_inside_the_range(desk: Desk) -> None:
     assert ids(desk.ask(ALL).tasks) == [other]
 
 
-def test_an_epoch_that_is_over_writes_nothing(desk: Desk) -> None:
+def test_a_stale_epoch_writes_nothing(desk: Desk) -> None:
     old = desk.epoch
     desk.reopen()
     with pytest.raises(Fenced, match=f"epoch {old} "):

@@ -171,7 +171,7 @@ def test_every_place_between_two_writes_is_reached(tmp_path: Path, work: str) ->
     assert sorted(trace.read_text().split()) == sorted([*OPENING, *PLACES])
 
 
-def test_a_killed_owner_makes_room_at_once_and_its_work_is_there(work: str, expected: Expected) -> None:
+def test_a_killed_owner_releases_the_ledger_at_once_and_its_work_is_kept(work: str, expected: Expected) -> None:
     with _victim(work) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "armed\n"

@@ -20,7 +20,7 @@ def test_a_new_ledger_has_nothing(another: Another) -> None:
     assert not opening.facts
 
 
-def test_a_second_owner_is_told_who_the_first_is(lasting: Another) -> None:
+def test_a_second_owner_gets_an_error_naming_the_first(lasting: Another) -> None:
     lasting().open(NOW_US, "the first of all")
     with pytest.raises(LedgerOwned, match="the first of all"):
         lasting().open(NOW_US, "second")
@@ -33,7 +33,7 @@ def test_an_open_ledger_is_not_opened_again(another: Another) -> None:
         ledger.open(NOW_US, "first")
 
 
-def test_a_closed_ledger_has_room_for_the_next_owner(lasting: Another) -> None:
+def test_a_closed_ledger_can_be_opened_by_the_next_owner(lasting: Another) -> None:
     first = lasting()
     epoch = first.open(NOW_US, "first").epoch
     first.close()
@@ -75,7 +75,7 @@ def test_a_ledger_that_is_not_open_does_nothing(another: Another) -> None:
     ledger.close()
 
 
-def test_the_next_owner_finds_what_it_must_hold(lasting: Another) -> None:
+def test_the_next_owner_gets_the_state_that_it_must_recover(lasting: Another) -> None:
     desk = Desk(lasting())
     shards = [shard(1), shard(2, lane="gpu", batch=50), shard(3, concurrency_key="k"), shard(4, batch=60), shard(5)]
     desk.write(shards=shards)

@@ -19,7 +19,7 @@ def _left(desk: Desk) -> list[int]:
     return [number for number, _ in desk.ledger.reads().ended_ids(0, 1 << 62, 1000)]
 
 
-def test_old_outcomes_go_with_all_that_hangs_on_them(desk: Desk) -> None:
+def test_old_outcomes_are_pruned_with_their_related_rows(desk: Desk) -> None:
     _ended(desk, 1, 2)
     _ended(desk, 3, at_us=LATER_US)
     desk.add(task(4, State.PENDING), links=[(1, 4), (3, 4)], spilled=[(1, 0, "[]"), (3, 0, "[]")])
@@ -63,7 +63,7 @@ def test_rows_of_a_kept_or_unfinished_batch_stay(desk: Desk) -> None:
     assert _left(desk) == [3]
 
 
-def test_a_parent_stays_until_its_dependents_are_told(desk: Desk) -> None:
+def test_a_parent_is_kept_until_its_dependents_are_released(desk: Desk) -> None:
     _ended(desk, 1)
     desk.write(releases=[1])
     assert desk.ledger.prune(LATER_US, 10) == 0
@@ -108,7 +108,7 @@ def test_shards_that_no_core_holds_go_when_their_last_task_did(desk: Desk) -> No
     desk.write(shards=[shard(number) for number in (1, 2, 5, 6)])
 
 
-def test_keys_that_are_over_go(desk: Desk) -> None:
+def test_expired_keys_are_pruned(desk: Desk) -> None:
     rows = [IdempotencyRow("t", key, 1, "d", NOW_US + place) for key, place in (("a", 10), ("b", 20), ("c", 90))]
     desk.write(keys=rows)
     desk.now_us = NOW_US + 50
@@ -120,7 +120,7 @@ def test_keys_that_are_over_go(desk: Desk) -> None:
     assert desk.ask(IdempotencyOf(asked, NOW_US)).keys == [rows[2]]
 
 
-def test_a_key_outlives_the_task_it_stands_for(desk: Desk) -> None:
+def test_an_idempotency_key_outlives_its_task(desk: Desk) -> None:
     row = IdempotencyRow("t", "a", 1, "d", LATER_US * 2)
     _ended(desk, 1)
     desk.write(keys=[row])
@@ -147,7 +147,7 @@ def test_the_values_of_one_fact_that_are_kept_are_bounded(desk: Desk) -> None:
     assert desk.reopen().facts == [("state", "a", 99)]
 
 
-def test_pruning_under_an_epoch_that_is_over_is_refused(desk: Desk) -> None:
+def test_pruning_under_a_stale_epoch_is_refused(desk: Desk) -> None:
     _ended(desk, 1)
     desk.ledger.commit(Commit(desk.epoch, desk.now_us, releases=[5]))
     assert desk.ledger.prune(LATER_US, 1) == 1

@@ -36,7 +36,7 @@ def test_ready_tasks_come_in_the_order_of_their_shard(desk: Desk) -> None:
     assert desk.ask(ReadyAfter(3, LOWEST, 0, 10)).tasks == []
 
 
-def test_what_is_told_brings_its_shards(desk: Desk) -> None:
+def test_returned_tasks_come_with_their_shards(desk: Desk) -> None:
     desk.write(shards=[shard(2, concurrency_key="k"), shard(3), shard(4)])
     lost = task(2, State.RUNNING, shard=3)
     desk.add(task(1, State.PENDING, shard=2, due_us=5), lost, task(3, shard=4))
@@ -74,7 +74,7 @@ def test_a_change_moves_a_task_in_every_order(desk: Desk) -> None:
     assert ids(desk.ask(ReadyAfter(1, 2, 99, 10)).tasks) == [1]
 
 
-def test_by_id_tells_live_and_ended_ones_by_id(desk: Desk) -> None:
+def test_a_query_by_id_returns_live_and_finished_tasks(desk: Desk) -> None:
     tasks = desk.add(*(task(number) for number in (5, 1, 3, 2)))
     desk.end(outcome(tasks[0]), outcome(tasks[3]))
     answer = desk.ask(ById((3, 5, 99, 2, 1, 3)))
@@ -105,7 +105,7 @@ def test_outcomes_come_by_id_within_their_bounds_and_states(desk: Desk) -> None:
     assert told(0, 99, ()) == []
 
 
-def test_dependents_come_by_child_with_those_that_live(desk: Desk) -> None:
+def test_dependents_are_ordered_by_child_and_include_the_live_tasks(desk: Desk) -> None:
     tasks = desk.add(*(task(number, State.PENDING) for number in range(1, 6)))
     desk.write(links=[(1, 5), (1, 3), (1, 2), (2, 4)])
     desk.end(outcome(tasks[2], State.CANCELLED))
@@ -135,7 +135,7 @@ def test_keys_come_in_the_order_asked_for(desk: Desk) -> None:
 
 
 @pytest.mark.parametrize("state", [0, 1, 2])
-def test_one_batch_is_told_whatever_its_state(desk: Desk, state: int) -> None:
+def test_a_batch_is_returned_in_any_state(desk: Desk, state: int) -> None:
     given = batch(50, state=state, rows=1, ended={6: 1})
     desk.write(batches=[given, batch(51)])
     assert desk.ask(BatchById(50)).batches == [given]

@@ -37,7 +37,7 @@ def test_a_view_of_an_unknown_task_is_none(desk: Desk) -> None:
     assert desk.ledger.reads().task_view(7) is None
 
 
-def test_ends_are_those_of_the_tasks_that_ended_with_their_results_and_say_who_is_unknown(desk: Desk) -> None:
+def test_ends_returns_finished_tasks_with_results_and_lists_unknown_ids(desk: Desk) -> None:
     rows = desk.add(*(task(number) for number in (7, 8, 9)))
     seven, nine = outcome(rows[0], codec=1), outcome(rows[2], State.FAILED)
     desk.end(nine, seven, results=[Payload(7, 1, b"\x00\xff")])
@@ -119,7 +119,7 @@ def test_outcomes_come_with_their_results(desk: Desk) -> None:
     assert reads.outcomes(5, 9, 10) == []
 
 
-def test_ended_ids_tell_how_they_ended(desk: Desk) -> None:
+def test_finished_ids_come_with_their_final_state(desk: Desk) -> None:
     _mixed(desk)
     reads = desk.ledger.reads()
     assert reads.ended_ids(1, 9, 10) == [(6, 6), (7, 7), (8, 8), (9, 9)]

@@ -66,7 +66,7 @@ def test_runs_are_listed_latest_first_and_by_state(desk: Desk) -> None:
     assert reads.totals().runs == {RunState.RUNNING: 1, RunState.PAUSED: 1}
 
 
-def test_a_step_tells_how_its_task_ended_without_storing_it(desk: Desk) -> None:
+def test_a_step_shows_the_outcome_of_its_task_without_storing_it(desk: Desk) -> None:
     one, two, three = desk.add(task(11), task(12), task(13))
     rows = [
         step(5, 0, at=11),
@@ -107,7 +107,7 @@ def test_a_rule_that_is_broken_leaves_nothing(desk: Desk) -> None:
     assert desk.ask(DefinitionOf(VERSION)).definitions == []
 
 
-def test_a_new_owner_is_told_the_runs_that_have_not_ended(lasting: Another) -> None:
+def test_a_new_owner_gets_the_unfinished_runs(lasting: Another) -> None:
     first = Desk(lasting())
     rows = [run(1), run(2, RunState.SUCCEEDED), run(3, RunState.PAUSED), run(4, RunState.CANCELLING)]
     first.write(definitions=[DEFINITION], runs=rows)
@@ -166,7 +166,7 @@ def test_contradictions_are_counted(another: Another) -> None:
     assert any("runs have no definition" in line for line in found)
 
 
-def test_reads_answer_questions(desk: Desk) -> None:
+def test_readers_can_answer_queries(desk: Desk) -> None:
     desk.write(definitions=[DEFINITION], runs=[run(5)], steps=[step(5, 0, state=StepState.SKIPPED)])
     reads = desk.ledger.reads()
     assert reads.asked(RunsById((5,))).runs == [run(5)]
@@ -176,7 +176,7 @@ def test_reads_answer_questions(desk: Desk) -> None:
         reads.asked(RunsById((5,)))
 
 
-def test_one_fact_is_told_as_it_is_now(desk: Desk) -> None:
+def test_a_fact_is_read_with_its_current_value(desk: Desk) -> None:
     desk.write(facts=[("workflow", "é\x00", {"a": [1, "\x00"]}), ("workflow", "gone", 1), ("state", "gone", 2)])
     desk.write(facts=[("workflow", "gone", None)])
     assert desk.ask(FactOf("workflow", "é\x00")).facts == [{"a": [1, "\x00"]}]

@@ -121,7 +121,7 @@ def test_a_run_that_ends_well_is_timed_by_its_client_and_nothing_is_left(folder:
 
 
 @pytest.mark.parametrize("end,says", [("wrong", "99 of 100 results of fake were correct"), ("badly", "no such table")])
-def test_a_run_that_ends_otherwise_says_how_and_nothing_is_left(folder: Path, end: str, says: str) -> None:
+def test_a_failed_run_reports_the_cause_and_leaves_nothing(folder: Path, end: str, says: str) -> None:
     with Servers() as servers, pytest.raises(BenchmarkFailed, match=says):
         runner.run(fake("fake", end), folder, servers, timeout_s=20)
     assert not any(alive(pid) for pid in pids(folder))
@@ -148,7 +148,7 @@ def test_what_cannot_even_be_prepared_says_so(folder: Path) -> None:
 
 
 @pytest.mark.slow
-def test_one_that_fails_is_told_and_the_others_go_on(
+def test_a_failing_case_is_reported_and_the_others_continue(
     folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(rounds, "_prepare", lambda _: {"absent": "it could not be installed"})
@@ -193,7 +193,7 @@ def test_nothing_outlives_a_harness_that_is_killed_alone_or_with_its_group(folde
         time.sleep(0.02)
 
 
-def test_what_somebody_stopped_is_ended_all_the_same(folder: Path) -> None:
+def test_a_stopped_process_is_still_terminated(folder: Path) -> None:
     environment = os.environ | {"PYTHONPATH": str(ROOT)}
     with (folder / "log").open("w") as log:
         supervised = supervisor.SupervisedProcess(

@@ -39,7 +39,7 @@ async def ended(scheduler: Scheduler, told: Told) -> str:
         return str(error)
 
 
-async def test_a_task_tells_its_end_and_its_result(site: Site, receiver: Receiver) -> None:
+async def test_a_task_calls_back_with_its_final_state_and_result(site: Site, receiver: Receiver) -> None:
     scheduler = await site.open()
     task = await scheduler.submit("half", {"number": 8}, callback=receiver.url, tenant="acme")
     told = await receiver.heard()
@@ -54,7 +54,7 @@ async def test_a_task_tells_its_end_and_its_result(site: Site, receiver: Receive
     assert told.data["failure"] == {"kind": "ValueError", "message": "3 is odd"}
 
 
-async def test_tasks_that_never_ran_tell_their_end_too(site: Site, receiver: Receiver) -> None:
+async def test_tasks_that_never_ran_call_back_too(site: Site, receiver: Receiver) -> None:
     scheduler = await site.open()
     late = await scheduler.submit("half", {"number": 2}, callback=receiver.url, delay_s=60)
     child = await scheduler.submit("half", {"number": 2}, callback=receiver.url, depends_on=late)
@@ -64,7 +64,7 @@ async def test_tasks_that_never_ran_tell_their_end_too(site: Site, receiver: Rec
 
 
 @pytest.mark.slow
-async def test_a_batch_tells_its_end_once_and_again_when_rows_were_replayed(site: Site, receiver: Receiver) -> None:
+async def test_a_batch_calls_back_once_and_again_after_rows_were_replayed(site: Site, receiver: Receiver) -> None:
     scheduler = await site.open()
     rows = [{"number": number} for number in (2, 3, 4)]
     batch = await scheduler.submit_many("half", rows, name="three", callback=receiver.url)
@@ -84,7 +84,7 @@ async def test_a_batch_tells_its_end_once_and_again_when_rows_were_replayed(site
 
 
 @pytest.mark.slow
-async def test_a_run_tells_each_of_its_ends(site: Site, receiver: Receiver) -> None:
+async def test_a_run_calls_back_each_time_it_finishes(site: Site, receiver: Receiver) -> None:
     scheduler = await site.open()
     run = await scheduler.run_workflow(flow(6), callback=receiver.url)
     told = await receiver.heard()
@@ -206,7 +206,7 @@ async def test_without_a_secret_nothing_is_accepted_that_calls_back(site: Site, 
 
 
 @pytest.mark.slow
-async def test_what_was_accepted_while_nobody_could_sign_waits_for_a_secret(
+async def test_a_callback_accepted_without_a_signing_secret_waits_for_one(
     site: Site, receiver: Receiver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with AsyncClient(site.url) as client:
@@ -233,7 +233,7 @@ async def test_triggers_start_what_calls_back(site: Site, receiver: Receiver) ->
     assert receiver.quiet()
 
 
-async def test_triggers_tell_of_what_could_not_start(site: Site, receiver: Receiver) -> None:
+async def test_triggers_call_back_when_their_work_could_not_start(site: Site, receiver: Receiver) -> None:
     scheduler = await site.open()
     await scheduler.publish(flow(4))
     scheduler.on_event("one", "half", {"number": "${ event.data.n }"}, name="task", callback=receiver.url)
@@ -258,7 +258,7 @@ async def test_the_command_line_begins_a_run_that_calls_back(site: Site, receive
     assert (await receiver.heard()).data["id"] == json.loads(output)["run"]["id"]
 
 
-async def test_a_scheduler_that_stops_waits_for_the_calls_on_their_way(site: Site, receiver: Receiver) -> None:
+async def test_a_stopping_scheduler_waits_for_callbacks_in_flight(site: Site, receiver: Receiver) -> None:
     scheduler = await site.open(grace_s=10.0)
     task = await scheduler.submit("half", {"number": 8}, callback=receiver.url)
     await task.result()

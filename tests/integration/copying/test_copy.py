@@ -87,7 +87,7 @@ def test_pages_end_by_rows_and_by_size(fresh: Fresh, monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.slow
-def test_the_next_owner_goes_on_counting_and_makes_no_id_twice(ends: tuple[str, str]) -> None:
+def test_the_next_owner_continues_counting_and_makes_no_id_twice(ends: tuple[str, str]) -> None:
     source, target = ends
     old = desk_at(source)
     old.ledger.close()
@@ -103,7 +103,7 @@ def test_the_next_owner_goes_on_counting_and_makes_no_id_twice(ends: tuple[str, 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("direction", ["sqlite to postgres", "postgres to sqlite"])
-def test_killed_at_every_place_it_goes_on_where_it_was(fresh: Fresh, direction: str) -> None:
+def test_killed_at_every_place_it_continues_where_it_was(fresh: Fresh, direction: str) -> None:
     one, _, other = direction.split()
     source, target, again = fresh(one), fresh(other), fresh("sqlite")
     fill(source, random.Random(2), 120)
@@ -122,9 +122,7 @@ def test_killed_at_every_place_it_goes_on_where_it_was(fresh: Fresh, direction: 
 
 
 @pytest.mark.slow
-def test_what_an_earlier_run_brought_over_is_not_brought_again(
-    ends: tuple[str, str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_resumed_copy_skips_what_was_already_copied(ends: tuple[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
     source, target = ends
     in_small_pages_until_the_test_ends(monkeypatch)
     _interrupted(source, target, "copy.added", 4)
@@ -135,7 +133,7 @@ def test_what_an_earlier_run_brought_over_is_not_brought_again(
     assert contradictions(target) == []
 
 
-def test_half_a_copy_lets_nobody_in_and_is_no_original(ends: tuple[str, str], fresh: Fresh) -> None:
+def test_an_unfinished_copy_cannot_be_opened_or_used_as_a_source(ends: tuple[str, str], fresh: Fresh) -> None:
     source, target = ends
     _interrupted(source, target, "copy.added", 2)
     with pytest.raises(LedgerUnavailable, match=r"unfinished copy of .*; finish it first: wsaios ledger copy "):
@@ -148,7 +146,7 @@ def test_half_a_copy_lets_nobody_in_and_is_no_original(ends: tuple[str, str], fr
     desk_at(target).ledger.close()
 
 
-async def test_half_a_copy_takes_in_nothing_from_a_transaction_of_a_user(
+async def test_an_unfinished_copy_accepts_no_submission_from_a_user_transaction(
     fresh: Fresh, postgres: PostgresServer
 ) -> None:
     source, target = fresh("sqlite"), fresh("postgres")
@@ -163,7 +161,9 @@ async def test_half_a_copy_takes_in_nothing_from_a_transaction_of_a_user(
     await asyncio.to_thread(copy, source, target)
 
 
-def test_who_is_told_to_remove_half_a_copy_hears_what_was_left_in_it(fresh: Fresh, postgres: PostgresServer) -> None:
+def test_the_advice_to_remove_an_unfinished_copy_lists_the_work_left_in_it(
+    fresh: Fresh, postgres: PostgresServer
+) -> None:
     source, target = fresh("sqlite"), fresh("postgres")
     fill(source, random.Random(1))
     _interrupted(source, target, "copy.added", 2)
@@ -190,7 +190,9 @@ LOOKING: Final = (
 
 
 @pytest.mark.slow
-def test_every_command_says_that_half_a_copy_is_to_be_finished_first(ends: tuple[str, str], tmp_path: Path) -> None:
+def test_every_command_says_that_an_unfinished_copy_must_be_completed_first(
+    ends: tuple[str, str], tmp_path: Path
+) -> None:
     source, target = ends
     _interrupted(source, target, "copy.added", 4)
     backup = str(tmp_path / "backup.db")
@@ -210,7 +212,7 @@ def test_every_command_says_that_half_a_copy_is_to_be_finished_first(ends: tuple
     assert contradictions(target) == []
 
 
-def test_an_original_that_was_worked_on_meanwhile_is_told_apart(ends: tuple[str, str], fresh: Fresh) -> None:
+def test_a_source_that_changed_during_the_copy_is_detected(ends: tuple[str, str], fresh: Fresh) -> None:
     source, target = ends
     _interrupted(source, target, "copy.added", 2)
     other = fresh("sqlite")
@@ -224,7 +226,7 @@ def test_an_original_that_was_worked_on_meanwhile_is_told_apart(ends: tuple[str,
         desk_at(target)
 
 
-def test_half_a_copy_of_another_ledger_is_left_alone(ends: tuple[str, str], fresh: Fresh) -> None:
+def test_an_unfinished_copy_of_another_ledger_is_left_alone(ends: tuple[str, str], fresh: Fresh) -> None:
     source, target = ends
     _interrupted(source, target, "copy.added", 2)
     stranger = fresh("sqlite")
@@ -275,7 +277,7 @@ def test_a_live_scheduler_is_named_and_nothing_is_copied(ends: tuple[str, str], 
 
 
 @pytest.mark.slow
-def test_a_scheduler_that_starts_meanwhile_hears_what_goes_on(ends: tuple[str, str]) -> None:
+def test_a_scheduler_that_starts_during_a_copy_gets_an_error_naming_the_copy(ends: tuple[str, str]) -> None:
     said: list[str] = []
 
     def failpoint(place: str) -> None:
@@ -328,7 +330,7 @@ def test_a_difference_is_found_and_the_copy_stays_unfinished(fresh: Fresh) -> No
 
 
 @pytest.mark.slow
-def test_what_no_scheduler_took_in_is_not_left_behind(fresh: Fresh) -> None:
+def test_tasks_still_in_the_intake_are_copied_too(fresh: Fresh) -> None:
     source, target = fresh("postgres"), fresh("sqlite")
     fill(source, random.Random(1))
 

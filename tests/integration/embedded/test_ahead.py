@@ -90,7 +90,7 @@ async def _turns(count: int = 20) -> None:
         await asyncio.sleep(0)
 
 
-async def test_what_landed_leaves_although_the_next_step_fails(scheduler: Scheduler) -> None:
+async def test_effects_of_a_finished_commit_are_applied_although_the_next_step_fails(scheduler: Scheduler) -> None:
     gate = Gate()
     scheduler.add_handler("gate", gate)
     async with scheduler, Air(scheduler) as air:
@@ -129,7 +129,7 @@ async def test_rows_of_a_failed_commit_make_room(url: str) -> None:
 
 
 @pytest.mark.parametrize("ends", [False, True])
-async def test_a_batch_that_waits_for_room_is_told_of_a_failed_commit(
+async def test_a_batch_that_waits_for_capacity_gets_the_error_of_a_failed_commit(
     url: str, monkeypatch: pytest.MonkeyPatch, ends: bool
 ) -> None:
     monkeypatch.setattr("wsaios.scheduler.runtime.recovery._REBUILD_WAITS_S", (0.0,))
@@ -154,7 +154,7 @@ async def test_a_batch_that_waits_for_room_is_told_of_a_failed_commit(
             await asyncio.wait_for(waiting, 10)
 
 
-async def test_a_time_that_is_over_does_not_keep_the_driver_busy_while_a_commit_is_on_its_way(
+async def test_a_past_deadline_does_not_spin_the_driver_while_a_commit_is_in_flight(
     scheduler: Scheduler,
 ) -> None:
     async with scheduler, Air(scheduler) as air:
@@ -206,7 +206,7 @@ async def test_a_batch_is_not_finished_before_that_is_durable(scheduler: Schedul
         assert (await batch.wait(timeout_s=10)).finished
 
 
-async def test_pruning_finds_a_moment_however_much_comes_in(url: str) -> None:
+async def test_pruning_runs_even_under_constant_load(url: str) -> None:
     scheduler = Scheduler(url, settings=Settings(retention_s=0))
     async with scheduler:
         loop, pruning = _loop(scheduler), scheduler._wiring.pruning  # noqa: SLF001  # its rounds come every ten minutes
@@ -221,7 +221,7 @@ async def test_pruning_finds_a_moment_however_much_comes_in(url: str) -> None:
         await round_of
 
 
-async def test_who_waits_is_told_when_the_driver_is_cancelled(scheduler: Scheduler) -> None:
+async def test_waiters_get_an_error_when_the_driver_is_cancelled(scheduler: Scheduler) -> None:
     async with scheduler, Air(scheduler) as air:
         air.hold()
         first = asyncio.ensure_future(scheduler.submit("unknown"))
@@ -239,7 +239,7 @@ async def test_who_waits_is_told_when_the_driver_is_cancelled(scheduler: Schedul
         air.free()
 
 
-async def test_a_watcher_is_called_after_the_commit_of_what_it_hears(scheduler: Scheduler) -> None:
+async def test_a_watcher_is_called_after_the_change_is_committed(scheduler: Scheduler) -> None:
     heard: list[object] = []
     calls = threading.Event()
 
@@ -274,7 +274,7 @@ async def test_a_watcher_is_called_after_the_commit_of_what_it_hears(scheduler: 
         assert heard == [("seen", None, 1)]
 
 
-async def test_a_commit_behind_one_that_is_fenced_leaves_no_error_that_nobody_took(url: str) -> None:
+async def test_a_commit_behind_a_fenced_one_leaves_no_unretrieved_exception(url: str) -> None:
     strays: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: strays.append(context))
     answers = {type(answer) for answer in await _fenced(Scheduler(url, grace_s=1))}

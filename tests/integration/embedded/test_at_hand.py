@@ -43,7 +43,7 @@ def scheduler_of(url: str, **options: object) -> Scheduler:
     return Scheduler(url, lanes={"thread": 1}, **options)  # type: ignore[arg-type]
 
 
-async def test_a_better_task_waits_for_one_of_those_that_take_longer_than_they_did(url: str) -> None:
+async def test_a_higher_priority_task_waits_for_only_one_prefetched_call_that_turns_out_slow(url: str) -> None:
     mixed, urgent = Mixed(), Mixed()
     async with scheduler_of(url) as scheduler:
         scheduler.add_handler("urgent", urgent)
@@ -54,7 +54,7 @@ async def test_a_better_task_waits_for_one_of_those_that_take_longer_than_they_d
         await scheduler.cancel(batch.id)
 
 
-async def test_another_short_handler_in_the_lane_keeps_nothing_that_takes_longer(url: str) -> None:
+async def test_another_short_handler_in_the_lane_does_not_keep_slow_calls_prefetched(url: str) -> None:
     mixed, other, urgent = Mixed(), Mixed(), Mixed()
     async with scheduler_of(url) as scheduler:
         scheduler.add_handler("other", other)
@@ -105,7 +105,7 @@ async def test_a_stop_begins_nothing_more_and_what_had_not_begun_runs_later(url:
 
 
 @pytest.mark.slow
-async def test_what_a_limit_bounds_is_not_handed_out_early(url: str) -> None:
+async def test_calls_under_a_limit_are_not_prefetched(url: str) -> None:
     mixed = Mixed()
     async with scheduler_of(url, limits=[Limit("handler:asks", rates={"requests": Rate(20, 0.5)})]) as scheduler:
         asks = Mixed()

@@ -9,7 +9,7 @@ from wsaios import Scheduler, errors
 
 
 @pytest.mark.slow
-async def test_every_row_is_told_once_whenever_it_ended(scheduler: Scheduler) -> None:
+async def test_every_row_is_reported_once_whenever_it_ended(scheduler: Scheduler) -> None:
     def third(number: int) -> int:
         if number % 3 == 0:
             msg = "every third fails"

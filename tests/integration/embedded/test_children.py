@@ -45,7 +45,7 @@ async def test_a_parent_may_wait_for_a_batch_of_its_own_lane(narrow: Scheduler, 
         assert await (await narrow.submit("total", {"rows": 100})).result(timeout_s=30) == 328_350
 
 
-async def test_a_batched_parent_gives_its_slot_away_as_well(narrow: Scheduler) -> None:
+async def test_a_batched_parent_releases_its_slot_as_well(narrow: Scheduler) -> None:
     @narrow.handler("child")
     async def child(number: int) -> int:
         return number + 1

@@ -49,7 +49,7 @@ class Faults:
 
 
 @pytest.mark.parametrize("applied", [False, True])
-async def test_a_failed_commit_is_told_and_the_next_call_works(scheduler: Scheduler, applied: bool) -> None:
+async def test_a_failed_commit_raises_and_the_next_call_works(scheduler: Scheduler, applied: bool) -> None:
     scheduler.add_handler("one", lambda: 1)
     async with scheduler:
         faults = Faults(scheduler)
@@ -114,7 +114,7 @@ async def test_an_outcome_whose_commit_failed_is_written_with_the_next_one(
     assert (result, status.state, status.attempt, len(ran)) == (1, "succeeded", 1, 1)
 
 
-async def test_what_runs_goes_on_when_the_core_is_rebuilt(scheduler: Scheduler) -> None:
+async def test_what_runs_continues_when_the_core_is_rebuilt(scheduler: Scheduler) -> None:
     gate = Gate()
     scheduler.add_handler("gate", gate)
     async with scheduler:
@@ -192,7 +192,7 @@ async def test_a_cancel_whose_commit_failed_ends_what_runs_if_it_was_written_aft
     assert (status.state, ended) == (("cancelled", ["cancelled"]) if applied else ("succeeded", ["by itself"]))
 
 
-async def test_a_call_that_waits_to_go_on_keeps_its_place_when_the_core_is_rebuilt(url: str) -> None:
+async def test_a_suspended_call_keeps_its_position_when_the_core_is_rebuilt(url: str) -> None:
     scheduler, gate = Scheduler(url, lanes={"default": 1}, grace_s=5), Gate()
     scheduler.add_handler("gate", gate)
     pieces: list[int] = []
@@ -334,7 +334,7 @@ async def test_a_full_disk_is_waited_for_however_long_it_takes(
         assert await (await scheduler.submit("one")).result(timeout_s=10) == 1
 
 
-async def test_a_scheduler_that_fails_every_time_ends_and_says_why_to_everyone(
+async def test_a_scheduler_that_keeps_failing_stops_and_gives_every_caller_the_cause(
     scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("wsaios.scheduler.runtime.recovery._REBUILD_WAITS_S", (0.0,))

@@ -39,7 +39,7 @@ class Held:
 
 
 @pytest.mark.parametrize("came", [FEW, MANY])
-async def test_few_events_during_a_commit_share_a_step_and_many_are_stepped_for_meanwhile(
+async def test_few_events_during_a_commit_share_a_step_and_many_are_processed_meanwhile(
     came: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     scheduler = Scheduler(f"sqlite:///{tmp_path / 'w.db'}")

@@ -63,7 +63,7 @@ async def test_goals_and_state_outlive_the_process(url: str) -> None:
         assert "a" in second.relations.query()["entities"]
 
 
-async def test_watchers_hear_of_changes_and_one_that_raises_harms_nobody(url: str) -> None:
+async def test_watchers_receive_changes_and_one_that_raises_does_not_affect_others(url: str) -> None:
     heard: list[tuple[str, object, object]] = []
     done = threading.Event()
 
@@ -85,7 +85,7 @@ async def test_watchers_hear_of_changes_and_one_that_raises_harms_nobody(url: st
     assert heard == [("site.rank", None, 5), ("site.rank", 5, 4)]
 
 
-async def test_verbs_may_be_called_from_other_threads(url: str) -> None:
+async def test_operations_may_be_called_from_other_threads(url: str) -> None:
     async with Scheduler(url) as scheduler:
         goal = await asyncio.to_thread(scheduler.goals.add, "from a thread", 3)
         await asyncio.to_thread(scheduler.state.set, "x", 1)
@@ -179,7 +179,7 @@ async def test_an_api_action_waits_as_long_as_the_service_asks(url: str, address
 
 
 @pytest.mark.parametrize("status", [408, 425, 500])
-async def test_an_api_action_is_tried_again_when_another_moment_may_help(url: str, address: str, status: int) -> None:
+async def test_an_api_action_is_retried_after_a_temporary_error(url: str, address: str, status: int) -> None:
     async with Scheduler(url, settings=Settings(http_allow_private=True)) as scheduler:
         (task,) = await scheduler.executor.submit([{"type": "api", "target": f"{address}/{status}"}])
         await tried_again(scheduler, task)
@@ -197,7 +197,7 @@ async def tried_again(scheduler: Scheduler, task: str) -> dt.datetime:
 
 
 @pytest.mark.parametrize("name, depth", [("take", 300), ("take..it", 1), ("take" + ".a" * 70, 1)])
-async def test_a_plan_goes_on_when_the_state_cannot_keep_what_it_bound(url: str, name: str, depth: int) -> None:
+async def test_a_plan_continues_when_the_state_cannot_keep_what_it_bound(url: str, name: str, depth: int) -> None:
     scheduler, taken = Scheduler(url), asyncio.Event()
 
     @scheduler.handler("make")

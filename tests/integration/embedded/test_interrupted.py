@@ -96,7 +96,7 @@ async def test_a_process_is_interrupted_three_times_at_most(url: str, tmp_path: 
 
 
 @pytest.mark.parametrize("kind", ["at most once", "rows"])
-async def test_a_process_that_is_never_interrupted_keeps_no_other_one_from_it(
+async def test_a_process_that_is_never_preempted_does_not_shield_others_from_preemption(
     url: str, tmp_path: Path, kind: str
 ) -> None:
     marks, kept, stop = tmp_path / "marks", tmp_path / "kept", tmp_path / "stop"
@@ -125,7 +125,7 @@ async def test_a_process_that_is_never_interrupted_keeps_no_other_one_from_it(
     assert (began(marks), began(kept)) == (2, 1)
 
 
-async def test_a_coroutine_that_reaches_no_checkpoint_keeps_no_other_one_from_being_asked(url: str) -> None:
+async def test_a_coroutine_without_checkpoints_does_not_shield_others_from_preemption(url: str) -> None:
     scheduler = Scheduler(url, lanes={"default": 2}, grace_s=2)
     long, deaf = Long(), Gate()
     scheduler.add_handler("long", long, preemptible=True)
@@ -146,7 +146,7 @@ async def test_a_coroutine_that_reaches_no_checkpoint_keeps_no_other_one_from_be
         await second.result(timeout_s=10)
 
 
-async def test_who_must_make_room_is_decided_by_the_policy_there_is_now(url: str) -> None:
+async def test_the_current_policy_decides_which_call_is_preempted(url: str) -> None:
     scheduler, long = narrow(url, policy="deadline"), Long()
     scheduler.add_handler("long", long, preemptible=True)
     scheduler.add_handler("quick", quick)

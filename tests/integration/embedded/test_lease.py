@@ -69,7 +69,7 @@ async def test_a_blocked_event_loop_keeps_its_ledger_for_a_while_and_is_named(
     assert capsys.readouterr().err.count("the event loop is blocked") == 1
 
 
-async def test_an_idle_owner_that_lost_the_ledger_stands_down(scheduler: Scheduler) -> None:
+async def test_an_idle_owner_that_lost_the_ledger_steps_down(scheduler: Scheduler) -> None:
     lease = Lease(scheduler)
     async with scheduler:
         lease.errors = [errors.Fenced("the ledger", 1)]
@@ -92,7 +92,7 @@ async def test_after_a_pause_nothing_starts_before_the_ledger_was_asked(schedule
         assert lease.sure
 
 
-async def test_when_nobody_knows_nothing_starts_and_the_work_runs_once_later(scheduler: Scheduler) -> None:
+async def test_nothing_starts_while_ownership_is_uncertain_and_the_work_runs_once_later(scheduler: Scheduler) -> None:
     lease = Lease(scheduler)
     gate = Gate()
     scheduler.add_handler("gate", gate)
@@ -131,7 +131,7 @@ async def test_a_server_that_is_away_for_long_is_waited_for(
         assert not away
 
 
-async def test_an_owner_that_may_have_lost_the_ledger_begins_nothing_that_it_had_at_hand(
+async def test_an_owner_that_may_have_lost_the_ledger_starts_no_prefetched_call(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # What is given back because no call ends would hide it.

@@ -24,7 +24,7 @@ async def seen(gate: Gate, count: int) -> None:
         await gate.seen(count)
 
 
-async def test_a_limit_holds_back_goes_on_at_once_and_why_names_it_and_who_holds_it(url: str) -> None:
+async def test_a_limit_blocks_and_releases_tasks_and_why_names_it_and_its_holders(url: str) -> None:
     gate = Gate()
     async with Scheduler(url, limits=[Limit("tenant:acme", {"tasks": 1})]) as scheduler:
         scheduler.add_handler("gate", gate)
@@ -45,7 +45,7 @@ async def test_a_limit_holds_back_goes_on_at_once_and_why_names_it_and_who_holds
     assert gate.came == [1, 4, 2, 3]
 
 
-async def test_why_says_what_to_do_with_one_that_asked_for_more_than_there_was(url: str) -> None:
+async def test_why_gives_advice_for_a_task_that_needs_more_than_the_capacity(url: str) -> None:
     async with Scheduler(url, limits=[Limit("tenant:acme", {"gpu": 1})]) as scheduler:
         scheduler.add_handler("free", lambda: "free")
         task = await scheduler.submit("free", tenant="acme", resources={"gpu": 4})
@@ -77,9 +77,7 @@ async def test_why_names_who_holds_a_concurrency_key(url: str) -> None:
 
 
 @pytest.mark.parametrize("limit", [{"running": 1}, {"concurrency_key": "door"}])
-async def test_a_function_that_outlives_its_time_keeps_its_limits_but_not_its_slot(
-    url: str, limit: dict[str, Any]
-) -> None:
+async def test_a_function_that_timed_out_keeps_its_limits_but_not_its_slot(url: str, limit: dict[str, Any]) -> None:
     begun, over = [], threading.Event()
 
     def slow(name: int) -> int:
@@ -103,7 +101,7 @@ async def test_a_function_that_outlives_its_time_keeps_its_limits_but_not_its_sl
         assert await second.result(timeout_s=LIMIT_S) == 2
 
 
-async def test_limits_of_lanes_and_handlers_come_with_them_and_a_set_one_counts_before(url: str) -> None:
+async def test_a_stored_limit_overrides_the_limits_of_lanes_and_handlers(url: str) -> None:
     gate, lane = Gate(), LaneSpec("gpu", 10, resources={"gpu": 1.0})
     async with Scheduler(url, lanes={"gpu": lane}) as scheduler:
         scheduler.add_handler("gate", gate, lane="gpu", resources={"gpu": 0.25}, running=3)
@@ -124,7 +122,7 @@ async def test_limits_of_lanes_and_handlers_come_with_them_and_a_set_one_counts_
 
 
 @pytest.mark.slow
-async def test_a_rate_wakes_by_itself_and_goes_on_after_a_restart_where_it_was(url: str) -> None:
+async def test_a_rate_wakes_by_itself_and_continues_after_a_restart_where_it_was(url: str) -> None:
     began: list[float] = []
 
     def call() -> None:
@@ -220,7 +218,7 @@ def test_a_limit_that_could_not_hold_is_refused_by_name(url: str, limits: Any, t
     assert told in str(caught.value)
 
 
-async def test_odd_asks_are_refused_and_change_nothing(scheduler: Scheduler) -> None:
+async def test_invalid_resource_requests_are_refused_and_change_nothing(scheduler: Scheduler) -> None:
     with pytest.raises(InvalidInput, match=r"rates\['requests'\]: must be AMOUNT/TIME, such as 60/m"):
         scheduler.add_handler("a", print, rates={"requests": "60"})
     with pytest.raises(InvalidInput, match=r"running: must be an integer from 1"):
@@ -294,7 +292,7 @@ def test_the_command_sets_shows_lists_and_removes_limits(ledger: Path) -> None:
         (["show", "tenant:a"], "there is no limit for 'tenant:a'; known limits: none"),
     ],
 )
-def test_words_that_say_no_limit_are_refused_and_change_nothing(ledger: Path, words: list[str], told: str) -> None:
+def test_an_invalid_limit_expression_is_refused_and_changes_nothing(ledger: Path, words: list[str], told: str) -> None:
     done = limit(ledger, *words)
     assert (done.exit_code, done.stdout) == (2, "")
     assert told in " ".join(done.stderr.split())

@@ -5,7 +5,7 @@ from wsaios.scheduler.service import missing_handlers
 from wsaios.sdk.admin import health
 
 
-async def test_work_for_a_handler_that_nobody_registered_is_logged_and_shown_by_doctor(tmp_path, monkeypatch):
+async def test_work_for_a_handler_that_is_not_registered_is_logged_and_shown_by_doctor(tmp_path, monkeypatch):
     monkeypatch.setattr(missing_handlers, "INTERVAL_S", 0.01)
     monkeypatch.setattr(health, "downloaded", list)
     url = f"sqlite:///{tmp_path}/work.db"

@@ -48,7 +48,7 @@ def test_a_decorator_without_its_brackets_says_so(scheduler: Scheduler) -> None:
         scheduler.handler(lambda: 1)  # type: ignore[arg-type]  # what is refused
 
 
-async def test_a_time_that_the_caller_chose_goes_before_the_delay_of_the_handler(scheduler: Scheduler) -> None:
+async def test_a_start_time_from_the_caller_overrides_the_delay_of_the_handler(scheduler: Scheduler) -> None:
     scheduler.add_handler("late", lambda: 1, delay_s=3600)
     async with scheduler:
         assert await (await scheduler.submit("late", run_at=1)).result(timeout_s=20) == 1
@@ -69,7 +69,7 @@ async def test_another_event_loop_goes_through_tasks_as_they_end(scheduler: Sche
             assert await asyncio.wait_for(ends, 20) == [0, 1, 2]
 
 
-async def test_retry_after_with_odd_text_is_heeded(scheduler: Scheduler) -> None:
+async def test_retry_after_with_odd_text_is_honoured(scheduler: Scheduler) -> None:
     asked: list[int] = []
 
     @scheduler.handler("later")
@@ -84,7 +84,7 @@ async def test_retry_after_with_odd_text_is_heeded(scheduler: Scheduler) -> None
     assert len(asked) == 2
 
 
-async def test_a_time_to_wait_that_no_ledger_can_hold_harms_nobody_else(scheduler: Scheduler) -> None:
+async def test_a_retry_delay_too_large_for_the_ledger_affects_no_other_task(scheduler: Scheduler) -> None:
     class Later(RetryAfter):
         """One that an engine is told of although nobody may say it."""
 
@@ -194,7 +194,7 @@ async def test_started_twice_at_once_and_a_stop_that_is_cancelled_come_to_the_sa
         assert not Path(f"{url.removeprefix('sqlite:///')}.sock").is_dir()
 
 
-async def test_a_watcher_that_hangs_delays_nobody_else(url: str) -> None:
+async def test_a_watcher_that_hangs_delays_no_other_watcher(url: str) -> None:
     release, heard = threading.Event(), threading.Event()
     async with Scheduler(url) as scheduler:
         scheduler.state.watch("*", lambda *_: release.wait(20))
@@ -238,7 +238,7 @@ async def test_what_is_no_list_of_actions_is_refused(scheduler: Scheduler, actio
             await scheduler.executor.submit(actions)
 
 
-async def test_an_exception_without_a_text_is_told_by_its_name_alone(scheduler: Scheduler) -> None:
+async def test_an_exception_without_a_message_is_reported_by_its_name_alone(scheduler: Scheduler) -> None:
     def fails() -> None:
         raise ConnectionError
 
@@ -297,7 +297,7 @@ def test_settings_that_nothing_could_work_with_are_refused(url: str, settings: d
     assert caught.value.field == field
 
 
-def test_settings_stand_alone(url: str) -> None:
+def test_settings_cannot_be_mixed_with_keyword_options_and_invalid_options_are_refused(url: str) -> None:
     with pytest.raises(errors.InvalidInput, match="settings"):
         Scheduler(url, grace_s=1, settings=Settings())
     with pytest.raises(errors.InvalidInput, match="grace_s"):

@@ -39,7 +39,7 @@ def narrow(url: str, **settings: Any) -> Scheduler:
 
 
 @pytest.mark.slow
-async def test_what_waits_gets_its_place_by_the_policy_that_is_chosen_later(url: str) -> None:
+async def test_waiting_tasks_are_reordered_when_the_policy_changes(url: str) -> None:
     scheduler = narrow(url)
     try:
         room = await held(scheduler)
@@ -81,7 +81,7 @@ async def test_a_policy_stays_for_the_next_scheduler_and_another_one_may_be_name
 
 
 @pytest.mark.slow
-async def test_rows_of_a_batch_that_was_open_while_the_policy_changed_stand_where_the_new_one_puts_them(
+async def test_rows_of_a_batch_that_was_open_during_a_policy_change_follow_the_new_policy(
     url: str,
 ) -> None:
     scheduler = narrow(url, policy="fcfs")
@@ -124,7 +124,7 @@ async def test_tenants_that_share_take_turns_however_many_wait(url: str) -> None
     assert before.count("flood") <= 60
 
 
-async def test_slots_that_are_kept_let_interactive_work_start_at_once(url: str) -> None:
+async def test_reserved_slots_let_interactive_work_start_at_once(url: str) -> None:
     lane = LaneSpec("default", 4, reserved={"interactive": 1})
     scheduler = Scheduler(url, settings=Settings(lanes=(lane,), grace_s=1))
     gate = Gate()
@@ -170,7 +170,7 @@ def test_a_policy_that_nothing_could_be_ordered_by_is_refused(url: str, settings
         ({"interactive": 4}, "reserved"),
     ],
 )
-def test_slots_are_kept_for_classes_that_there_are_and_not_all_of_them(
+def test_slots_can_be_reserved_only_for_known_classes_and_not_all_of_them(
     url: str, reserved: dict[str, int], field: str
 ) -> None:
     with pytest.raises(InvalidInput, match=field):

@@ -32,7 +32,7 @@ async def test_finished_work_is_pruned_after_its_retention_and_kept_batches_stay
         assert (await kept.status()).finished
 
 
-async def test_a_program_that_lives_for_a_moment_prunes_too_when_it_has_had_what_it_came_for(url: str) -> None:
+async def test_a_short_lived_program_also_prunes_after_its_work_is_done(url: str) -> None:
     async with Scheduler(url) as first:
         first.add_handler("one", lambda: 1)
         task = await first.submit("one")
@@ -55,7 +55,7 @@ async def test_the_command_keeps_to_the_retention_of_the_ledger(url: str, retent
 
 
 @pytest.mark.parametrize("serves", [False, True])
-async def test_who_names_no_retention_keeps_to_that_of_the_ledger(url: str, serves: bool) -> None:
+async def test_without_a_retention_setting_that_of_the_ledger_applies(url: str, serves: bool) -> None:
     async with Scheduler(url, settings=Settings(retention_s=0, serves=serves)) as first:
         await first.flush()
     async with Scheduler(url) as second:

@@ -111,7 +111,7 @@ async def test_a_micro_batch_that_timed_out_is_halved_although_that_commit_faile
     assert all(len(call) <= 2 for call in calls[1:])
 
 
-async def test_a_watcher_is_told_of_a_change_whose_first_commit_failed(scheduler: Scheduler) -> None:
+async def test_a_watcher_is_notified_of_a_change_whose_first_commit_failed(scheduler: Scheduler) -> None:
     told: asyncio.Queue[object] = asyncio.Queue()
     loop = asyncio.get_running_loop()
     async with scheduler:
@@ -126,7 +126,7 @@ async def test_a_watcher_is_told_of_a_change_whose_first_commit_failed(scheduler
             assert await told.get() == 2
 
 
-async def test_who_waits_waits_through_an_outage(scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_waiters_keep_waiting_through_an_outage(scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
     gate = Gate()
     scheduler.add_handler("gate", gate)
 

@@ -273,7 +273,7 @@ async def test_callbacks_are_no_requests(tmp_path: Path) -> None:
     assert "callbacks (3), which run in their own lane" in trace.left_out
 
 
-async def test_what_a_handler_says_of_a_key_is_told_to_a_replay(tmp_path: Path) -> None:
+async def test_the_concurrency_key_of_a_handler_reaches_the_replay(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'run.db'}"
     async with Scheduler(url) as scheduler:
         scheduler.add_handler("slow", slow, concurrency_limit=4)

@@ -73,7 +73,7 @@ async def test_a_slow_handler_holds_a_fast_one_back(url: str) -> None:
     "overflow, ended, came",
     [("reject", {"succeeded": 3, "failed": 17}, {0, 1, 2}), ("drop_oldest", {"succeeded": 3, "cancelled": 17}, None)],
 )
-async def test_what_finds_no_place_is_counted(
+async def test_rows_that_find_the_queue_full_are_counted(
     url: str, overflow: Any, ended: dict[str, int], came: set[object]
 ) -> None:
     gate = Gate()
@@ -123,7 +123,7 @@ async def quickly(n: int) -> int:
     return n
 
 
-async def test_what_failed_goes_on_where_it_failed(scheduler: Scheduler) -> None:
+async def test_what_failed_continues_where_it_failed(scheduler: Scheduler) -> None:
     calls: list[str] = []
 
     def first(n: int) -> int:
@@ -168,7 +168,7 @@ async def test_a_result_that_the_next_cannot_take_fails_at_once_and_says_why(sch
         ([f"h{n}" for n in range(20)], "at most 20 handlers"),
     ],
 )
-async def test_what_is_no_way_through_handlers_is_refused(scheduler: Scheduler, then: Any, told: str) -> None:
+async def test_an_invalid_chain_of_handlers_is_refused(scheduler: Scheduler, then: Any, told: str) -> None:
     async with known(scheduler):
         with pytest.raises(errors.InvalidInput, match=told):
             await scheduler.submit("add", {"n": 1}, then=then)
@@ -176,7 +176,7 @@ async def test_what_is_no_way_through_handlers_is_refused(scheduler: Scheduler, 
             await scheduler.submit_many("add", [{"n": 1}], then=then)
 
 
-async def test_paused_rows_hold_no_others_back_and_go_on_when_they_are_resumed(url: str) -> None:
+async def test_paused_rows_hold_no_others_back_and_continue_when_they_are_resumed(url: str) -> None:
     scheduler, gate = Scheduler(url), Gate()
     scheduler.add_handler("add", add)
     scheduler.add_handler("slow", gate)
@@ -304,7 +304,7 @@ async def test_a_key_of_a_handler_is_its_own_and_one_of_a_task_holds_for_all(url
         assert most["free"] == 1
 
 
-async def test_what_a_full_queue_rejects_goes_on_there_when_it_is_replayed(url: str) -> None:
+async def test_what_a_full_queue_rejects_continues_there_when_it_is_replayed(url: str) -> None:
     gate, calls = Gate(), []
     scheduler = Scheduler(url, settings=Settings(lanes=(LaneSpec("narrow", 1),), grace_s=5))
 
@@ -327,7 +327,7 @@ async def test_what_a_full_queue_rejects_goes_on_there_when_it_is_replayed(url: 
         assert (view.ended, sorted(calls), view.then[0].rows) == ({"succeeded": 5}, [0, 1, 2, 3, 4], 0)
 
 
-async def test_batched_handlers_wait_neither_for_rows_that_cannot_come_nor_begin_for_one_place(url: str) -> None:
+async def test_batched_stages_neither_wait_for_rows_that_cannot_come_nor_start_for_one_free_place(url: str) -> None:
     sizes: list[int] = []
 
     async def many(rows: list[dict[str, int]]) -> list[int]:

@@ -378,7 +378,7 @@ def test_a_lane_that_could_never_serve_is_refused_where_it_is_defined(url: str, 
     assert caught.value.field == field
 
 
-async def test_a_task_without_its_handler_waits_and_says_so_until_it_comes(scheduler: Scheduler) -> None:
+async def test_a_task_without_its_handler_waits_and_says_so_until_it_is_registered(scheduler: Scheduler) -> None:
     async with scheduler:
         task = await scheduler.submit("future", {"x": 1})
         assert (await task.why()).waits_for == "handler"
@@ -422,7 +422,7 @@ async def test_a_handler_that_is_added_while_it_runs_is_known_to_the_very_next_c
         assert (await task.status()).priority == 7
 
 
-async def test_short_functions_are_at_hand_beyond_the_slots_of_threads_and_each_runs_once(url: str) -> None:
+async def test_short_functions_are_prefetched_to_threads_and_each_runs_once(url: str) -> None:
     async with Scheduler(url, lanes={"thread": 1}) as scheduler:
         ran: list[int] = []
 

@@ -59,7 +59,7 @@ async def test_each_kind_starts_what_it_was_declared_for(scheduler: Scheduler) -
     assert ran == ["b"]
 
 
-async def test_a_trigger_that_is_declared_again_goes_on_and_one_in_the_past_does_not_fire_again(url: str) -> None:
+async def test_a_trigger_that_is_declared_again_continues_and_one_in_the_past_does_not_fire_again(url: str) -> None:
     for turn in range(2):
         async with Scheduler(url) as scheduler:
             ran = []
@@ -107,7 +107,7 @@ async def test_a_batch_is_started_from_an_event(scheduler: Scheduler) -> None:
         assert (view.rows, view.ended, view.meta) == (2, {"succeeded": 2}, {"name": "doubling"})
 
 
-async def test_overlap_is_heeded_and_pausing_removing_and_firing_do_what_they_say(scheduler: Scheduler) -> None:
+async def test_overlap_is_honoured_and_pausing_removing_and_firing_do_what_they_say(scheduler: Scheduler) -> None:
     gate = Gate()
     scheduler.add_handler("gate", gate)
     async with scheduler:
@@ -152,7 +152,7 @@ async def test_what_is_declared_while_it_runs_is_durable_after_a_flush(url: str)
         assert view.spec.start.options == {"priority": 7}
 
 
-async def test_a_scheduler_that_serves_nobody_fires_nothing_and_keeps_events(url: str) -> None:
+async def test_a_scheduler_that_serves_no_clients_fires_nothing_and_keeps_events(url: str) -> None:
     async with Scheduler(url) as first:
         await first.triggers.on_event("e", "note", name="t")
     alone = Scheduler(url, settings=Settings(serves=False))
@@ -236,7 +236,7 @@ async def test_the_first_change_after_a_start_is_seen(tmp_path: Path) -> None:
             assert await asyncio.wait_for(seen.get(), 20) == turn
 
 
-async def test_events_that_cannot_be_told_are_refused(scheduler: Scheduler) -> None:
+async def test_invalid_events_are_refused(scheduler: Scheduler) -> None:
     async with scheduler:
         for name, data, told in (
             ("", 1, "event: must be"),

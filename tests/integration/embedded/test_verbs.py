@@ -32,7 +32,7 @@ async def test_cancelling_a_running_coroutine_ends_it(scheduler: Scheduler) -> N
             await task.cancel()
 
 
-async def test_a_cancelled_thread_is_told_and_its_result_is_refused(scheduler: Scheduler) -> None:
+async def test_a_cancelled_thread_is_notified_and_its_result_is_refused(scheduler: Scheduler) -> None:
     started, go = threading.Event(), threading.Event()
     told: list[bool] = []
 
@@ -78,7 +78,7 @@ async def test_pausing_a_task_holds_it_and_remembers_where_it_was(scheduler: Sch
             await scheduler.resume(later.id)
 
 
-async def test_a_verb_answers_with_the_state_of_a_task_in_a_word_and_with_a_count_of_anything_else(
+async def test_a_control_operation_returns_the_state_for_a_task_and_a_count_otherwise(
     scheduler: Scheduler,
 ) -> None:
     def fails() -> None:
@@ -151,7 +151,7 @@ async def test_a_failed_task_is_replayed_with_its_past_in_the_history(scheduler:
     assert "ConnectionError: down" in str(lines[3].reason)
 
 
-async def test_a_second_owner_is_told_who_the_first_is_and_may_try_again(url: str) -> None:
+async def test_a_second_owner_gets_an_error_naming_the_first_and_may_try_again(url: str) -> None:
     second = Scheduler(url)
     second.add_handler("one", lambda: 1)
     async with Scheduler(url):
@@ -199,7 +199,7 @@ async def test_waiting_for_a_result_ends_when_the_scheduler_stops(scheduler: Sch
         await waiting
 
 
-async def test_who_drains_a_scheduler_before_its_stop_interrupts_nobody(url: str) -> None:
+async def test_draining_a_scheduler_before_its_stop_interrupts_no_task(url: str) -> None:
     scheduler, gate = Scheduler(url, grace_s=0), Gate()
     scheduler.add_handler("gate", gate)
     async with scheduler:

@@ -23,7 +23,7 @@ async def command(*arguments: str) -> str:
     return out.decode()
 
 
-async def test_a_call_that_stopped_at_a_checkpoint_says_so_and_where_it_stands(url: str) -> None:
+async def test_why_shows_a_suspended_call_and_its_queue_position(url: str) -> None:
     scheduler, gate, calls = narrow(url, policy=QUICK), Gate(), [Long(), Long()]
     for place, call in enumerate(calls):
         scheduler.add_handler(f"long-{place}", call)
@@ -60,7 +60,7 @@ async def test_a_call_that_stopped_at_a_checkpoint_says_so_and_where_it_stands(u
         await asyncio.gather(*(task.result(timeout_s=10) for task in (better, *tasks)))
 
 
-async def test_a_call_that_waits_to_go_on_stands_before_what_is_worse(url: str) -> None:
+async def test_a_suspended_call_resumes_before_lower_priority_work(url: str) -> None:
     scheduler, gate, long = narrow(url), Gate(), Long()
     scheduler.add_handler("long", long, preemptible=True)
     scheduler.add_handler("gate", gate)
@@ -85,7 +85,7 @@ async def test_a_call_that_waits_to_go_on_stands_before_what_is_worse(url: str) 
         await asyncio.gather(bulk.result(timeout_s=10), later.result(timeout_s=10))
 
 
-async def test_slots_that_are_kept_for_better_classes_are_named_when_they_are_the_reason(url: str) -> None:
+async def test_slots_reserved_for_higher_classes_are_named_when_they_are_the_reason(url: str) -> None:
     lane = LaneSpec("default", 4, reserved={"interactive": 1, "default": 1})
     scheduler, gate = Scheduler(url, lanes={"default": lane}, grace_s=2), Gate()
     scheduler.add_handler("gate", gate)
@@ -155,7 +155,7 @@ async def test_why_says_whether_a_deadline_will_be_met_and_whether_it_was(url: s
         assert str(await near.why()).endswith("UTC was missed")
 
 
-async def test_a_guess_knows_of_micro_batches(url: str) -> None:
+async def test_the_start_estimate_accounts_for_micro_batches(url: str) -> None:
     scheduler, gate = narrow(url), Gate()
     scheduler.add_handler("gate", gate)
 
@@ -179,7 +179,7 @@ async def test_a_guess_knows_of_micro_batches(url: str) -> None:
         await scheduler.cancel("all")
 
 
-async def test_a_lane_whose_functions_all_outlived_their_time_says_whose_they_are(url: str) -> None:
+async def test_a_lane_whose_threads_all_timed_out_names_their_tasks(url: str) -> None:
     over = threading.Event()
     scheduler = Scheduler(url, lanes={"thread": 1})
     scheduler.add_handler("hang", lambda: over.wait(20), timeout_s=0.05, max_attempts=1)

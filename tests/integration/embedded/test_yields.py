@@ -107,7 +107,7 @@ async def test_nothing_interrupts_a_call_that_did_not_say_it_may_be(url: str) ->
 
 
 @pytest.mark.slow
-async def test_the_time_limit_stands_still_while_a_call_waits_to_go_on(url: str) -> None:
+async def test_the_timeout_is_paused_while_a_call_is_suspended(url: str) -> None:
     scheduler, long, gate = narrow(url), Long(), Gate()
     scheduler.add_handler("long", long, preemptible=True, timeout_s=1.5, max_attempts=1)
     scheduler.add_handler("gate", gate)
@@ -124,7 +124,7 @@ async def test_the_time_limit_stands_still_while_a_call_waits_to_go_on(url: str)
 
 
 @pytest.mark.parametrize("verb", ["cancel", "pause"])
-async def test_a_call_that_waits_to_go_on_can_be_ended(url: str, verb: str) -> None:
+async def test_a_suspended_call_can_be_ended(url: str, verb: str) -> None:
     scheduler, long, gate = narrow(url), Long(), Gate()
     scheduler.add_handler("long", long, preemptible=True)
     scheduler.add_handler("gate", gate)
@@ -145,7 +145,7 @@ async def test_a_call_that_waits_to_go_on_can_be_ended(url: str, verb: str) -> N
                 await bulk.result(timeout_s=10)
 
 
-async def test_a_stop_lets_what_waits_to_go_on_end(url: str) -> None:
+async def test_a_stop_lets_suspended_calls_finish(url: str) -> None:
     scheduler, long, gate = narrow(url, policy=QUICK), Long(), Gate()
     scheduler.add_handler("long", long)
     scheduler.add_handler("gate", gate)
@@ -202,7 +202,7 @@ async def test_a_call_may_stop_at_a_checkpoint_and_await_a_child_at_once(url: st
         assert await (await scheduler.submit("child")).result(timeout_s=10) == "here"
 
 
-async def test_all_parts_of_a_call_that_stopped_stop_and_go_on_together(url: str) -> None:
+async def test_all_coroutines_of_a_call_suspend_and_resume_together(url: str) -> None:
     scheduler, gate = narrow(url), Gate()
     began, over, passed = asyncio.Event(), asyncio.Event(), [0, 0, 0]
 
@@ -233,7 +233,7 @@ async def test_all_parts_of_a_call_that_stopped_stop_and_go_on_together(url: str
         await task.result(timeout_s=10)
 
 
-async def test_a_part_that_stands_at_a_checkpoint_goes_on_when_its_call_has_ended(url: str) -> None:
+async def test_a_coroutine_suspended_at_a_checkpoint_resumes_when_its_call_has_ended(url: str) -> None:
     scheduler, gate = narrow(url), Gate()
     began, over, parts = asyncio.Event(), asyncio.Event(), []
 
@@ -261,7 +261,7 @@ async def test_a_part_that_stands_at_a_checkpoint_goes_on_when_its_call_has_ende
         await urgent.result(timeout_s=10)
 
 
-async def test_a_call_that_waits_to_go_on_stands_where_a_policy_chosen_later_puts_it(url: str) -> None:
+async def test_a_suspended_call_is_reordered_when_the_policy_changes(url: str) -> None:
     scheduler, long, gate = narrow(url, policy=QUICK), Long(), Gate()
     scheduler.add_handler("long", long)
     scheduler.add_handler("gate", gate)
@@ -327,7 +327,7 @@ async def test_tenants_share_the_slot_and_not_the_number_of_their_calls(url: str
 
 
 @pytest.mark.parametrize("what", ["lane:default", "all"])
-async def test_what_runs_already_goes_on_where_nothing_may_start(url: str, what: str) -> None:
+async def test_a_suspended_call_resumes_although_nothing_new_may_start(url: str, what: str) -> None:
     scheduler, long, gate = narrow(url, policy=QUICK), Long(), Gate()
     scheduler.add_handler("long", long)
     scheduler.add_handler("gate", gate)

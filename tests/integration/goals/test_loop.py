@@ -29,7 +29,7 @@ async def test_a_parameter_is_learned_whether_cycles_add_to_the_metric_or_set_it
     assert found["reason"] == ""
 
 
-async def test_a_reached_goal_rests_until_its_metric_falls_back(scheduler):
+async def test_a_reached_goal_is_idle_until_its_metric_falls_back(scheduler):
     goal = scheduler.goals.add("Count", metric="total", target=3, strategies=ADD, **FAST)
     assert (await in_state(scheduler, goal, "reached"))["cycles"] == 3
     assert scheduler._wiring.loop.core.wake_us() is None  # noqa: SLF001  # no timer is left
@@ -160,7 +160,7 @@ async def test_a_late_change_is_credited_to_its_cycle(scheduler):
     assert [cycle.value for cycle in await after_cycles(scheduler, goal, 1)] == [9]
 
 
-async def test_a_cycle_that_never_ends_is_cancelled_and_the_goal_goes_on(scheduler):
+async def test_a_cycle_that_never_ends_is_cancelled_and_the_goal_continues(scheduler):
     @scheduler.handler()
     async def hang():
         await asyncio.Event().wait()

@@ -57,7 +57,7 @@ async def client(served, key):
         local.test_an_asynchronous_client_serves_one_event_loop,
         local.test_results_keep_their_shape_and_size,
         local.test_a_failed_task_raises_with_everything_it_says,
-        local.test_a_key_stands_for_its_first_task,
+        local.test_an_idempotency_key_returns_its_first_task,
         local.test_handles_and_times_travel_as_options,
         local.test_times_that_could_not_be_shown_are_refused,
         local.test_texts_of_any_length_are_taken_or_refused_by_their_name,
@@ -89,8 +89,8 @@ async def test_limits_are_set_and_removed(served):
 
 async def test_closing_a_client_ends_its_waits(served, key, monkeypatch):
     monkeypatch.setenv("WSAIOS_API_KEY", key)
-    await local.test_whoever_waits_is_told_when_the_client_is_closed(served, served.url)
-    await asyncio.to_thread(local.test_threads_that_wait_are_told_when_the_client_is_closed, served, served.url)
+    await local.test_waiters_get_an_error_when_the_client_is_closed(served, served.url)
+    await asyncio.to_thread(local.test_waiting_threads_get_an_error_when_the_client_is_closed, served, served.url)
 
 
 def test_a_batch_of_several_chunks_is_followed_to_its_end(served, key):

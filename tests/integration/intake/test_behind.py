@@ -86,7 +86,7 @@ async def test_a_batch_that_is_replayed_after_everything_was_cancelled_comes_bac
 
 
 @pytest.mark.slow
-async def test_who_cancels_a_batch_is_told_of_the_rows_that_have_yet_to_come_in(
+async def test_cancelling_a_batch_counts_the_rows_still_in_the_intake(
     scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
     one = await client.submit_many("echo", [{}] * 9_000, delay_s=3600)
@@ -142,7 +142,7 @@ async def test_a_scheduler_that_submits_under_a_key_that_is_in_the_intake_gets_t
 
 
 @pytest.mark.slow
-async def test_a_scheduler_cancels_what_it_has_not_taken_in_as_its_clients_do(
+async def test_a_scheduler_cancels_what_it_has_not_admitted_as_its_clients_do(
     scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
     await client.submit_many("echo", ({"value": i} for i in range(12_000)), delay_s=3600)
@@ -198,7 +198,7 @@ async def test_a_lane_that_is_cancelled_while_the_core_is_rebuilt_is_cancelled_f
 
 
 @pytest.mark.slow
-async def test_later_batches_do_not_stand_behind_a_large_one_and_single_tasks_do_not_pass_small_ones(
+async def test_later_batches_are_not_blocked_by_a_large_one_and_single_tasks_do_not_pass_small_ones(
     scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     large = await client.submit_many("echo", [{}] * 30_000, delay_s=3600)
@@ -244,7 +244,7 @@ async def test_a_batch_that_is_worked_on_does_not_take_turns_with_those_that_wai
 
 
 @pytest.mark.slow
-async def test_a_scheduler_depends_on_what_it_has_not_taken_in(
+async def test_a_scheduler_depends_on_what_it_has_not_admitted(
     scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
     await client.submit_many("echo", ({"value": i} for i in range(6_000)), delay_s=3600)
@@ -258,7 +258,7 @@ async def test_a_scheduler_depends_on_what_it_has_not_taken_in(
 
 
 @pytest.mark.slow
-async def test_what_ended_before_it_was_taken_in_is_not_replayed_before_its_parents(
+async def test_what_ended_before_it_was_admitted_is_not_replayed_before_its_parents(
     scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
     await client.submit_many("echo", ({"value": i} for i in range(6_000)), delay_s=3600)
@@ -275,7 +275,7 @@ async def test_what_ended_before_it_was_taken_in_is_not_replayed_before_its_pare
                 await client.replay(child.id)
 
 
-async def test_a_verb_may_take_longer_than_a_client_waits_for_a_scheduler_to_come_back(
+async def test_an_operation_may_take_longer_than_the_clients_reconnect_timeout(
     url: str, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real, rows, looks, long = Dispatcher.ask, SharedConnection.rows, list[str](), asyncio.Event()
@@ -298,7 +298,7 @@ async def test_a_verb_may_take_longer_than_a_client_waits_for_a_scheduler_to_com
         assert await asyncio.wait_for(client.cancel(batch.id), 60) == 5
 
 
-async def test_an_answer_is_left_when_the_server_is_back(
+async def test_a_reply_is_stored_when_the_server_is_back(
     url: str, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     change, cut = SharedConnection.change, list[str]()
@@ -316,7 +316,7 @@ async def test_an_answer_is_left_when_the_server_is_back(
 
 
 @pytest.mark.slow
-async def test_what_hangs_on_something_that_nobody_here_can_read_waits_with_it(
+async def test_a_task_that_depends_on_an_unreadable_entry_waits_with_it(
     postgres: PostgresServer, url: str, scheduler: Scheduler, client: AsyncClient
 ) -> None:
     batch = await client.submit_many("echo", [{"value": 1}])
@@ -336,7 +336,7 @@ async def test_what_hangs_on_something_that_nobody_here_can_read_waits_with_it(
     assert len(await ask(postgres, url, "SELECT FROM intake")) == 4
 
 
-async def test_who_asks_what_the_scheduler_cannot_read_is_told_of_the_versions(
+async def test_a_request_that_the_scheduler_cannot_read_gets_an_error_about_versions(
     scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with scheduler:

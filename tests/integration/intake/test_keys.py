@@ -32,7 +32,7 @@ async def scheduler(url: str) -> AsyncIterator[Scheduler]:
 
 
 @pytest.mark.slow
-async def test_a_key_in_an_open_transaction_holds_up_nobody_but_who_wants_that_key(
+async def test_a_key_in_an_open_transaction_blocks_only_submissions_with_that_key(
     connection: asyncpg.Connection, schema: str, scheduler: Scheduler
 ) -> None:
     clock = asyncio.get_running_loop().time
@@ -49,7 +49,7 @@ async def test_a_key_in_an_open_transaction_holds_up_nobody_but_who_wants_that_k
     assert scheduler.on_standby is False
 
 
-async def test_a_key_of_a_transaction_that_is_taken_back_is_free(
+async def test_a_key_of_a_transaction_that_is_rolled_back_is_free(
     connection: asyncpg.Connection, schema: str, scheduler: Scheduler
 ) -> None:
     transaction = connection.transaction()

@@ -41,7 +41,7 @@ async def test_arguments_and_results_go_in_pieces(
         assert [json.loads(data) for _, data in reads.outcomes(0, 1 << 62, 50)] == results[:50]
 
 
-async def test_what_waited_for_a_scheduler_is_taken_in_by_its_bytes(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_what_waited_for_a_scheduler_is_admitted_by_its_bytes(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(intake_reader, "_BYTES", SMALL)
     async with AsyncClient(url) as client:
         ids = [(await client.submit("echo", {"text": text})).id for text in TEXTS[:12]]

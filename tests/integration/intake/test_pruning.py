@@ -93,7 +93,7 @@ async def test_an_owner_works_and_prunes_beside_an_open_transaction_whose_parent
 
 
 @pytest.mark.parametrize("ahead_us", [0, 3 * DAY_US], ids=["row", "day"])
-async def test_the_parent_of_what_nobody_took_in_stays(
+async def test_the_parent_of_a_task_still_in_the_intake_is_not_pruned(
     url: str, client: AsyncClient, parent: str, ahead_us: int
 ) -> None:
     child = await client.submit("good", depends_on=parent)
@@ -143,7 +143,7 @@ async def test_a_snapshot_that_shows_a_pruned_parent_is_to_be_tried_again(
 
 
 @pytest.mark.parametrize("ahead_us", [0, 3 * DAY_US], ids=["row", "day"])
-async def test_so_is_one_in_which_that_parent_has_not_ended_yet(
+async def test_a_snapshot_in_which_a_pruned_parent_is_still_live_is_to_be_retried(
     url: str, schema: str, client: AsyncClient, connection: Any, ahead_us: int
 ) -> None:
     parent = await client.submit("good")

@@ -53,7 +53,7 @@ async def test_a_question_is_withdrawn_when_its_caller_gives_up(
         deaf.close()
 
 
-async def test_whoever_asked_something_is_told_when_the_client_is_closed(
+async def test_pending_requests_fail_when_the_client_is_closed(
     postgres: PostgresServer, url: str, client: AsyncClient
 ) -> None:
     task = await client.submit("echo", {}, delay_s=3600)
@@ -126,7 +126,7 @@ async def test_an_event_whose_answer_was_lost_with_the_session_happens_once(
         assert (await client.triggers.get("t")).fired == 1
 
 
-async def test_a_session_of_somebody_else_with_the_number_of_a_lost_one_lives(
+async def test_another_session_with_the_number_of_a_lost_one_is_left_running(
     postgres: PostgresServer, client: AsyncClient, link: SharedConnection
 ) -> None:
     await client.submit("echo", {})
@@ -139,7 +139,7 @@ async def test_a_session_of_somebody_else_with_the_number_of_a_lost_one_lives(
     await other.close()
 
 
-async def test_a_client_asks_again_whoever_replaced_the_scheduler_that_it_asked(
+async def test_a_client_resends_its_request_to_the_next_owner(
     url: str, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real, asked = Dispatcher.ask, list[object]()
@@ -156,7 +156,7 @@ async def test_a_client_asks_again_whoever_replaced_the_scheduler_that_it_asked(
     assert len(asked) == 2
 
 
-async def test_what_an_owner_before_was_asked_meets_no_work_that_came_after(
+async def test_a_request_to_an_earlier_owner_does_not_affect_later_work(
     postgres: PostgresServer, url: str, absent: Owner, client: AsyncClient, link: SharedConnection
 ) -> None:
     await client.submit("echo", {})

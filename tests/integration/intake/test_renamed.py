@@ -32,7 +32,7 @@ async def renamed(postgres: PostgresServer, url: str) -> str:
     return new
 
 
-async def test_it_is_refused_to_all_but_a_scheduler(
+async def test_a_renamed_schema_is_refused_except_for_a_scheduler(
     postgres: PostgresServer, url: str, renamed: str, connection: asyncpg.Connection
 ) -> None:
     async with AsyncClient(renamed) as client:
@@ -47,7 +47,7 @@ async def test_it_is_refused_to_all_but_a_scheduler(
 
 
 @pytest.mark.slow
-async def test_a_scheduler_puts_it_right(
+async def test_a_scheduler_repairs_a_renamed_schema(
     postgres: PostgresServer, url: str, renamed: str, connection: asyncpg.Connection
 ) -> None:
     async with Scheduler(renamed) as scheduler, AsyncClient(renamed) as client:
@@ -63,7 +63,7 @@ async def test_a_scheduler_puts_it_right(
     assert mended == fresh.replace(schema_of(url), schema_of(renamed))
 
 
-async def test_a_restored_dump_is_not_taken_for_one(
+async def test_a_restored_dump_is_not_mistaken_for_a_renamed_schema(
     postgres: PostgresServer, url: str, client: AsyncClient, connection: asyncpg.Connection
 ) -> None:
     await client.submit("echo", {})
@@ -73,7 +73,7 @@ async def test_a_restored_dump_is_not_taken_for_one(
     assert await asyncio.to_thread(contradictions, url) == []
 
 
-async def test_a_name_that_the_server_quotes_is_not_taken_for_one(
+async def test_a_quoted_name_is_not_mistaken_for_a_renamed_schema(
     postgres: PostgresServer, connection: asyncpg.Connection
 ) -> None:
     url = postgres.fresh(schema="order")

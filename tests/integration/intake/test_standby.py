@@ -40,7 +40,7 @@ async def taken(scheduler: Scheduler, within_s: float = 20.0) -> float:
 
 
 @pytest.mark.slow
-async def test_an_owner_whose_process_cannot_be_seen_from_here_lives_while_it_has_the_lock(
+async def test_an_owner_whose_process_is_not_visible_counts_as_alive_while_it_has_the_lock(
     postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
 ) -> None:
     # As from a container that has the name of this machine and processes of its own.
@@ -53,7 +53,7 @@ async def test_an_owner_whose_process_cannot_be_seen_from_here_lives_while_it_ha
 
 
 @pytest.mark.slow
-async def test_verbs_of_a_standby_go_to_the_owner(owner: Owner, url: str) -> None:
+async def test_operations_of_a_standby_go_to_the_owner(owner: Owner, url: str) -> None:
     async with second(url) as scheduler:
         assert scheduler.on_standby
         task = await scheduler.submit("echo", {"value": 1})
@@ -75,7 +75,7 @@ async def test_verbs_of_a_standby_go_to_the_owner(owner: Owner, url: str) -> Non
 
 
 @pytest.mark.slow
-async def test_who_waits_through_a_standby_is_told_when_that_stops(owner: Owner, url: str) -> None:
+async def test_waiters_on_a_standby_get_an_error_when_it_stops(owner: Owner, url: str) -> None:
     scheduler = second(url)
     await scheduler.start()
     held = await scheduler.submit("holds", {"name": "a"})
@@ -105,7 +105,7 @@ async def test_it_takes_over_at_once_when_the_owner_stops_or_dies(owner: Owner, 
 
 
 @pytest.mark.slow
-async def test_of_several_one_takes_over_and_the_others_go_on_waiting(owner: Owner, url: str) -> None:
+async def test_of_several_one_takes_over_and_the_others_continue_waiting(owner: Owner, url: str) -> None:
     waiting = [second(url) for _ in range(3)]
     for each in waiting:
         await each.start()
@@ -122,7 +122,7 @@ async def test_of_several_one_takes_over_and_the_others_go_on_waiting(owner: Own
 
 
 @pytest.mark.slow
-async def test_an_owner_that_stands_still_is_followed_and_commits_nothing_more(
+async def test_a_frozen_owner_is_replaced_and_commits_nothing_more(
     postgres: PostgresServer, owner: Owner, url: str
 ) -> None:
     async with second(url) as scheduler:
@@ -137,16 +137,14 @@ async def test_an_owner_that_stands_still_is_followed_and_commits_nothing_more(
         assert await ask(postgres, url, "SELECT epoch, pid FROM owner") == [(2, os.getpid())]
 
 
-async def test_one_that_only_stood_by_leaves_everything_as_it_was(
-    postgres: PostgresServer, owner: Owner, url: str
-) -> None:
+async def test_a_standby_that_never_took_over_changes_nothing(postgres: PostgresServer, owner: Owner, url: str) -> None:
     scheduler = second(url)
     await scheduler.start()
     await scheduler.stop()
     assert await ask(postgres, url, "SELECT epoch, pid FROM owner") == [(1, owner.process.pid)]
 
 
-async def test_one_that_serves_only_itself_does_not_stand_by(owner: Owner, url: str) -> None:
+async def test_a_scheduler_that_serves_no_clients_does_not_become_a_standby(owner: Owner, url: str) -> None:
     with pytest.raises(LedgerOwned, match=f"pid {owner.process.pid}"):
         await second(url, serves=False).start()
 

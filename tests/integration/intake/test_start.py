@@ -59,7 +59,7 @@ async def backlog(url: str) -> Task:
 
 
 @pytest.mark.parametrize("rows", [0, 3000])
-async def test_what_was_left_while_nobody_lived_is_not_overtaken_by_worse_work(
+async def test_work_submitted_while_no_scheduler_ran_is_not_overtaken_by_lower_priority_work(
     url: str, client: AsyncClient, door: Door, monkeypatch: pytest.MonkeyPatch, rows: int
 ) -> None:
     monkeypatch.setattr(intake_reader, "_TASKS", 100)
@@ -158,9 +158,7 @@ async def test_a_standby_that_is_stopped_while_it_takes_over_starts_nothing(
 
 
 @pytest.mark.parametrize("how", ["stop", "cancel"])
-async def test_a_scheduler_that_is_ended_while_it_starts_begins_nothing_and_lets_go_of_the_ledger(
-    url: str, how: str
-) -> None:
+async def test_a_scheduler_stopped_during_its_start_runs_nothing_and_releases_the_ledger(url: str, how: str) -> None:
     await backlog(url)
     order: list[str] = []
     scheduler = noting(url, order)
@@ -180,7 +178,7 @@ async def test_a_scheduler_that_is_ended_while_it_starts_begins_nothing_and_lets
 
 
 @pytest.mark.parametrize("how", ["stop", "cancel"])
-async def test_nobody_must_wait_for_a_start_that_is_stuck_and_the_stop_follows_it_all_the_same(
+async def test_waiting_for_a_stuck_start_can_be_abandoned_and_the_stop_still_follows(
     url: str, monkeypatch: pytest.MonkeyPatch, how: str
 ) -> None:
     async def stuck(self: Ownership) -> None:

@@ -141,7 +141,7 @@ async def test_what_a_scheduler_cannot_accept_fails_and_says_why(owner: Owner, c
     assert (await waits.why()).detail == "no handler 'nobody' is registered in the scheduler's process"
 
 
-async def test_a_lane_of_another_kind_is_refused_when_the_task_is_taken_in(owner: Owner, client: AsyncClient) -> None:
+async def test_a_lane_of_another_kind_is_refused_when_the_task_is_admitted(owner: Owner, client: AsyncClient) -> None:
     task = await client.submit("shout", {"text": "a"}, lane="process")
     with pytest.raises(TaskFailed, match="lane 'process' runs importable functions in processes and cannot") as caught:
         await task.result(timeout_s=20)
@@ -165,7 +165,7 @@ async def test_what_a_client_refuses_leaves_nothing(postgres: PostgresServer, ur
 
 
 @pytest.mark.slow
-async def test_a_handler_says_what_the_caller_does_not(url: str, client: AsyncClient) -> None:
+async def test_defaults_of_the_handler_fill_options_that_the_caller_omits(url: str, client: AsyncClient) -> None:
     plain = await client.submit("low", {"n": 1})
     chosen = await client.submit("low", {"n": 1}, priority=0)
     batch = await client.submit_many("low", [{"n": 1}])
@@ -211,7 +211,7 @@ async def test_dependencies_may_be_in_the_intake_still(absent: Owner, client: As
 
 
 @pytest.mark.slow
-async def test_a_chain_of_tasks_is_taken_in_as_a_whole(absent: Owner, client: AsyncClient) -> None:
+async def test_a_chain_of_tasks_is_admitted_as_a_whole(absent: Owner, client: AsyncClient) -> None:
     chains = []
     for _ in range(20):
         chain = [await client.submit("echo", {"value": 0})]
@@ -241,7 +241,7 @@ async def test_a_batch_is_cancelled_with_the_rows_that_are_in_the_intake(
 
 
 @pytest.mark.slow
-async def test_who_cancels_everything_or_a_lane_means_what_waits_in_the_intake_and_nothing_later(
+async def test_cancelling_everything_or_a_lane_covers_the_intake_but_not_later_work(
     url: str, absent: Owner, client: AsyncClient
 ) -> None:
     batch = await client.submit_many("echo", ({"value": i} for i in range(20_000)), delay_s=3600)
@@ -261,7 +261,7 @@ async def test_who_cancels_everything_or_a_lane_means_what_waits_in_the_intake_a
 
 
 @pytest.mark.slow
-async def test_everything_is_cancelled_also_while_more_comes_than_is_taken_in(
+async def test_everything_is_cancelled_also_while_more_comes_than_is_admitted(
     owner: Owner, client: AsyncClient
 ) -> None:
     async def submit() -> None:
@@ -280,7 +280,7 @@ async def test_everything_is_cancelled_also_while_more_comes_than_is_taken_in(
 
 
 @pytest.mark.slow
-async def test_a_task_of_its_own_does_not_wait_until_all_rows_of_a_batch_are_taken_in(
+async def test_a_task_of_its_own_does_not_wait_until_all_rows_of_a_batch_are_admitted(
     postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
 ) -> None:
     parent = await client.submit("echo", {"value": 1})
@@ -301,7 +301,7 @@ async def test_a_task_of_its_own_does_not_wait_until_all_rows_of_a_batch_are_tak
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
-async def test_owners_die_again_and_again_and_everything_is_taken_in_once(
+async def test_owners_die_again_and_again_and_everything_is_admitted_once(
     durable_postgres: PostgresServer, seed: int
 ) -> None:
     url = durable_postgres.fresh()
@@ -383,7 +383,7 @@ async def test_clients_whose_connections_are_cut_leave_everything_once(
 
 
 @pytest.mark.slow
-async def test_a_row_that_nobody_can_read_is_named_and_holds_up_nobody(
+async def test_an_unreadable_row_is_named_and_blocks_no_other(
     postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
 ) -> None:
     await client.flush()
@@ -398,7 +398,7 @@ async def test_a_row_that_nobody_can_read_is_named_and_holds_up_nobody(
     assert len(await left(postgres, url)) == 2
 
 
-async def test_a_server_that_is_not_there_is_said_at_once() -> None:
+async def test_a_server_that_is_not_there_is_reported_at_once() -> None:
     async with AsyncClient("postgresql://me@127.0.0.1:1/work") as client:
         with pytest.raises(LedgerUnavailable, match="cannot be reached"):
             await client.submit("echo", {})
@@ -406,7 +406,7 @@ async def test_a_server_that_is_not_there_is_said_at_once() -> None:
             await client.status("task_0000000000001")
 
 
-async def test_looking_makes_no_ledger(postgres: PostgresServer, url: str, client: AsyncClient) -> None:
+async def test_reading_creates_no_ledger(postgres: PostgresServer, url: str, client: AsyncClient) -> None:
     for look in (client.status("task_0000000000001"), client.overview(), client.cancel("all"), client.flush()):
         with pytest.raises(LedgerUnavailable, match="no such ledger"):
             await look
@@ -417,7 +417,7 @@ async def test_looking_makes_no_ledger(postgres: PostgresServer, url: str, clien
 
 
 @pytest.mark.slow
-async def test_the_server_is_told_no_more_than_twenty_times_a_second(
+async def test_notify_is_sent_at_most_twenty_times_a_second(
     postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
 ) -> None:
     await (await client.submit("echo", {})).result(timeout_s=20)

@@ -202,7 +202,9 @@ async def test_what_is_refused_leaves_the_transaction_as_it_was(
     assert (await client.overview()).ended == {"succeeded": 2}
 
 
-async def test_what_nobody_can_do_is_said(postgres: PostgresServer, schema: str) -> None:
+async def test_a_missing_ledger_a_bad_schema_name_or_a_wrong_connection_is_refused(
+    postgres: PostgresServer, schema: str
+) -> None:
     connection = await asyncpg.connect(postgres.url())
     with pytest.raises(LedgerUnavailable, match="has no ledger"):
         await committed(connection, "echo", {}, schema=schema)
@@ -216,7 +218,7 @@ async def test_what_nobody_can_do_is_said(postgres: PostgresServer, schema: str)
 
 @pytest.mark.parametrize("way", [by_asyncpg, by_psycopg, by_blocking_psycopg])
 @pytest.mark.parametrize("newer", [False, True])
-async def test_a_ledger_of_another_version_is_refused_and_the_transaction_goes_on(
+async def test_a_ledger_of_another_version_is_refused_and_the_transaction_continues(
     postgres: PostgresServer, url: str, schema: str, client: AsyncClient, way: Open, newer: bool
 ) -> None:
     await client.submit("echo", {"value": 0})
@@ -282,7 +284,7 @@ async def test_a_scheduler_refuses_late_what_it_cannot_run(
 
 
 @pytest.mark.slow
-async def test_ids_are_given_once_whoever_asks(postgres: PostgresServer, schema: str, client: AsyncClient) -> None:
+async def test_ids_are_unique_across_all_submitters(postgres: PostgresServer, schema: str, client: AsyncClient) -> None:
     tasks = [(await client.submit("echo", {"value": 0})).id]
     connections = [await asyncpg.connect(postgres.url()) for _ in range(4)]
     for _ in range(25):
@@ -296,7 +298,7 @@ async def test_ids_are_given_once_whoever_asks(postgres: PostgresServer, schema:
 
 
 @pytest.mark.slow
-async def test_a_submission_that_is_cancelled_at_any_moment_holds_up_nobody(
+async def test_a_submission_that_is_cancelled_at_any_moment_blocks_nothing(
     postgres: PostgresServer, schema: str, client: AsyncClient
 ) -> None:
     await client.submit("echo", {"value": 0})

@@ -27,7 +27,7 @@ async def killed(owner: Owner, url: str) -> None:
 
 
 @pytest.mark.parametrize("visited", [False, True])
-async def test_an_owner_that_died_is_waited_for(
+async def test_a_client_waits_for_a_dead_owner_to_be_replaced(
     owner: Owner, url: str, monkeypatch: pytest.MonkeyPatch, visited: bool
 ) -> None:
     abandoned, looked = CompletionListener.abandoned, asyncio.Event()
@@ -51,7 +51,7 @@ async def test_an_owner_that_died_is_waited_for(
 
 
 @pytest.mark.slow
-async def test_an_owner_that_died_is_not_waited_for_longer_than_the_client_was_told(owner: Owner, url: str) -> None:
+async def test_a_dead_owner_is_not_waited_for_beyond_the_clients_timeout(owner: Owner, url: str) -> None:
     await killed(owner, url)
     async with AsyncClient(url, retry_s=0.1) as client:
         with pytest.raises(NoOwner):
@@ -138,7 +138,7 @@ async def refused(url: str, retry_s: float) -> None:
 
 
 @pytest.mark.slow
-async def test_a_standby_that_does_not_come_is_not_waited_for_longer_than_the_client_was_told(
+async def test_a_standby_that_does_not_take_over_is_not_waited_for_beyond_the_clients_timeout(
     standby: Slow, url: str
 ) -> None:
     await refused(url, retry_s=0.1)

@@ -32,20 +32,22 @@ async def scheduler(url: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
 
 @pytest.mark.usefixtures("scheduler")
 @pytest.mark.parametrize("options", [{}, {"idempotency_key": "once"}, {"delay_s": 0.3}])
-async def test_a_task_is_taken_in_and_its_end_is_heard(client: AsyncClient, options: dict[str, Any]) -> None:
+async def test_a_task_is_admitted_and_its_client_is_notified_when_it_finishes(
+    client: AsyncClient, options: dict[str, Any]
+) -> None:
     task = await client.submit("echo", {"value": 7}, **options)
     assert await asyncio.wait_for(task.result(), LIMIT_S) == 7
 
 
 @pytest.mark.usefixtures("scheduler")
 @pytest.mark.parametrize("rows", [0, 1, 6000])
-async def test_a_batch_is_taken_in_and_its_end_is_heard(client: AsyncClient, rows: int) -> None:
+async def test_a_batch_is_admitted_and_its_client_is_notified_when_it_finishes(client: AsyncClient, rows: int) -> None:
     batch = await client.submit_many("echo", [{}] * rows)
     assert (await asyncio.wait_for(batch.wait(), LIMIT_S)).ended.get("succeeded", 0) == rows
 
 
 @pytest.mark.parametrize("how, state", [("signal", "succeeded"), ("cancel", "cancelled")])
-async def test_the_end_of_a_run_is_heard_with_which_no_task_ends(
+async def test_a_client_is_notified_of_a_run_that_finishes_without_a_task_finishing(
     scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch, how: str, state: str
 ) -> None:
     def telling(self: completions.CompletionListener) -> object:

@@ -420,7 +420,7 @@ def test_the_quotas_on_waiting_tasks_and_priority_apply_to_lines(server):
     assert [each["priority"] for each in ok(server.client(key).get("/tasks"))["items"]] == [-80]
 
 
-def test_the_client_waits_as_a_429_tells_it_to(server):
+def test_the_client_waits_as_long_as_a_429_asks(server):
     seen = []
     with client_of(server, server.new_key("slow", "viewer"), hooks={"response": [seen.append]}) as client:
         until(lambda: client.files.list().data == [] and any(each.status_code == 429 for each in seen))

@@ -70,7 +70,7 @@ def test_a_commit_that_fell_into_a_black_hole_fails_once_the_server_can_be_asked
 @pytest.mark.slow
 @pytest.mark.usefixtures("_impatient")
 @pytest.mark.timeout(END_S)
-def test_a_look_that_fell_into_a_black_hole_is_repeated(url: str, proxy: FaultProxy) -> None:
+def test_a_watchdog_check_that_fell_into_a_black_hole_is_repeated(url: str, proxy: FaultProxy) -> None:
     desk = Desk(PostgresLedger(url))
     reads = desk.ledger.reads()
     assert reads.task_view(1) is None
@@ -91,7 +91,7 @@ async def test_a_statement_that_takes_long_is_waited_for(postgres: PostgresServe
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("_impatient")
-async def test_a_large_statement_on_a_slow_way_is_waited_for(
+async def test_a_large_statement_on_a_slow_link_is_waited_for(
     url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # A way on which nothing moves for half of this is taken for gone, and a busy machine stalls the proxy.
@@ -143,7 +143,7 @@ async def test_the_time_for_an_answer_runs_only_while_no_byte_moves(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("then", [None, Fault(black_hole=True)], ids=["moves", "stands"])
-def test_an_owner_whose_commit_is_on_its_way_for_longer_than_the_lease_stays_one_while_that_moves(
+def test_an_owner_keeps_the_ledger_while_a_commit_longer_than_the_lease_makes_progress(
     postgres: PostgresServer, url: str, proxy: FaultProxy, then: Fault | None
 ) -> None:
     other = PostgresLedger(url.replace(f":{proxy.port}/", f":{postgres.port}/"))

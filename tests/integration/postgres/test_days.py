@@ -104,7 +104,7 @@ def _name(day: int) -> str:
     return time.strftime("%Y%m%d", time.gmtime(start_us(day) / 1e6))
 
 
-async def test_today_and_tomorrow_are_there_before_they_are_needed(place: Place) -> None:
+async def test_partitions_for_today_and_tomorrow_are_created_in_advance(place: Place) -> None:
     place.run(TODAY, 1, 2)
     place.run(TODAY + 1, 3)
     for family in FAMILIES:
@@ -115,7 +115,7 @@ async def test_today_and_tomorrow_are_there_before_they_are_needed(place: Place)
     assert list(await place.days()) == [_name(TODAY), _name(TODAY + 1), _name(TODAY + 2), "rest"]
 
 
-async def test_a_day_that_nobody_made_stands_in_the_rest_and_nothing_fails(place: Place) -> None:
+async def test_rows_of_a_day_without_a_partition_go_to_the_default_partition(place: Place) -> None:
     for day in (TODAY + 9, TODAY - 400, 25_000):
         (number,) = place.run(day, 1)
         assert [row.id for row in place.desk.ask(ById((number,))).outcomes] == [number]
@@ -123,7 +123,7 @@ async def test_a_day_that_nobody_made_stands_in_the_rest_and_nothing_fails(place
 
 
 @pytest.mark.slow
-async def test_a_day_that_is_over_is_dropped_and_leaves_no_dead_rows(place: Place) -> None:
+async def test_an_expired_partition_is_dropped_and_leaves_no_dead_rows(place: Place) -> None:
     place.desk.write(batches=[batch(50, rows=200, ended={6: 200})])
     place.run(TODAY, *range(300))
     place.run(TODAY, *range(1000, 1200), of=2)
@@ -148,7 +148,7 @@ async def test_a_day_that_is_over_is_dropped_and_leaves_no_dead_rows(place: Plac
 
 
 @pytest.mark.slow
-async def test_a_large_day_is_counted_a_little_at_a_time(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_large_partition_is_counted_in_small_steps(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(partitions, "_STEP", 4)
     place.desk.write(batches=[batch(50, rows=3, ended={6: 3})])
     place.run(TODAY, *range(5))
@@ -172,7 +172,7 @@ async def test_a_large_day_is_counted_a_little_at_a_time(place: Place, monkeypat
     assert (place.left(), place.contradictions()) == ([], [])
 
 
-async def test_what_must_stay_keeps_its_day_and_then_goes_one_by_one(place: Place) -> None:
+async def test_rows_that_must_stay_keep_their_partition_and_are_later_deleted_one_by_one(place: Place) -> None:
     place.desk.write(batches=[batch(50, keep=True, rows=2, ended={6: 2}), batch(51, rows=2, ended={6: 1})])
     (plain,) = place.run(TODAY, 1)
     kept = place.run(TODAY, 2, 3, of=2)
@@ -197,7 +197,7 @@ async def test_what_must_stay_keeps_its_day_and_then_goes_one_by_one(place: Plac
     assert place.contradictions() == []
 
 
-async def test_rows_are_not_taken_one_by_one_while_their_day_may_still_be_dropped(place: Place) -> None:
+async def test_rows_are_not_deleted_one_by_one_while_their_partition_may_still_be_dropped(place: Place) -> None:
     place.run(TODAY, 1)
     place.run(TODAY, 2, ended_us=start_us(TODAY + 1) + 1)
     place.on(TODAY + 8)
@@ -221,7 +221,7 @@ async def test_a_short_retention_does_not_wait_for_the_end_of_a_day(place: Place
     assert place.prune(place.desk.now_us - DAY_US // 4) == 2
 
 
-async def test_a_transaction_that_stays_open_holds_nobody_up(place: Place) -> None:
+async def test_a_transaction_that_stays_open_blocks_nothing(place: Place) -> None:
     place.run(TODAY, 1)
     async with place.connection.transaction(isolation="repeatable_read"):
         for family in FAMILIES:
@@ -238,7 +238,7 @@ async def test_a_transaction_that_stays_open_holds_nobody_up(place: Place) -> No
     assert place.contradictions() == []
 
 
-async def test_what_is_copied_here_stands_in_its_days(place: Place, postgres: PostgresServer) -> None:
+async def test_copied_rows_go_to_the_partitions_of_their_days(place: Place, postgres: PostgresServer) -> None:
     place.run(TODAY, 1, 2)
     place.run(TODAY - 3, 3)
     place.run(TODAY - 400, 4)
@@ -251,7 +251,7 @@ async def test_what_is_copied_here_stands_in_its_days(place: Place, postgres: Po
     assert found == {_name(TODAY - 3): 1, _name(TODAY): 2, "rest": 1}
 
 
-async def test_no_more_days_are_made_than_lookups_can_bear(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_number_of_partitions_is_bounded(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(partitions, "MAX_DAYS", 2)
     place.run(TODAY, 1)
     place.on(TODAY + 8)
@@ -262,7 +262,7 @@ async def test_no_more_days_are_made_than_lookups_can_bear(place: Place, monkeyp
     assert list(await place.days()) == [_name(TODAY + 1), _name(TODAY + 9), "rest"]
 
 
-async def test_a_user_who_may_only_read_and_write_rows_works_without_new_days(place: Place) -> None:
+async def test_a_user_who_may_only_read_and_write_rows_works_without_new_partitions(place: Place) -> None:
     place.run(TODAY, 1)
     schema = address_of(place.url).schema
     await place.connection.execute(
@@ -279,7 +279,7 @@ async def test_a_user_who_may_only_read_and_write_rows_works_without_new_days(pl
     assert place.contradictions() == []
 
 
-async def test_an_epoch_that_is_over_drops_nothing(place: Place) -> None:
+async def test_a_stale_epoch_drops_nothing(place: Place) -> None:
     place.run(TODAY, 1)
     place.on(TODAY + 8)
     await place.connection.execute("UPDATE owner SET epoch = epoch + 1")
@@ -309,7 +309,7 @@ def looked_up() -> dict[str, dict[str, Any]]:
     }
 
 
-async def test_a_task_is_looked_for_in_its_day_alone(place: Place, looked_up: dict[str, dict[str, Any]]) -> None:
+async def test_a_task_is_looked_up_in_one_partition_only(place: Place, looked_up: dict[str, dict[str, Any]]) -> None:
     for day in range(TODAY - 9, TODAY + 3):
         await place.connection.fetchval("SELECT day_make($1)", day)
         place.run(day, 1, 2)

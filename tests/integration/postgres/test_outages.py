@@ -81,7 +81,7 @@ async def restarted(server: PostgresServer, how: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["restart", "recovery"])
-async def test_an_owner_has_a_lease_to_come_back_when_the_server_has(
+async def test_an_owner_has_one_lease_period_to_reconnect_after_an_outage(
     durable_postgres: PostgresServer, asked: list[str], how: str
 ) -> None:
     url = durable_postgres.fresh()
@@ -139,7 +139,9 @@ async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
 
 
 @pytest.mark.slow
-async def test_what_runs_goes_on_over_an_outage_that_is_longer_than_the_lease(durable_postgres: PostgresServer) -> None:
+async def test_what_runs_continues_over_an_outage_that_is_longer_than_the_lease(
+    durable_postgres: PostgresServer,
+) -> None:
     url, gate = durable_postgres.fresh(), Gate()
     first, second = Scheduler(url), Scheduler(url)
     first.add_handler("gate", gate)
@@ -191,7 +193,7 @@ async def test_the_result_of_a_run_is_read_again_when_its_session_was_ended(
         assert await run.result() == {"only": 1}
 
 
-async def test_reads_that_fail_beside_an_owner_that_is_well_are_not_made_for_ever(
+async def test_failing_reads_beside_a_healthy_owner_are_not_retried_for_ever(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refused(*_: object) -> None:
@@ -223,7 +225,7 @@ async def test_a_standby_and_the_lock_do_not_both_wait_for_an_owner(
             desk.reopen()
 
 
-def test_nobody_waits_for_an_owner_whose_lease_ended_beside_a_server_that_was_there(
+def test_an_owner_whose_lease_expired_while_the_server_was_up_is_not_waited_for(
     postgres: PostgresServer, asked: list[str]
 ) -> None:
     url = postgres.fresh()

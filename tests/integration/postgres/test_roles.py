@@ -74,7 +74,7 @@ async def test_limits_of_a_login_are_not_those_of_a_ledger(postgres: PostgresSer
         assert await (await client.submit("one")).result(timeout_s=60) == 1
 
 
-async def test_days_belong_to_whom_the_tables_belong(postgres: PostgresServer) -> None:
+async def test_partitions_belong_to_the_owner_of_the_tables(postgres: PostgresServer) -> None:
     url = await _as(postgres, "first")
     async with _made(url):
         pass
@@ -92,7 +92,7 @@ async def test_days_belong_to_whom_the_tables_belong(postgres: PostgresServer) -
     assert [owner for (owner,) in owners] == ["first_team"]
 
 
-async def test_a_new_version_holds_nobody_up_while_it_waits_for_a_long_transaction(
+async def test_a_new_version_blocks_nothing_while_it_waits_for_a_long_transaction(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = postgres.fresh()

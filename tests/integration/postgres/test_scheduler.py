@@ -63,7 +63,7 @@ async def test_tasks_and_batches_run_and_are_there_after_a_restart(postgres: Pos
     assert contradictions(url) == []
 
 
-async def test_what_runs_goes_on_when_every_connection_is_cut(postgres: PostgresServer) -> None:
+async def test_what_runs_continues_when_every_connection_is_cut(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     scheduler, gate = Scheduler(url), Gate()
     scheduler.add_handler("gate", gate)
@@ -114,7 +114,9 @@ async def test_goals_are_pursued_and_remembered(postgres: PostgresServer) -> Non
         assert (found["id"], found["priority"]) == (goal, 7)
 
 
-async def test_a_second_scheduler_that_serves_nobody_is_told_who_is_the_first(postgres: PostgresServer) -> None:
+async def test_a_second_scheduler_that_serves_no_clients_gets_an_error_naming_the_first(
+    postgres: PostgresServer,
+) -> None:
     url = postgres.fresh()
     async with _scheduler(url):
         with pytest.raises(LedgerOwned, match="is owned by"):
@@ -147,7 +149,7 @@ async def test_a_commit_that_waits_in_the_server_for_longer_than_the_lease_costs
     await connection.close()
 
 
-def test_a_client_submits_and_reads_while_no_scheduler_lives(postgres: PostgresServer) -> None:
+def test_a_client_submits_and_reads_while_no_scheduler_runs(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     with Client(url) as client:
         task = client.submit("double", {"n": 4})
@@ -197,7 +199,7 @@ async def test_doctor_names_work_that_a_live_scheduler_on_a_server_will_not_do(p
     assert (health.wrong, [hint.what for hint in health.hints]) == ([], ["lane 'thread' is paused"])
 
 
-def test_a_server_that_is_away_is_no_riddle_to_doctor() -> None:
+def test_doctor_explains_an_unreachable_server() -> None:
     (trouble,) = examine("postgresql://me:secret@127.0.0.1:1/work").wrong
     assert "cannot be reached" in trouble.what
     assert "secret" not in f"{trouble}"
@@ -224,7 +226,7 @@ def test_without_its_extra_it_says_what_to_install(
 
 
 @pytest.mark.parametrize("lease_s", [0.1, float("nan"), "long"])
-def test_a_lease_that_is_none_is_refused(lease_s: float) -> None:
+def test_an_invalid_lease_is_refused(lease_s: float) -> None:
     with pytest.raises(InvalidInput, match="lease_s"):
         Scheduler("work.db", settings=Settings(lease_s=lease_s))
 

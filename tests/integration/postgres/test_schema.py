@@ -77,7 +77,7 @@ def _told(url: str, verb: tuple[str, ...]) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("verb", [*LOOKS, ("policy", "fcfs")], ids=" ".join)
-def test_programs_are_told_the_same_of_both_databases(
+def test_both_databases_give_the_same_json_error_for_a_missing_ledger(
     postgres: PostgresServer, tmp_path: Path, verb: tuple[str, ...]
 ) -> None:
     reason = "there is no such ledger; a scheduler creates it when it starts"
@@ -94,7 +94,7 @@ def test_a_limit_makes_its_ledger_on_both_databases(postgres: PostgresServer, tm
 
 @pytest.mark.slow
 @pytest.mark.parametrize("verb", LOOKS, ids=" ".join)
-async def test_programs_are_told_the_same_of_an_older_schema(
+async def test_both_databases_give_the_same_json_error_for_an_older_schema(
     postgres: PostgresServer, tmp_path: Path, verb: tuple[str, ...]
 ) -> None:
     url, file = postgres.fresh(), tmp_path / "work.db"
@@ -139,7 +139,7 @@ async def test_an_interrupted_upgrade_leaves_nothing_of_any_of_its_migrations(
     assert await _sql(ledger, "SELECT max(version) FROM migration") == [(KNOWN + 1,)]
 
 
-async def test_facts_of_an_older_ledger_are_kept_and_go_on_counting(
+async def test_facts_of_an_older_ledger_are_kept_and_continue_counting(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ledger, steps = PostgresLedger(postgres.fresh()), migrations("postgres")
@@ -169,7 +169,7 @@ async def test_no_one_changes_an_outcome(postgres: PostgresServer) -> None:
     desk.ledger.close()
 
 
-async def test_contradictions_are_said_with_their_counts(postgres: PostgresServer) -> None:
+async def test_contradictions_are_reported_with_their_counts(postgres: PostgresServer) -> None:
     ledger = PostgresLedger(postgres.fresh())
     desk = Desk(ledger)
     desk.write(shards=[shard(1)])

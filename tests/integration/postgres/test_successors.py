@@ -42,7 +42,7 @@ def test_a_successor_that_has_not_written_its_name_yet_is_left_alone(
 
 
 @pytest.mark.slow
-def test_a_successor_that_stands_still_before_it_has_written_its_name_is_replaced(postgres: PostgresServer) -> None:
+def test_a_successor_that_freezes_before_it_has_written_its_name_is_replaced(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     with closing(PostgresLedger(url)) as stopped:
         Desk(stopped)
@@ -58,7 +58,7 @@ def test_a_successor_that_stands_still_before_it_has_written_its_name_is_replace
 
 @pytest.mark.slow
 @pytest.mark.parametrize("making", [False, True])
-def test_the_first_one_that_stands_still_before_there_is_a_schema_is_replaced(
+def test_a_first_owner_that_freezes_before_the_schema_exists_is_replaced(
     postgres: PostgresServer, making: bool
 ) -> None:
     url = postgres.fresh()

@@ -51,7 +51,7 @@ def test_a_wrong_password_is_not_shown(postgres: PostgresServer) -> None:
     assert "wr0ng" not in str(caught.value)
 
 
-async def test_a_user_without_rights_is_told_what_to_grant(postgres: PostgresServer) -> None:
+async def test_a_user_without_rights_gets_an_error_saying_what_to_grant(postgres: PostgresServer) -> None:
     connection = await asyncpg.connect(postgres.url())
     await connection.execute("CREATE ROLE powerless LOGIN")
     await connection.close()
@@ -59,7 +59,7 @@ async def test_a_user_without_rights_is_told_what_to_grant(postgres: PostgresSer
         PostgresLedger(f"{postgres.url(user='powerless')}?schema=theirs").open(1, "me")
 
 
-async def test_a_user_who_may_not_look_into_the_schema_is_told_which_right_is_missing(postgres: PostgresServer) -> None:
+async def test_a_user_without_access_to_the_schema_gets_an_error_naming_the_right(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     made = PostgresLedger(url)
     await asyncio.to_thread(made.open, 1, "its owner")
@@ -149,7 +149,7 @@ async def test_a_database_that_cannot_keep_every_text_is_refused(postgres: Postg
         ("ZZ999", LedgerBroken),
     ],
 )
-async def test_only_what_may_pass_is_waited_for(
+async def test_only_temporary_errors_are_waited_out(
     postgres: PostgresServer, code: str, kind: type[LedgerBroken | LedgerUnavailable]
 ) -> None:
     connection = await asyncpg.connect(postgres.url())
@@ -158,7 +158,7 @@ async def test_only_what_may_pass_is_waited_for(
     await connection.close()
 
 
-def test_what_the_server_can_never_take_is_no_absence_of_it(postgres: PostgresServer) -> None:
+def test_a_statement_that_the_server_always_rejects_is_not_treated_as_an_outage(postgres: PostgresServer) -> None:
     desk = Desk(PostgresLedger(postgres.fresh()))
     tenant = random.Random(7).randbytes(2000).hex()
     with pytest.raises(LedgerBroken, match="index row size"):
@@ -182,7 +182,7 @@ async def test_a_session_that_was_ended_is_replaced_by_reopen(postgres: Postgres
     desk.ledger.close()
 
 
-async def test_reads_go_on_after_their_session_was_ended(postgres: PostgresServer) -> None:
+async def test_reads_continue_after_their_session_was_ended(postgres: PostgresServer) -> None:
     desk = Desk(PostgresLedger(postgres.fresh()))
     reads = desk.ledger.reads()
     assert reads.totals().live == {}

@@ -92,7 +92,7 @@ async def test_a_filter_that_raises_costs_its_record_alone(
     assert type(trouble).__name__ in err.getvalue()
 
 
-def test_who_stops_does_not_wait_for_slow_logging_beyond_its_time() -> None:
+def test_a_stop_does_not_wait_for_slow_logging_beyond_its_timeout() -> None:
     slow, told = threading.Event(), threading.Event()
 
     def keep(record: logging.LogRecord) -> bool:

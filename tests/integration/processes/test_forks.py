@@ -43,7 +43,7 @@ async def test_a_signal_ends_a_forked_process(number: signal.Signals) -> None:
 
 
 @pytest.mark.parametrize("aside", [False, True])
-async def test_a_worker_that_dies_is_missed_although_a_forked_process_lives(tmp_path: Path, aside: bool) -> None:
+async def test_the_death_of_a_worker_is_noticed_although_its_forked_child_is_alive(tmp_path: Path, aside: bool) -> None:
     async with workers() as served:
         await served.submit(served.work("bear", {"mark": str(tmp_path / "mark"), "aside": aside}))
         worker, child = map(int, (await appeared(tmp_path / "mark")).split())
@@ -53,7 +53,7 @@ async def test_a_worker_that_dies_is_missed_although_a_forked_process_lives(tmp_
         await gone(child)
 
 
-async def test_a_worker_that_dies_is_missed_although_a_process_lives_that_was_forked_in_c() -> None:
+async def test_the_death_of_a_worker_is_noticed_although_a_child_forked_in_c_is_alive() -> None:
     async with workers() as served:
         child = await served.value("bear_in_c")
         await served.submit(served.work("die", {"how": "segfault"}))
@@ -62,7 +62,7 @@ async def test_a_worker_that_dies_is_missed_although_a_process_lives_that_was_fo
         await gone(child)
 
 
-async def test_what_a_worker_answered_counts_when_its_death_is_heard_of_first() -> None:
+async def test_the_result_of_a_worker_counts_when_its_death_is_noticed_first() -> None:
     async with workers() as served:
         child = await served.value("bear_in_c")
         await served.value("double", i=1)
@@ -77,7 +77,7 @@ async def test_what_a_worker_answered_counts_when_its_death_is_heard_of_first() 
 
 
 @pytest.mark.parametrize("lacks", ["Python", "kernel"])
-async def test_a_worker_is_missed_where_processes_cannot_be_watched(
+async def test_the_death_of_a_worker_is_noticed_where_processes_cannot_be_watched(
     lacks: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(_: int) -> int:

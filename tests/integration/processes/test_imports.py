@@ -118,7 +118,7 @@ async def test_what_waits_for_an_import_can_be_cancelled(modules: Modules) -> No
         assert await served.value("double", i=1) == 2
 
 
-async def test_an_import_goes_on_when_the_work_that_needs_it_is_cancelled(modules: Modules, tmp_path: Path) -> None:
+async def test_an_import_continues_when_the_work_that_needs_it_is_cancelled(modules: Modules, tmp_path: Path) -> None:
     async with workers() as served:
         served.handlers.add("slow", modules.function("slow_cancelled", WAITS.format(folder=tmp_path)), lane="pool")
         refs = await served.submit(served.work("slow"))
@@ -168,7 +168,7 @@ async def test_at_a_stop_what_waits_for_an_import_is_not_lost(modules: Modules, 
         ("print('half a line', end='')\nprint(' and more')\n1 / 0", "ZeroDivisionError", "division by zero"),
     ],
 )
-async def test_an_import_that_fails_says_so_at_every_attempt_and_its_worker_goes_on(
+async def test_an_import_that_fails_says_so_at_every_attempt_and_its_worker_continues(
     modules: Modules, there: str, kind: str, told: str
 ) -> None:
     async with workers() as served:
@@ -259,7 +259,7 @@ async def test_output_through_a_stream_of_the_modules_own_stays_with_its_call(mo
         assert "about to return" in (await served.end("confide", then="return")).output
 
 
-async def test_a_metered_call_is_told_as_delayed_once_while_it_waits_for_an_import_and_once_after(
+async def test_a_metered_call_is_reported_as_delayed_once_during_an_import_and_once_after(
     modules: Modules, tmp_path: Path
 ) -> None:
     async with workers(slots=3, count=1) as served:

@@ -145,7 +145,7 @@ def test_output_that_is_read_late_arrives_as_a_whole(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_output_that_nobody_reads_holds_back_neither_time_limits_nor_the_end(tmp_path: Path) -> None:
+def test_unread_output_delays_neither_timeouts_nor_shutdown(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     command = [sys.executable, "program.py", "loud"]
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as program:

@@ -30,7 +30,7 @@ async def failure(served: Running, name: str, **arguments: str) -> Failure:
     return end.failure
 
 
-async def test_words_that_are_no_text_arrive_as_escapes() -> None:
+async def test_invalid_unicode_arrives_as_escapes() -> None:
     async with workers() as served:
         raised = await failure(served, "fail", how="raise")
         assert (raised.kind, raised.message) == ("ValueError", "no file caf\\udce9")
@@ -48,7 +48,7 @@ async def test_an_answer_that_cannot_be_sent_is_a_failure() -> None:
         assert "OverflowError" in end.failure.message
 
 
-async def test_a_worker_ends_that_something_left_behind_breaks_although_a_thread_lives() -> None:
+async def test_a_worker_broken_by_leftovers_of_a_handler_exits_although_a_thread_is_alive() -> None:
     async with workers() as served:
         await served.value("alarm")
         await left(served, 0)
@@ -82,7 +82,7 @@ async def test_what_a_handler_closes_is_there_for_the_next_one(what: str, monkey
     assert (out.getvalue(), err.getvalue()) == ("after it\n", "after it\n")
 
 
-async def test_a_worker_that_lives_on_without_its_pipes_is_said_to_be_killed_for_that() -> None:
+async def test_a_worker_that_outlives_its_pipes_is_reported_as_killed_for_that() -> None:
     async with workers() as served:
         pid = await served.value("speak", text="well")
         await served.submit(served.work("become"))

@@ -34,7 +34,7 @@ async def test_a_batch_runs_in_processes_and_every_result_is_durable(tmp_path: P
         assert await batch[999].result(timeout_s=LIMIT_S) == 1_998
 
 
-async def test_short_calls_are_at_hand_beyond_the_slots_and_each_runs_once(tmp_path: Path) -> None:
+async def test_short_calls_are_prefetched_and_each_runs_once(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "double", "hold", slots=1) as served:
         await (await served.submit("double", {"i": 0})).result(timeout_s=LIMIT_S)
         batch = await served.submit_many("double", ({"i": i} for i in range(2_000)))
@@ -73,7 +73,7 @@ async def test_at_a_stop_only_what_a_worker_has_begun_is_lost(tmp_path: Path) ->
         assert {(await again.status(task.id)).state for task in behind} == {"ready"}
 
 
-async def test_a_lane_goes_on_when_a_worker_has_read_what_filled_its_pipe(tmp_path: Path) -> None:
+async def test_a_lane_continues_when_a_worker_has_read_what_filled_its_pipe(tmp_path: Path) -> None:
     lane = LaneSpec("process", 256, "process", Processes(count=1))
     served = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"process": lane})
     served.add_handler("take", handlers.take, lane="process")
@@ -147,7 +147,7 @@ async def test_a_timeout_kills_and_the_next_attempt_runs_elsewhere(tmp_path: Pat
 
 
 @pytest.mark.slow
-async def test_what_waits_behind_a_call_out_of_time_has_its_own_time(tmp_path: Path) -> None:
+async def test_what_waits_behind_a_call_that_times_out_has_its_own_time(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "sleep", slots=1, max_attempts=1, timeout_s=1.0) as served:
         for _ in range(10):
             await (await served.submit("sleep", {"seconds": 0})).result(timeout_s=LIMIT_S)
@@ -157,7 +157,7 @@ async def test_what_waits_behind_a_call_out_of_time_has_its_own_time(tmp_path: P
 
 
 @pytest.mark.slow
-async def test_what_waits_beyond_the_slots_is_cancelled_paused_and_resumed(tmp_path: Path) -> None:
+async def test_prefetched_calls_can_be_cancelled_paused_and_resumed(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "double", "hold", slots=1) as served:
         for _ in range(10):
             await (await served.submit("double", {"i": 0})).result(timeout_s=LIMIT_S)
@@ -174,7 +174,7 @@ async def test_what_waits_beyond_the_slots_is_cancelled_paused_and_resumed(tmp_p
         assert {(await task.status()).state for task in behind[::3]} == {"cancelled"}
 
 
-async def test_cancelling_frees_the_slot_of_a_call_that_heeds_nothing(tmp_path: Path) -> None:
+async def test_cancelling_frees_the_slot_of_a_call_that_ignores_it(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "sleep", "pid", slots=1) as served:
         task = await served.submit("sleep", {"seconds": 3600})
         while (await task.status()).state != "running":

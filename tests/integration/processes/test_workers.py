@@ -84,7 +84,7 @@ async def test_a_function_runs_in_another_process_and_its_module_is_imported_onc
         assert await served.value("pid") == first[0]
 
 
-async def test_workers_start_as_works_come_up_to_their_number(tmp_path: Path) -> None:
+async def test_workers_start_on_demand_up_to_their_number(tmp_path: Path) -> None:
     async with workers(slots=8, count=2) as served:
         assert lane(served).pids == []
         await served.value("pid")
@@ -152,7 +152,7 @@ async def test_a_worker_that_is_hardly_used_ends_although_it_is_never_idle_for_l
         assert lost(served) == []
 
 
-async def test_short_calls_go_ahead_in_order_and_come_back_each_once() -> None:
+async def test_short_calls_are_prefetched_in_order_and_each_finishes_once() -> None:
     async with workers(slots=2_000, count=1) as served:
         ends = await served.ends(*[served.work("double", {"i": i}) for i in range(2_000)])
         assert [end.result for end in ends] == [b"%d" % (2 * i) for i in range(2_000)]
@@ -186,7 +186,7 @@ async def known_as_short(served: Running) -> None:
         await served.value("sleep", seconds=0)
 
 
-async def test_what_is_in_the_pipe_of_a_worker_is_given_back_when_that_is_asked_for() -> None:
+async def test_calls_in_the_pipe_of_a_worker_are_returned_on_request() -> None:
     async with workers(slots=1, count=1) as served:
         await known_as_short(served)
         (held, *behind) = await served.submit(*[served.work("sleep", {"seconds": 0 if i else 3600}) for i in range(9)])
@@ -215,7 +215,7 @@ async def test_calls_in_the_pipe_of_a_worker_that_all_take_a_little_longer_are_g
         assert sum(bool(served.of(Ended, ref)) for ref in refs) < 50
 
 
-async def test_what_waits_beyond_the_slots_is_given_back_when_no_worker_gets_further(tmp_path: Path) -> None:
+async def test_prefetched_calls_are_returned_when_no_worker_makes_progress(tmp_path: Path) -> None:
     async with workers(slots=1) as served:
         # On a machine that is busy a call may take longer than what may wait.
         while not any(isinstance(report, Prefetch) and report.rows for report in served.reports):
@@ -279,7 +279,7 @@ async def test_a_crash_of_a_batched_call_loses_all_of_its_rows() -> None:
 
 
 @pytest.mark.slow
-async def test_a_call_out_of_time_is_killed_with_what_it_started_and_its_worker_replaced(tmp_path: Path) -> None:
+async def test_a_call_that_times_out_is_killed_with_what_it_started_and_its_worker_replaced(tmp_path: Path) -> None:
     async with workers(slots=1) as served:
         await served.value("pid")
         (ref,) = await served.submit(served.work("born", {"mark": str(tmp_path / "born")}, timeout_s=1.0))
@@ -292,7 +292,7 @@ async def test_a_call_out_of_time_is_killed_with_what_it_started_and_its_worker_
         assert lost(served) == []
 
 
-async def test_a_call_out_of_time_may_end_by_itself_first(tmp_path: Path) -> None:
+async def test_a_call_that_times_out_may_end_by_itself_first(tmp_path: Path) -> None:
     async with workers(slots=1, grace_s=PATIENCE_S) as served:
         before = await served.value("pid")
         (end,) = await served.ends(served.work("heed", {"mark": str(tmp_path / "begun")}, timeout_s=0.02))
@@ -309,7 +309,7 @@ async def test_the_time_of_a_call_runs_from_its_beginning() -> None:
         assert {end.verdict for end in ends} == {Verdict.SUCCEEDED}
 
 
-async def test_a_cancelled_call_is_told_and_may_answer(tmp_path: Path) -> None:
+async def test_a_cancelled_call_is_notified_and_may_return_a_result(tmp_path: Path) -> None:
     async with workers(slots=1, grace_s=PATIENCE_S) as served:
         refs = await served.submit(served.work("heed", {"mark": str(tmp_path / "begun")}))
         await appeared(tmp_path / "begun")
@@ -318,7 +318,7 @@ async def test_a_cancelled_call_is_told_and_may_answer(tmp_path: Path) -> None:
         assert served.of(Ended, refs[0])[0].result == b'"heeded"'
 
 
-async def test_a_cancelled_call_that_goes_on_is_killed(tmp_path: Path) -> None:
+async def test_a_cancelled_call_that_continues_is_killed(tmp_path: Path) -> None:
     async with workers(slots=1) as served:
         refs = await served.submit(served.work("hold", {"mark": str(tmp_path / "held")}))
         pid = int(await appeared(tmp_path / "held"))
@@ -340,7 +340,7 @@ async def test_what_waits_in_the_pipe_can_be_cancelled() -> None:
 
 
 @pytest.mark.slow
-async def test_a_worker_is_replaced_after_so_many_works() -> None:
+async def test_a_worker_is_replaced_after_its_maximum_number_of_calls() -> None:
     async with workers(slots=10, count=1, max_tasks=3) as served:
         ends = await served.ends(*[served.work("pid") for _ in range(10)])
         assert [end.verdict for end in ends] == [Verdict.SUCCEEDED] * 10
@@ -358,9 +358,7 @@ async def test_a_worker_is_replaced_when_it_has_too_much_memory() -> None:
 
 
 @pytest.mark.parametrize("why", [{"max_tasks": 1}, {"max_mib": 1}, {"idle_s": 0.01, "least": 0}])
-async def test_a_worker_that_is_let_go_ends_by_itself_and_holds_up_no_other(
-    tmp_path: Path, why: dict[str, Any]
-) -> None:
+async def test_a_retired_worker_exits_by_itself_and_blocks_no_other(tmp_path: Path, why: dict[str, Any]) -> None:
     async with workers(grace_s=PATIENCE_S, **why) as served:
         pid = await served.value("linger", folder=str(tmp_path))
         await appeared(tmp_path / "leaving")
@@ -387,7 +385,7 @@ async def test_a_record_says_where_and_in_which_process_it_was_made(caplog: pyte
     assert {(record.funcName, record.process) for record in caplog.records} == {("talk", pid)}
 
 
-async def test_a_worker_that_is_let_go_and_stays_is_killed_also_at_a_stop() -> None:
+async def test_a_retired_worker_that_does_not_exit_is_killed_also_at_a_stop() -> None:
     async with workers(slots=1, max_tasks=1) as served:
         first = await served.value("stay")
         second = await served.value("stay")
@@ -512,7 +510,7 @@ async def test_stopping_ends_idle_and_busy_workers(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("what", ["subprocess.Popen", "threading.Thread.start"])
 @pytest.mark.parametrize("trouble", [OSError("no more of them"), RuntimeError("no more of them")])
-async def test_a_work_for_which_no_process_can_be_started_fails_alone(
+async def test_a_call_for_which_no_process_can_be_started_fails_alone(
     what: str, trouble: Exception, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with workers(slots=1) as served:

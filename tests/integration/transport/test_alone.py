@@ -36,7 +36,7 @@ async def test_what_is_submitted_without_an_owner_runs_when_one_comes(absent: Ow
     assert await task.result(timeout_s=20) == "HI"
 
 
-async def test_the_place_of_a_task_is_measured_as_the_ledger_says_whoever_takes_it_in(
+async def test_the_sort_key_of_a_task_follows_the_ledgers_policy_whichever_process_admits_it(
     ledger: Path, url: str, client: AsyncClient
 ) -> None:
     def places() -> list[int]:
@@ -90,7 +90,7 @@ async def test_several_clients_take_turns_at_the_ledger(absent: Owner, url: str)
     await asyncio.gather(*(each.aclose() for each in clients))
 
 
-async def test_verbs_without_an_owner(client: AsyncClient) -> None:
+async def test_operations_without_an_owner(client: AsyncClient) -> None:
     task = await client.submit("echo", {})
     assert await client.pause(task.id, reason="wait") == "paused"
     assert (await client.status(task.id)).reason == "wait"
@@ -141,7 +141,7 @@ async def test_what_ran_when_its_owner_died_can_be_cancelled_and_is_not_run_agai
     assert [line.to_state for line in await client.history(held.id)] == ["ready", "running", "cancelled"]
 
 
-async def test_a_result_that_nobody_can_make_is_not_waited_for(client: AsyncClient) -> None:
+async def test_a_result_is_not_waited_for_when_no_scheduler_can_produce_it(client: AsyncClient) -> None:
     task = await client.submit("echo", {})
     batch = await client.submit_many("echo", [{}])
     with pytest.raises(NoOwner, match="no scheduler is running"):
@@ -162,7 +162,7 @@ async def test_with_a_timeout_an_owner_is_waited_for(absent: Owner, client: Asyn
     assert await waiting == 7
 
 
-async def test_a_ledger_that_is_not_there_is_not_made_by_looking_at_it(ledger: Path, client: AsyncClient) -> None:
+async def test_reading_a_missing_ledger_does_not_create_it(ledger: Path, client: AsyncClient) -> None:
     for verb in (client.status, client.cancel, client.why):
         with pytest.raises(LedgerUnavailable, match="no such ledger"):
             await verb("task_0000000000001")
@@ -212,14 +212,14 @@ def test_the_blocking_client_works_alone_too(absent: Owner, url: str) -> None:
         assert task.result(timeout_s=20) == 1
 
 
-async def test_the_order_may_be_changed_while_nobody_lives(absent: Owner, client: AsyncClient) -> None:
+async def test_the_order_may_be_changed_while_no_scheduler_runs(absent: Owner, client: AsyncClient) -> None:
     await client.submit("echo", {"value": 1})
     assert (await client.order_by("fcfs")).policy == Fcfs()
     absent.start()
     assert (await client.order_by()).policy == Fcfs()
 
 
-async def test_limits_may_be_set_while_nobody_lives_and_hold_for_whoever_comes(
+async def test_limits_may_be_set_while_no_scheduler_runs_and_apply_to_the_next_one(
     absent: Owner, client: AsyncClient
 ) -> None:
     wanted = Limit("tenant:acme", rates={"requests": Rate(1, 3600.0)})
@@ -252,7 +252,7 @@ async def test_a_client_that_is_closed_while_it_looks_for_an_owner_writes_nothin
 
 
 @pytest.mark.slow
-def test_a_key_stands_for_its_task_in_every_process_also_where_arguments_are_sets(url: str, absent: Owner) -> None:
+def test_an_idempotency_key_matches_in_every_process_even_if_arguments_are_sets(url: str, absent: Owner) -> None:
     program = """
 import dataclasses, sys
 import msgspec
@@ -281,7 +281,7 @@ with Client(sys.argv[1]) as client:
 
 
 @pytest.mark.parametrize("stream", ["<&-", ">&-", "2>&-"])
-def test_a_program_without_a_standard_stream_goes_on_after_its_client_was_closed(
+def test_a_program_without_a_standard_stream_continues_after_its_client_was_closed(
     url: str, absent: Owner, tmp_path: Path, stream: str
 ) -> None:
     program = """

@@ -83,7 +83,7 @@ def test_threads_share_one_blocking_client(owner: Owner, url: str) -> None:
         assert {task.id for task in client.as_completed(tasks)} == {task.id for task in tasks}
 
 
-def test_the_blocking_client_has_the_same_verbs(owner: Owner, url: str) -> None:
+def test_the_blocking_client_has_the_same_methods(owner: Owner, url: str) -> None:
     with Client(url) as client:
         batch = client.submit_many("echo", [{"value": i} for i in range(700)])
         assert len(batch) == 700

@@ -38,7 +38,7 @@ async def test_a_stale_socket_is_replaced(owner: Owner, ledger: Path, client: As
     assert await task.result(timeout_s=20) == 1
 
 
-async def test_a_wait_goes_on_with_the_next_owner(owner: Owner, client: AsyncClient) -> None:
+async def test_a_wait_continues_with_the_next_owner(owner: Owner, client: AsyncClient) -> None:
     held = await client.submit("holds", {"name": "a"})
     owner.await_line("holds a")
     waiting = asyncio.create_task(held.result(timeout_s=60))
@@ -49,7 +49,7 @@ async def test_a_wait_goes_on_with_the_next_owner(owner: Owner, client: AsyncCli
     assert await waiting == "a"
 
 
-async def test_following_goes_on_with_the_next_owner(owner: Owner, client: AsyncClient) -> None:
+async def test_following_continues_with_the_next_owner(owner: Owner, client: AsyncClient) -> None:
     batch = await client.submit_many("echo", [{"value": i} for i in range(300)])
     held = await client.submit("holds", {"name": "a"})
     owner.await_line("holds a")
@@ -79,7 +79,7 @@ async def test_submissions_under_way_while_the_owner_dies_are_accepted_once(owne
 
 
 @pytest.mark.slow
-async def test_an_owner_that_stands_still_is_named_and_goes_on_later(
+async def test_a_frozen_owner_is_named_and_continues_later(
     owner: Owner, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await client.submit("echo")
@@ -96,7 +96,7 @@ async def test_an_owner_that_stands_still_is_named_and_goes_on_later(
 
 
 @pytest.mark.slow
-async def test_waits_go_on_when_another_question_finds_that_the_owner_stands_still(
+async def test_waits_continue_when_another_request_finds_the_owner_frozen(
     owner: Owner, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def followed() -> list[Any]:
@@ -129,7 +129,7 @@ async def test_an_owner_that_does_not_come_back_is_named(owner: Owner, url: str)
             await waiting
 
 
-async def test_who_asks_when_an_owner_has_just_died_waits_for_the_next_one(owner: Owner, url: str) -> None:
+async def test_a_request_just_after_the_owner_died_waits_for_the_next_one(owner: Owner, url: str) -> None:
     async with AsyncClient(url, retry_s=60) as client:
         held = await client.submit("holds", {"name": "a"})
         owner.await_line("holds a")

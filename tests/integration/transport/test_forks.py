@@ -76,7 +76,7 @@ def test_a_process_that_was_forked_while_the_file_was_open_leaves_it_alone(url: 
         assert len(client.tasks()) == 1
 
 
-def test_going_through_tasks_does_not_go_on_in_a_forked_process(owner: Owner, url: str) -> None:
+def test_going_through_tasks_does_not_continue_in_a_forked_process(owner: Owner, url: str) -> None:
     def work() -> None:
         with pytest.raises(InvalidInput, match="forked this one; create a new one"):
             list(ends)

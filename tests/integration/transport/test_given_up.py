@@ -20,7 +20,7 @@ async def _follow(client: AsyncClient, batch: Batch) -> bool:
 
 
 @pytest.mark.parametrize("call", [_submit, _follow])
-async def test_whoever_gives_up_at_whatever_moment_keeps_no_place(
+async def test_a_caller_that_gives_up_at_any_moment_leaves_nothing_open(
     url: str, call: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("wsaios.scheduler.api.dispatcher.OPEN_AT_ONCE", 1)

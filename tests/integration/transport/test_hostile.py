@@ -125,7 +125,7 @@ def test_half_a_frame_and_nothing_more_is_the_end(place: Path, served: Client) -
         assert [message[0] for message in stranger.finish()] == [WELCOME]
 
 
-def test_a_number_in_use_twice_is_no_client_of_ours(place: Path, served: Client) -> None:
+def test_a_request_number_in_use_twice_is_a_protocol_error(place: Path, served: Client) -> None:
     with Stranger(place) as stranger:
         stranger.say(hello(place))
         stranger.hear()
@@ -137,9 +137,7 @@ def test_a_number_in_use_twice_is_no_client_of_ours(place: Path, served: Client)
     assert "request id 7 is still in use" in reason
 
 
-def test_a_name_that_is_sent_for_the_first_time_twice_makes_two_tasks_and_harms_nobody(
-    place: Path, served: Client
-) -> None:
+def test_a_token_sent_as_new_twice_makes_two_tasks_and_does_no_harm(place: Path, served: Client) -> None:
     with Stranger(place) as stranger:
         stranger.say(hello(place))
         stranger.hear()
@@ -232,7 +230,7 @@ async def _echo(value: object = None) -> object:
     return value
 
 
-async def test_too_many_clients_are_told_so_and_those_inside_go_on(ledger: Path, url: str) -> None:
+async def test_clients_beyond_the_limit_are_refused_and_connected_ones_continue(ledger: Path, url: str) -> None:
     async with Served(ledger, SessionLimits(connections=2)), AsyncClient(url) as one, AsyncClient(url) as two:
         await one.submit("echo")
         await two.submit("echo")
@@ -242,14 +240,14 @@ async def test_too_many_clients_are_told_so_and_those_inside_go_on(ledger: Path,
         assert await (await one.submit("echo", {"value": 1})).result(timeout_s=20) == 1
 
 
-async def test_a_client_that_says_nothing_is_let_go(ledger: Path) -> None:
+async def test_a_silent_client_is_disconnected(ledger: Path) -> None:
     async with Served(ledger, SessionLimits(hello_s=0.05)):
         with Stranger(ledger) as stranger:
             kind, reason = await asyncio.to_thread(stranger.hear)
     assert (kind, reason) == (CLOSING, "the handshake timed out")
 
 
-async def test_a_client_that_does_not_read_is_let_go_and_harms_nobody(ledger: Path, url: str) -> None:
+async def test_a_client_that_does_not_read_is_disconnected_and_affects_no_other(ledger: Path, url: str) -> None:
     async with Served(ledger, SessionLimits(stalled_s=0.2)), AsyncClient(url) as client:
         task = await client.submit("echo", {"value": "x" * 500_000})
         await task.result(timeout_s=20)
@@ -350,7 +348,7 @@ async def test_more_calls_than_are_taken_at_once_are_all_answered(ledger: Path, 
         assert await tasks[-1].result(timeout_s=20) == 199
 
 
-async def test_waits_do_not_stand_in_the_way_of_calls(ledger: Path, url: str) -> None:
+async def test_waits_do_not_block_calls(ledger: Path, url: str) -> None:
     async with Served(ledger, SessionLimits(requests=3, waits=50)), AsyncClient(url) as client:
         never = await client.submit("nobody")
         waits = [asyncio.create_task(client.result(never.id)) for _ in range(50)]

@@ -67,7 +67,7 @@ async def test_a_submission_that_never_reached_the_owner_is_made_when_it_is_sent
         assert await everything(client) == 1
 
 
-async def test_nobody_coming_back_is_said(owner: Owner, ledger: Path, url: str) -> None:
+async def test_an_owner_that_never_comes_back_is_reported(owner: Owner, ledger: Path, url: str) -> None:
     async with Proxy(ledger) as proxy, AsyncClient(url, retry_s=0.2) as client:
         proxy.arm(b"submit", then=proxy.hang_up)
         with pytest.raises(Unacknowledged, match="broke"):
@@ -157,7 +157,7 @@ async def test_a_batch_that_is_interrupted_leaves_nothing(owner: Owner, ledger: 
         assert await everything(client) == 3000
 
 
-async def test_following_goes_on_over_a_broken_connection(owner: Owner, ledger: Path, client: AsyncClient) -> None:
+async def test_following_continues_over_a_broken_connection(owner: Owner, ledger: Path, client: AsyncClient) -> None:
     async with Proxy(ledger) as proxy:
         batch = await client.submit_many("echo", [{"value": i} for i in range(50)])
         held = await client.submit("holds", {"name": "a"})
@@ -173,7 +173,7 @@ async def test_following_goes_on_over_a_broken_connection(owner: Owner, ledger: 
         assert seen[-1] == held
 
 
-async def test_a_wait_goes_on_however_often_the_connection_breaks(owner: Owner, ledger: Path, url: str) -> None:
+async def test_a_wait_continues_however_often_the_connection_breaks(owner: Owner, ledger: Path, url: str) -> None:
     async with Proxy(ledger) as proxy, AsyncClient(url, retry_s=0.1) as client:
         held = await client.submit("holds", {"name": "a"})
         owner.await_line("holds a")

@@ -82,7 +82,7 @@ def test_a_trigger_from_its_declaration_to_its_end_without_an_owner(here: str) -
 
 
 @pytest.mark.slow
-def test_who_changes_a_trigger_by_its_name_is_told_what_it_was_for(here: str) -> None:
+def test_replacing_a_trigger_by_name_shows_its_earlier_target(here: str) -> None:
     first, same, other = (run("trigger", "add", "shop", "--on-event", event) for event in ("up", "up", "down"))
     assert (first.stderr, same.stderr) == ("", "")
     assert "updated shop (previously: event up); to keep both, use a different --name" in other.stderr
@@ -131,7 +131,9 @@ def test_times_of_an_expression_need_no_ledger(tmp_path: Path, monkeypatch: pyte
         (["emit", "e", "--data", "{"], "--data: must be JSON"),
     ],
 )
-def test_what_is_wrong_is_said_and_nothing_is_made(here: str, ledger: Path, arguments: list[str], reason: str) -> None:
+def test_what_is_wrong_is_reported_and_nothing_is_made(
+    here: str, ledger: Path, arguments: list[str], reason: str
+) -> None:
     done = run(*arguments)
     assert done.exit_code == 2
     assert reason in done.output

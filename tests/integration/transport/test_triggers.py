@@ -78,7 +78,7 @@ async def test_without_an_owner_triggers_and_events_are_kept_for_the_next_one(
 
 
 @pytest.mark.slow
-async def test_events_that_are_emitted_while_owners_die_are_told_once(
+async def test_events_emitted_while_owners_die_are_delivered_once(
     absent: Owner, client: AsyncClient, tmp_path: Path
 ) -> None:
     """Each event that was acknowledged starts its task once, whatever the owner was doing when it was killed."""
@@ -125,7 +125,7 @@ async def test_acting_on_a_ledger_that_is_not_there_says_so(absent: Owner, clien
         await client.triggers.pause("t")
 
 
-def test_the_blocking_client_has_the_same_verbs(owner: Owner, url: str) -> None:
+def test_the_blocking_client_has_the_same_methods(owner: Owner, url: str) -> None:
     with Client(url) as client:
         client.triggers.on_event("e", "echo", {"value": "${ event.data }"}, name="t")
         client.emit("e", [1, 2])

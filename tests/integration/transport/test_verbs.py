@@ -60,7 +60,7 @@ def test_an_asynchronous_client_can_be_closed_after_its_event_loop(url: str) -> 
 
 
 @pytest.mark.slow
-async def test_results_go_through_several_handlers_whoever_is_there(absent: Owner, client: AsyncClient) -> None:
+async def test_results_go_through_several_handlers_with_or_without_an_owner(absent: Owner, client: AsyncClient) -> None:
     early = await client.submit_many("echo", ({"value": f"row {n}"} for n in range(9)), then=[Stage("shout", buffer=2)])
     absent.start()
     task = await client.submit("echo", {"value": "käse"}, then=["shout"])
@@ -110,7 +110,7 @@ async def test_errors_of_the_owner_are_raised_as_the_same_class_with_their_data(
         await client.submit("shout", {})
 
 
-async def test_a_key_stands_for_its_first_task(owner: Owner, client: AsyncClient) -> None:
+async def test_an_idempotency_key_returns_its_first_task(owner: Owner, client: AsyncClient) -> None:
     first = await client.submit("echo", {"value": 1}, idempotency_key="k")
     assert await client.submit("echo", {"value": 1}, idempotency_key="k") == first
     with pytest.raises(IdempotencyConflict) as caught:
@@ -184,7 +184,7 @@ async def test_a_lane_is_paused_from_outside(owner: Owner, client: AsyncClient) 
     assert await task.result(timeout_s=20) == 1
 
 
-async def test_a_paused_batch_says_so_whoever_is_there(absent: Owner, client: AsyncClient) -> None:
+async def test_a_paused_batch_says_so_with_or_without_an_owner(absent: Owner, client: AsyncClient) -> None:
     batch, other = [await client.submit_many("echo", [{"value": n} for n in range(3)]) for _ in range(2)]
 
     async def paused() -> dict[str, bool]:
@@ -220,7 +220,7 @@ async def test_lists_and_counts(owner: Owner, client: AsyncClient) -> None:
         await client.tasks(["done"])
 
 
-async def test_a_wait_that_takes_too_long_ends_and_the_task_goes_on(owner: Owner, client: AsyncClient) -> None:
+async def test_a_wait_that_takes_too_long_ends_and_the_task_continues(owner: Owner, client: AsyncClient) -> None:
     task = await client.submit("holds", {"name": "a"})
     with pytest.raises(TimeoutError, match=task.id):
         await task.result(timeout_s=0.05)
@@ -228,7 +228,7 @@ async def test_a_wait_that_takes_too_long_ends_and_the_task_goes_on(owner: Owner
     assert await task.result(timeout_s=20) == "a"
 
 
-async def test_a_second_owner_is_refused_and_told_who_is_first(owner: Owner, url: str) -> None:
+async def test_a_second_owner_is_refused_with_the_name_of_the_first(owner: Owner, url: str) -> None:
     with pytest.raises(LedgerOwned, match=f"pid {owner.process.pid}"):
         await Scheduler(url).start()
 
@@ -245,7 +245,7 @@ async def test_a_stopped_owner_leaves_no_socket(owner: Owner, ledger: Path) -> N
 
 
 @pytest.mark.slow
-async def test_an_owner_without_a_door_is_named(ledger: Path, url: str) -> None:
+async def test_an_owner_without_a_socket_is_named(ledger: Path, url: str) -> None:
     owner = Owner(ledger, "--no-door").start()
     try:
         async with AsyncClient(url, retry_s=0.1) as client:
@@ -287,7 +287,7 @@ async def test_limits_are_set_in_the_owner_and_hold_there(owner: Owner, client: 
     await tasks[2].result(timeout_s=20)
 
 
-async def test_whoever_waits_is_told_when_the_client_is_closed(owner: Owner, url: str) -> None:
+async def test_waiters_get_an_error_when_the_client_is_closed(owner: Owner, url: str) -> None:
     client = AsyncClient(url)
     ended, later = await client.submit("echo", {}), await client.submit("echo", {}, delay_s=3600)
     batch = await client.submit_many("echo", [{}], delay_s=3600)
@@ -304,7 +304,7 @@ async def test_whoever_waits_is_told_when_the_client_is_closed(owner: Owner, url
     assert [(type(each), str(each)) for each in told] == [(InvalidInput, "client: it is closed; create a new one")] * 5
 
 
-def test_threads_that_wait_are_told_when_the_client_is_closed(owner: Owner, url: str) -> None:
+def test_waiting_threads_get_an_error_when_the_client_is_closed(owner: Owner, url: str) -> None:
     client = Client(url)
     later = client.submit("echo", {}, delay_s=3600)
     batch = client.submit_many("echo", [{}], delay_s=3600)

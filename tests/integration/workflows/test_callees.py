@@ -30,7 +30,7 @@ def flow(**step: Any) -> dict[str, Any]:
 
 
 @pytest.mark.slow
-def test_all_that_could_not_run_is_told_with_its_line(tmp_path: Path) -> None:
+def test_every_step_that_could_not_run_is_reported_with_its_line(tmp_path: Path) -> None:
     shell = Shell(tmp_path)
     (tmp_path / "flawed.yaml").write_text(FLAWED, encoding="utf-8")
     assert [each["line"] for each in shell.json("check", "flawed.yaml", status=2)["flaws"]] == [4, 5, 6, 7, 8]
@@ -64,7 +64,7 @@ async def test_a_step_has_the_priority_of_its_handler_and_its_own_deadline(site:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("again, runs", [((), 1), (("--fresh",), 2), (("--input", "n=2"), 2)])
-def test_a_command_that_was_killed_goes_on_with_its_run(tmp_path: Path, again: tuple[str, ...], runs: int) -> None:
+def test_a_command_that_was_killed_continues_with_its_run(tmp_path: Path, again: tuple[str, ...], runs: int) -> None:
     shell, slow = Shell(tmp_path), flow(handler="slow:begin", args={"name": "began"}) | {"input": {"n": {"default": 1}}}
     (tmp_path / "slow.py").write_text(SLOW, encoding="utf-8")
     (tmp_path / "slow.json").write_text(json.dumps(slow), encoding="utf-8")

@@ -59,7 +59,7 @@ async def test_what_a_client_sends_is_checked_by_the_scheduler(site: Site) -> No
         assert await client.runs() == []
 
 
-async def test_a_run_that_nobody_carries_on_waits_for_a_scheduler(site: Site) -> None:
+async def test_a_run_without_a_scheduler_waits_for_one(site: Site) -> None:
     first = await site.open()
     await first.stop()
     async with AsyncClient(site.url) as client:
@@ -79,7 +79,7 @@ async def test_a_run_that_nobody_carries_on_waits_for_a_scheduler(site: Site) ->
         assert (await run.wait(SOON)).state == "succeeded"
 
 
-async def test_a_program_without_an_event_loop_has_the_same_verbs(site: Site) -> None:
+async def test_a_program_without_an_event_loop_has_the_same_methods(site: Site) -> None:
     await site.open()
 
     def program() -> object:

@@ -114,7 +114,7 @@ def test_what_failed_is_run_again_by_the_command_itself(shell: Shell) -> None:
 
 
 @pytest.mark.slow
-def test_a_run_that_was_left_goes_on_by_its_id(shell: Shell) -> None:
+def test_a_run_that_was_left_continues_by_its_id(shell: Shell) -> None:
     run_id = shell("run", "flow.yaml", "--detach").split()[0]
     assert f"continue it with: wsaios workflow run {run_id}" in shell.complaint
     shown = shell.json("show", run_id)
@@ -131,7 +131,7 @@ def test_a_run_that_was_left_goes_on_by_its_id(shell: Shell) -> None:
 
 
 @pytest.mark.slow
-def test_the_same_command_goes_on_with_a_run_that_was_left_and_paused(shell: Shell) -> None:
+def test_the_same_command_continues_with_a_run_that_was_left_and_paused(shell: Shell) -> None:
     run_id = shell("run", "flow.yaml", "--detach").split()[0]
     shell("pause", run_id)
     with shell.start("run", "flow.yaml") as waits:
@@ -237,7 +237,7 @@ def test_versions_are_published_compared_and_taken_back(shell: Shell) -> None:
 
 
 @pytest.mark.slow
-def test_of_two_commands_the_second_goes_on_when_the_first_was_the_scheduler(shell: Shell) -> None:
+def test_of_two_commands_the_second_continues_when_the_first_was_the_scheduler(shell: Shell) -> None:
     (shell.folder / "slow.py").write_text(SLOW, encoding="utf-8")
     for name, more in (("one", ""), ("two", "- {id: b, handler: 'slow:after', args: {name: end}, depends_on: [a]}")):
         step = f"- {{id: a, handler: 'slow:begin', args: {{name: {name}}}, delivery: at_most_once}}"

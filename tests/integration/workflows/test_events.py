@@ -60,7 +60,7 @@ async def test_an_approval_before_its_step_is_kept_also_behind_a_restart(site: S
 
 
 @pytest.mark.parametrize("name", ["\ud800", "a\nb", "x" * 201])
-async def test_an_event_without_a_proper_name_is_refused_and_disturbs_nobody(site: Site, name: str) -> None:
+async def test_an_event_without_a_proper_name_is_refused_and_affects_nothing_else(site: Site, name: str) -> None:
     scheduler = await site.open()
     flow = Workflow("waits")
     flow.step("one", wait_for={"event": "go"})
@@ -77,7 +77,7 @@ async def test_an_event_without_a_proper_name_is_refused_and_disturbs_nobody(sit
 
 
 @pytest.mark.slow
-async def test_a_stop_does_not_wait_for_dear_filters_and_the_next_scheduler_goes_on_with_them(site: Site) -> None:
+async def test_a_stop_does_not_wait_for_expensive_filters_and_the_next_scheduler_continues_them(site: Site) -> None:
     first = await site.open()
     site.gate.clear()
     flow = Workflow("dear", input={"orders": {"type": "array"}}, output="${steps.paid.result}")

@@ -89,9 +89,7 @@ async def test_a_folder_is_published_and_again_whenever_a_file_changes(site: Sit
     assert line["reason"].endswith("\none v2 stays")
 
 
-async def test_a_look_says_what_became_of_each_file_and_changes_nothing_for_a_broken_one(
-    site: Site, tmp_path: Path
-) -> None:
+async def test_a_scan_reports_each_file_and_changes_nothing_for_a_broken_one(site: Site, tmp_path: Path) -> None:
     scheduler = await site.open()
     write(tmp_path, 1)
     write(tmp_path, 9, file="other.json")

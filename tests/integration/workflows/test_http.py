@@ -92,7 +92,7 @@ def adding(**http_options: Any) -> Workflow:
 
 
 @pytest.mark.slow
-async def test_values_go_into_a_call_and_its_answer_goes_on_after_a_refusal(site: Site, service: Service) -> None:
+async def test_values_go_into_a_call_and_its_answer_continues_after_a_refusal(site: Site, service: Service) -> None:
     service.refusals = 1
     scheduler = await site.open(http_allow_private=True)
     run = await scheduler.run_workflow(adding(allow_private=True), input={"at": service.url})
@@ -122,7 +122,7 @@ async def test_an_address_that_is_not_public_is_called_only_where_both_allow_it(
     assert service.seen == []
 
 
-async def test_a_step_that_does_not_ask_for_a_private_address_is_told_how(site: Site, service: Service) -> None:
+async def test_the_error_for_a_private_address_says_how_to_allow_it(site: Site, service: Service) -> None:
     scheduler = await site.open(http_allow_private=True)
     run = await scheduler.run_workflow(adding(), input={"at": service.url})
     with pytest.raises(RunFailed, match=r"a workflow step also needs `allow_private: true`"):

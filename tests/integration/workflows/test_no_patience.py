@@ -9,7 +9,7 @@ from wsaios.kernel.errors import TaskFailed, UnknownTask
 SOON = 30.0
 
 
-async def test_whoever_does_not_wait_learns_whether_it_is_over(site: Site) -> None:
+async def test_a_wait_with_zero_timeout_shows_whether_the_work_has_finished(site: Site) -> None:
     scheduler = await site.open()
     site.gate.clear()
     flow = Workflow("short")

@@ -29,7 +29,7 @@ async def test_each_item_goes_through_several_handlers_at_its_own_pace(site: Sit
     assert (rows.does, rows.done) == ("echo → held", 3)
 
 
-async def test_a_step_cannot_go_through_one_handler_twice_nor_through_one_that_nobody_has(site: Site) -> None:
+async def test_a_step_cannot_chain_one_handler_twice_or_an_unregistered_one(site: Site) -> None:
     scheduler = await site.open()
     with pytest.raises(InvalidDefinition, match="step 'a': echo appears twice"):
         await scheduler.run_workflow({"name": "x", "steps": [{"id": "a", "handler": "echo", "then": ["echo"]}]})
@@ -37,7 +37,7 @@ async def test_a_step_cannot_go_through_one_handler_twice_nor_through_one_that_n
         await scheduler.run_workflow({"name": "x", "steps": [{"id": "a", "handler": "echo", "then": ["gone"]}]})
 
 
-async def test_the_next_handler_of_a_step_heeds_a_pause_of_its_run(site: Site) -> None:
+async def test_the_next_handler_of_a_step_honours_a_pause_of_its_run(site: Site) -> None:
     scheduler = await site.open()
     site.gate.clear()
     flow = Workflow("pauses")
@@ -56,7 +56,7 @@ async def test_the_next_handler_of_a_step_heeds_a_pause_of_its_run(site: Site) -
     assert site.calls == [("held", 1), ("echo", 1)]
 
 
-async def test_a_step_that_is_turned_away_heeds_what_became_of_its_run(site: Site) -> None:
+async def test_a_step_that_is_rejected_follows_the_state_of_its_run(site: Site) -> None:
     scheduler = await site.open()
 
     @scheduler.handler("busy")

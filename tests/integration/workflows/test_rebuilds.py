@@ -26,7 +26,7 @@ def after_the_run() -> Callable[[Commit], bool]:
     return fits
 
 
-async def test_a_run_that_is_resumed_goes_on_although_the_next_commit_failed(url: str) -> None:
+async def test_a_run_that_is_resumed_continues_although_the_next_commit_failed(url: str) -> None:
     scheduler, gate = Scheduler(url, lanes={"default": 1}), Gate()
     scheduler.add_handler("gate", gate)
     scheduler.add_handler("two", lambda: 2, lane="thread")
@@ -77,7 +77,7 @@ async def test_a_cancel_ends_what_runs_although_that_commit_failed(url: str) -> 
     assert faults.hit == 1
 
 
-async def test_an_event_that_comes_during_a_rebuild_finds_who_waits(url: str) -> None:
+async def test_an_event_that_arrives_during_a_rebuild_reaches_the_waiting_steps(url: str) -> None:
     scheduler = Scheduler(url)
     scheduler.add_handler("two", lambda: 2)
     flow = Workflow("w")
@@ -114,7 +114,7 @@ async def test_what_was_set_at_run_time_outlives_a_rebuild(url: str) -> None:
         assert (await scheduler.order_by(None)).policy == Fcfs()
 
 
-async def test_an_event_of_which_nobody_knows_was_told_whole_or_not_at_all(
+async def test_an_event_with_an_unknown_commit_outcome_is_delivered_whole_or_not_at_all(
     url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also what its run calls is imported, although nobody was told that it began."""

@@ -80,7 +80,7 @@ async def test_items_that_run_are_waited_for_when_the_next_ones_cannot_begin(
 
 @pytest.mark.parametrize("step", [{}, {"foreach": "['fine', 'bad']"}])
 @pytest.mark.parametrize("restarts", [False, True])
-async def test_why_a_run_failed_is_told_in_the_same_words_after_the_core_was_built_anew(
+async def test_why_a_run_failed_is_reported_in_the_same_words_after_the_core_was_rebuilt(
     site: Site, restarts: bool, step: dict[str, Any]
 ) -> None:
     first = await site.open()

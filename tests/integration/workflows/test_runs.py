@@ -105,7 +105,7 @@ async def test_a_failure_fails_the_run_and_what_has_not_begun_does_not_begin(sit
     assert ("echo", "after") not in site.calls
 
 
-async def test_a_failure_that_may_be_is_null_to_what_comes_after(site: Site) -> None:
+async def test_an_allowed_failure_is_null_for_later_steps(site: Site) -> None:
     scheduler = await site.open()
     site.fail.update({"bad", 2})
     flow = Workflow("goes-on", output="${[steps.after.result, steps.some.result]}")
@@ -247,7 +247,7 @@ async def test_an_event_goes_to_the_step_that_waits_for_it(site: Site) -> None:
         await run.signal("approval", {})
 
 
-async def test_who_waits_too_long_has_failed(site: Site) -> None:
+async def test_a_step_that_waits_too_long_for_an_event_fails(site: Site) -> None:
     scheduler = await site.open()
     flow = Workflow("late")
     flow.step("wait", wait_for={"event": "never", "timeout_s": 0.05})
@@ -274,7 +274,7 @@ async def test_cancel_ends_all_of_a_run(site: Site) -> None:
         await run.cancel()
 
 
-async def test_a_paused_run_begins_nothing_and_goes_on_where_it_was(site: Site) -> None:
+async def test_a_paused_run_begins_nothing_and_continues_where_it_was(site: Site) -> None:
     scheduler = await site.open()
     site.gate.clear()
     flow = Workflow("pausing")
@@ -293,7 +293,7 @@ async def test_a_paused_run_begins_nothing_and_goes_on_where_it_was(site: Site) 
     assert (await run.wait(SOON)).state == "succeeded"
 
 
-async def test_what_waits_in_line_is_held_with_its_run(site: Site) -> None:
+async def test_queued_tasks_are_paused_with_their_run(site: Site) -> None:
     scheduler = await site.open()
     await scheduler.pause("lane:default")
     flow = Workflow("pausing")
@@ -415,7 +415,7 @@ async def test_runs_are_listed_latest_first(site: Site) -> None:
         await scheduler.runs(["ready"])
 
 
-async def test_a_new_owner_goes_on_in_the_middle(site: Site) -> None:
+async def test_a_new_owner_continues_in_the_middle(site: Site) -> None:
     first = await site.open()
     site.gate.clear()
     flow = Workflow("long", output="${[steps.sum.result, steps.asked.result, steps.paused.result]}")
@@ -537,7 +537,7 @@ async def test_a_step_asks_for_resources_and_costs_of_its_own(site: Site) -> Non
         ({"costs": 3}, "must be a mapping"),
     ],
 )
-def test_what_a_step_cannot_ask_for_is_told(asked: dict[str, Any], told: str) -> None:
+def test_invalid_resource_requests_of_a_step_are_reported(asked: dict[str, Any], told: str) -> None:
     flow = Workflow("greedy")
     flow.step("one", handler="echo", **asked)
     with pytest.raises(InvalidDefinition, match=told):
@@ -567,7 +567,7 @@ async def test_steps_that_came_with_one_that_cannot_begin_do_not_begin(site: Sit
     assert not site.calls
 
 
-async def test_a_retry_leaves_a_failure_that_was_put_up_with_where_something_has_succeeded_after_it(site: Site) -> None:
+async def test_a_retry_keeps_an_allowed_failure_if_a_later_step_has_succeeded(site: Site) -> None:
     scheduler = await site.open()
     site.fail |= {"enrich", "mail"}
     flow = Workflow("order")

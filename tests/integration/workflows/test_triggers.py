@@ -48,7 +48,7 @@ async def test_events_and_times_begin_runs_of_the_version_that_new_runs_get(site
     assert view_of.version != (await first.status()).version
 
 
-async def test_what_code_declares_goes_on_over_a_restart_and_waits_for_its_workflow(site: Site) -> None:
+async def test_what_code_declares_continues_over_a_restart_and_waits_for_its_workflow(site: Site) -> None:
     first = Scheduler(site.url, grace_s=0.1)
     first.on_event("came", workflow="greeting", input={"who": "${ event.data }"}, overlap="queue")
     async with first:
@@ -149,7 +149,7 @@ async def test_what_could_not_be_imported_is_tried_again_with_the_next_run(
     assert await first.result(SOON) == "HELLO ANN"
 
 
-async def test_a_client_declares_and_emits_while_nobody_runs(site: Site) -> None:
+async def test_a_client_declares_and_emits_while_no_scheduler_runs(site: Site) -> None:
     await (await site.open()).stop()
     async with AsyncClient(site.url) as client:
         await client.publish(greeting())

@@ -65,7 +65,7 @@ def test_our_rows_are_held_against_the_fastest_that_survives(rows: list[Row]) ->
     assert row(rows, "durable").times_best is None
 
 
-def test_what_survives_a_power_cut_stands_apart(rows: list[Row]) -> None:
+def test_systems_that_survive_a_power_cut_are_listed_separately(rows: list[Row]) -> None:
     found = [(title, [each.name for each in those]) for title, those in sections(rows)]
     assert [names for _, names in found] == [[OURS.name, "durable"], ["losing"]]
     assert "survives" in found[0][0]

@@ -81,6 +81,6 @@ def test_few_samples_are_compared_as_far_as_they_go(count: int) -> None:
     assert trend(MEMORY, SECONDS[:count], [100.0] * count).verdict == "flat"
 
 
-def test_what_is_not_judged_is_only_told() -> None:
+def test_series_that_are_not_judged_are_only_reported() -> None:
     background = Quantity("others", "others", "", checked=False)
     assert trend(background, SECONDS, SECONDS).verdict == "info"

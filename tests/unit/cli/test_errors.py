@@ -42,7 +42,7 @@ def test_every_error_has_a_status() -> None:
         (errors.IllegalTransition, 70),
     ],
 )
-def test_who_can_act_decides_the_status(kind: type[errors.WsaiosError], status: int) -> None:
+def test_the_exit_status_depends_on_who_can_fix_the_error(kind: type[errors.WsaiosError], status: int) -> None:
     assert status_of(blank(kind)) == status
 
 
@@ -65,6 +65,6 @@ def test_an_interrupt_leaves_as_shells_expect(capsys: pytest.CaptureFixture[str]
     assert (left.value.exit_code, capsys.readouterr().err) == (130, "\ninterrupted\n")
 
 
-def test_what_is_no_error_of_ours_goes_on() -> None:
+def test_a_foreign_exception_propagates() -> None:
     with pytest.raises(ZeroDivisionError), reporting_errors():
         raise ZeroDivisionError

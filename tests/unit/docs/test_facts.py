@@ -53,7 +53,7 @@ def handler() -> str:
     return text("how-to/write-a-handler.md")
 
 
-def test_options_of_trying_stand_with_the_defaults_they_have(handler: str) -> None:
+def test_retry_options_are_documented_with_their_defaults(handler: str) -> None:
     table = {names(row[0])[0]: row[1].strip('`"').replace("none", "None") for row in rows(handler, "option")}
     assert set(table) == set(ATTEMPT_OPTIONS)
     defaults = effective(None, None)
@@ -83,7 +83,7 @@ def test_the_bound_on_waiting_is_the_one_of_the_policy() -> None:
     assert f"clamped to −{-PRIORITY_MIN} … {PRIORITY_MAX}" in page
 
 
-def test_windows_and_lanes_have_the_sizes_that_are_told() -> None:
+def test_windows_and_lanes_have_the_documented_sizes() -> None:
     page = prose("explanation/order.md")
     assert f"up to {ROOM:,} rows" in page
     assert f"({ROWS_IN_MEMORY:,} together" in page

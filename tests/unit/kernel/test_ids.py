@@ -26,7 +26,7 @@ def test_ids_of_one_maker_grow_and_never_repeat(slot: int, asked: list[tuple[boo
 
 
 @given(SLOT, SLOT, st.integers(1, 9000), TIMES_US)
-def test_a_maker_that_starts_after_another_goes_on_above_it(one: int, other: int, count: int, now_us: int) -> None:
+def test_a_maker_that_starts_after_another_continues_above_it(one: int, other: int, count: int, now_us: int) -> None:
     high = IdMaker(one).take(count, now_us).last
 
     # The clock of the next one may stand before what the first had already used up.
@@ -42,9 +42,7 @@ def test_makers_with_different_slots_never_meet(one: int, other: int, now_us: in
 
 
 @given(SLOT, TIMES_US, st.integers(1, 20_000), st.data())
-def test_a_place_and_its_id_are_two_ways_to_say_the_same(
-    slot: int, now_us: int, length: int, data: st.DataObject
-) -> None:
+def test_a_position_and_its_id_convert_both_ways(slot: int, now_us: int, length: int, data: st.DataObject) -> None:
     run = IdMaker(slot).take(length, now_us)
     place = data.draw(st.integers(0, length - 1))
 
@@ -116,7 +114,7 @@ def test_what_looks_almost_like_an_id_is_refused(text: str) -> None:
         decode(text)
 
 
-def test_no_id_is_zero_even_when_the_clock_stands_before_the_first_millisecond() -> None:
+def test_no_id_is_zero_even_when_the_clock_is_before_the_first_millisecond() -> None:
     assert IdMaker(0).one(0) > 0
 
 

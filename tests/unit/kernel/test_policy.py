@@ -35,7 +35,7 @@ POLICIES = st.one_of(
 
 
 @given(POLICIES, FACTS)
-def test_every_place_is_an_int64(policy: AnyPolicy, facts: Facts) -> None:
+def test_every_sort_key_is_an_int64(policy: AnyPolicy, facts: Facts) -> None:
     assert -(1 << 63) <= policy.key(facts) < 1 << 63
 
 
@@ -61,7 +61,7 @@ def test_of_two_that_are_alike_the_younger_never_goes_first(policy: AnyPolicy, f
 
 
 @given(st.sampled_from((Fcfs(), Priority(), Priority(0.001))), FACTS)
-def test_the_short_way_leads_to_the_same_place(policy: Fcfs | Priority, facts: Facts) -> None:
+def test_the_fast_path_gives_the_same_sort_key(policy: Fcfs | Priority, facts: Facts) -> None:
     assert policy.plain()(facts.priority, facts.enqueued_us) == policy.key(facts)
 
 
@@ -94,7 +94,7 @@ def test_the_profiles_weigh_urgency_resources_and_depth(profile: str, score: flo
 
 
 @pytest.mark.parametrize("profile, score", [("balanced", 0.5), ("response", 0.6), ("resource", 0.3)])
-def test_a_profile_is_told_from_another_by_what_urgency_alone_is_worth(profile: str, score: float) -> None:
+def test_profiles_differ_in_the_weight_of_urgency_alone(profile: str, score: float) -> None:
     policy = PROFILES[profile]
     assert isinstance(policy, Multifactor)
     assert round(policy.score(Facts(PRIORITY_MAX, 0, cost=1.0)), 3) == score
@@ -122,7 +122,7 @@ def test_less_slack_goes_first_and_then_the_larger_priority(
 
 
 @given(TIMES, st.integers(0, 1 << 40), st.integers(0, 1 << 36), st.integers(0, 1 << 36))
-def test_of_the_steps_of_a_run_that_with_the_longest_way_to_go_is_first(
+def test_the_step_with_the_longest_remaining_path_goes_first(
     came_us: int, later_us: int, one_us: int, other_us: int
 ) -> None:
     policy = CriticalPath()
@@ -151,7 +151,7 @@ def test_within_a_period_the_level_decides_and_the_next_period_begins_anew(
 
 
 @given(st.integers(0, 2**50), st.integers(0, 10_000_000), st.integers(0, 5_000_000))
-def test_who_comes_again_sinks_by_the_time_that_he_used(at_us: int, used_us: int, later_us: int) -> None:
+def test_a_requeued_call_is_demoted_by_the_time_that_it_used(at_us: int, used_us: int, later_us: int) -> None:
     policy, levels = Mlfq(), (4_000, 12_000, 28_000)
     key, now_us = policy.key(Facts(0, at_us)), at_us + later_us
     again = policy.again(key, used_us, now_us)

@@ -29,7 +29,7 @@ def test_every_state_can_be_reached_and_every_life_can_end() -> None:
     assert ends == set(State)
 
 
-def test_only_what_failed_or_was_lost_lives_again() -> None:
+def test_only_failed_or_lost_tasks_can_become_live_again() -> None:
     assert {was for was, then in ALLOWED if was in ENDED} == {State.FAILED, State.LOST, State.CANCELLED}
     assert {then for was, then in ALLOWED if was in ENDED} == {State.READY, State.PENDING}
 

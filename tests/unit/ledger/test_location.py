@@ -35,7 +35,7 @@ def test_memory_is_a_place_without_a_file(given: str) -> None:
         _ = location.lock
 
 
-def test_the_lock_file_stands_beside_the_ledger(tmp_path: Path) -> None:
+def test_the_lock_file_is_beside_the_ledger(tmp_path: Path) -> None:
     assert locate(tmp_path / "work.db").lock == tmp_path / "work.db.lock"
 
 

@@ -156,7 +156,7 @@ def test_a_child_that_runs_another_program_does_not_hold_the_ledger(tmp_path: Pa
         child.communicate(b"\n")
 
 
-def test_a_lock_that_is_undone_leaves_no_file_and_whoever_waits_for_it_takes_the_new_one(tmp_path: Path) -> None:
+def test_a_discarded_lock_leaves_no_file_and_a_waiter_takes_the_new_one(tmp_path: Path) -> None:
     path, opened = tmp_path / "lock", threading.Event()
 
     class Waiting(OwnerLock):
@@ -274,7 +274,7 @@ def _made(path: Path) -> Path:
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="root may write everywhere")
-def test_a_folder_that_cannot_be_written_is_named_whoever_reads_or_writes(tmp_path: Path) -> None:
+def test_a_folder_that_cannot_be_written_is_named_for_readers_and_writers(tmp_path: Path) -> None:
     ledger = _made(tmp_path / "work.db")
     ledger.with_name("work.db.lock").unlink()
     tmp_path.chmod(0o500)
@@ -284,7 +284,7 @@ def test_a_folder_that_cannot_be_written_is_named_whoever_reads_or_writes(tmp_pa
 
 
 @pytest.mark.skipif(shutil.which("unshare") is None, reason="no unshare on this machine")
-def test_a_file_system_that_takes_no_writes_is_named_whoever_reads_or_writes(tmp_path: Path) -> None:
+def test_a_read_only_file_system_is_named_for_readers_and_writers(tmp_path: Path) -> None:
     shut = tmp_path / "shut"
     shut.mkdir()
     apart = ["unshare", "--mount"] if os.geteuid() == 0 else ["unshare", "--mount", "--map-root-user"]

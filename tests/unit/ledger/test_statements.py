@@ -18,7 +18,7 @@ def test_every_statement_is_loaded_without_its_comments() -> None:
     assert "ready_after" in found
 
 
-def test_one_name_stands_for_one_statement() -> None:
+def test_each_statement_name_is_unique() -> None:
     with pytest.raises(ValueError, match="commit_begin"):
         statements("sqlite", "commit", "commit")
     assert len(statements("sqlite", *NAMES)) > 50

@@ -99,7 +99,7 @@ def test_flaws_of_the_builder_have_the_line_of_the_step() -> None:
     assert "did you mean 'fetch'" in str(refusal.value)
 
 
-def test_what_json_cannot_carry_is_told_by_the_builder() -> None:
+def test_what_json_cannot_carry_is_reported_by_the_builder() -> None:
     made = Workflow("n")
     made.step("a", handler="f", args={"x": {1, 2}})
     with pytest.raises(InvalidDefinition, match="set is not a JSON value"):
@@ -109,7 +109,7 @@ def test_what_json_cannot_carry_is_told_by_the_builder() -> None:
 @pytest.mark.parametrize(
     "name, told", [("none.yaml", "No such file"), ("x.txt", "must end in .yaml"), ("", "must end")]
 )
-def test_a_file_that_cannot_be_read_is_told(tmp_path: Path, name: str, told: str) -> None:
+def test_a_file_that_cannot_be_read_is_reported(tmp_path: Path, name: str, told: str) -> None:
     with pytest.raises(InputError, match=told):
         read_plan(tmp_path / name if name else "")
 

@@ -8,7 +8,7 @@ from wsaios.kernel.clock import Clock
 from wsaios.simulation.clock import START_US, SimClock
 
 
-def test_it_stands_still_until_it_is_moved() -> None:
+def test_the_clock_does_not_advance_until_it_is_moved() -> None:
     clock: Clock = SimClock()
     assert clock.now_us() == clock.now_us() == START_US
 

@@ -123,7 +123,7 @@ def test_without_faults_every_attempt_starts_and_ends_once() -> None:
     assert run.engine.free == FREE
 
 
-def test_a_result_tells_which_attempt_it_came_from() -> None:
+def test_a_result_identifies_its_attempt() -> None:
     run = driver()
     run.take(run.work(fence=3))
     (end,) = [report for report in run.run() if isinstance(report, Ended)]
@@ -213,7 +213,7 @@ def test_threads_begin_as_slots_are_free() -> None:
     assert begun == [2, 2, 1]
 
 
-def test_what_waits_beyond_the_slots_of_processes_is_given_back_unbegun() -> None:
+def test_calls_prefetched_to_processes_are_returned_unstarted() -> None:
     run = driver(FaultPlan(give_back=1.0))
     refs = run.take(*[run.work("process") for _ in range(5)])
     run.run()
@@ -257,7 +257,7 @@ def test_what_is_held_ends_when_it_is_released() -> None:
     assert len(run.finals()) == 3
 
 
-def test_a_thread_out_of_time_frees_its_slot_later() -> None:
+def test_a_thread_that_times_out_frees_its_slot_later() -> None:
     run = Driver(scripted(iter([ScriptedOutcome(5_000_000)])))
     (ref,) = run.take(run.work("thread", timeout_s=1.0))
     kinds = [type(report) for report in run.run()]

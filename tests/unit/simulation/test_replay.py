@@ -117,7 +117,7 @@ def test_a_flipped_comparison_in_a_policy_changes_the_order(monkeypatch: pytest.
 @pytest.mark.parametrize("fair", [True, False])
 @pytest.mark.parametrize("name", PROFILES)
 @pytest.mark.slow
-def test_nobody_is_asked_to_make_room_in_turns_for_ever(name: str, fair: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_calls_do_not_preempt_each_other_for_ever(name: str, fair: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     steps, step = 0, Core.step
 
     def counted(core: Core, *rest: Any) -> Effects:
@@ -167,7 +167,7 @@ def test_preemption_and_quanta_are_counted() -> None:
 
 
 @pytest.mark.parametrize("limits", [(), (Limit("tenant:*", {"tasks": 1}),)])
-def test_a_quantum_that_ends_while_nobody_waits_for_its_slot_costs_no_step(
+def test_a_quantum_that_ends_while_no_task_waits_for_its_slot_costs_no_step(
     monkeypatch: pytest.MonkeyPatch, limits: tuple[Limit, ...]
 ) -> None:
     steps, step = 0, Core.step
@@ -288,6 +288,6 @@ def test_tenants_that_share_take_turns() -> None:
     assert 20 <= sum(place >= 50 for place in fair.order[:50]) <= 30
 
 
-def test_whoever_uses_up_the_time_of_his_level_sinks_to_the_next_one() -> None:
+def test_a_call_that_uses_up_its_quantum_is_demoted_to_the_next_level() -> None:
     turns = replay(Trace("one", "table", [TraceJob(START_US, 30_000)]), PROFILES["mlfq"], 1).turns
     assert [turns[place + 1] - turns[place] for place in range(0, 6, 2)] == [4000, 8000, 16_000]

@@ -50,7 +50,7 @@ def test_requests_to_a_model_with_seven_digits_and_no_newline_at_the_end(file: P
     assert [job.grade for job in by_service] == ["long", "short", "short"]
 
 
-def test_a_workflow_stands_level_by_level_and_knows_its_longest_chain(file: Path) -> None:
+def test_a_workflow_is_ordered_by_level_and_knows_its_longest_chain(file: Path) -> None:
     tasks = [("d", ["b", "c"]), ("b", ["a"]), ("c", ["a"]), ("a", [])]
     file.write_text(instance(tasks, {"a": 1, "b": 2, "c": 0.5, "d": 4}), encoding="utf-8")
     trace = read_trace(str(file), TraceOptions())
@@ -102,7 +102,7 @@ def test_classes_get_priorities_and_deadlines_and_more_speed_brings_arrivals_tog
         (instance([("a", ["b"]), ("b", ["a"])]), "workflow.specification.tasks", "a → b → a"),
     ],
 )
-def test_what_is_wrong_is_told_with_its_place(file: Path, text: str, where: str, what: str) -> None:
+def test_what_is_wrong_is_reported_with_its_place(file: Path, text: str, where: str, what: str) -> None:
     file.write_text(text, encoding="utf-8")
     with pytest.raises(InputError) as told:
         read_trace(str(file), TraceOptions())
@@ -110,7 +110,7 @@ def test_what_is_wrong_is_told_with_its_place(file: Path, text: str, where: str,
     assert what in str(told.value)
 
 
-def test_what_cannot_be_read_or_holds_nothing_is_told(file: Path) -> None:
+def test_what_cannot_be_read_or_holds_nothing_is_reported(file: Path) -> None:
     with pytest.raises(InputError, match="cannot be read: No such file"):
         read_trace(str(file), TraceOptions())
     file.write_bytes(b"\xff\xfe\xff")

@@ -45,7 +45,7 @@ def test_a_batch_that_went_on_and_had_failures() -> None:
     ]
 
 
-def test_what_goes_on_with_a_fresh_batch_is_the_command_without_fresh() -> None:
+def test_what_continues_with_a_fresh_batch_is_the_command_without_fresh() -> None:
     fresh = replace(IN, fresh=True)
     assert (
         list(summary_lines(replace(DONE, finished=False), fresh))[-1]

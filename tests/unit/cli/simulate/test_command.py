@@ -22,7 +22,7 @@ def trace(tmp_path: Path) -> str:
     return str(tmp_path / "trace.csv")
 
 
-def test_policies_stand_beside_each_other(trace: str) -> None:
+def test_policies_are_shown_side_by_side(trace: str) -> None:
     done = run(trace, "--policy", "fcfs,priority", "--slots", "1", "--slo-ms", "3000")
     assert done.exit_code == 0
     rows = [line.split() for line in done.stdout.splitlines()]
@@ -65,7 +65,7 @@ def test_limits_and_lanes_of_a_handler_hold_as_in_a_live_run(tmp_path: Path) -> 
     assert makespan("--slots", "8,gpu=1", "--lane", "embed=gpu") == 4
 
 
-def test_slots_that_are_kept_stand_empty_for_their_class(tmp_path: Path) -> None:
+def test_reserved_slots_stay_empty_for_their_class(tmp_path: Path) -> None:
     file = tmp_path / "trace.csv"
     file.write_text("arrival,service,class,priority\n0,5,slow,0\n0,5,slow,0\n1,1,fast,60\n", encoding="utf-8")
 
@@ -104,7 +104,7 @@ def test_a_report_without_a_place_is_refused_before_anything_is_read(tmp_path: P
         assert (done.exit_code, what in done.stderr) == (2, True)
 
 
-def test_figures_are_told_though_the_report_cannot_be_written(trace: str) -> None:
+def test_figures_are_reported_though_the_report_cannot_be_written(trace: str) -> None:
     done = run(trace, "--out", "/dev/full", "--json")
     assert (done.exit_code, "/dev/full cannot be written" in done.stderr) == (2, True)
     assert json.loads(done.stdout)["policies"]
@@ -146,7 +146,7 @@ def test_figures_are_told_though_the_report_cannot_be_written(trace: str) -> Non
         (("TRACE", "--limit", "handler:call=0"), "3 of 3 requests never finish: a limit blocks them indefinitely"),
     ],
 )
-def test_what_cannot_be_done_is_told(trace: str, arguments: tuple[str, ...], what: str) -> None:
+def test_what_cannot_be_done_is_reported(trace: str, arguments: tuple[str, ...], what: str) -> None:
     done = run(*(trace if each == "TRACE" else each for each in arguments))
     assert done.exit_code == 2
     assert what in done.stderr

@@ -7,14 +7,14 @@ from hypothesis import strategies as st
 from wsaios.cli.terminal.eta import RateEstimator, span, speed
 
 
-def test_nobody_knows_before_two_looks() -> None:
+def test_there_is_no_estimate_before_two_samples() -> None:
     estimator = RateEstimator(10)
     assert (estimator.rate, estimator.left_s) == (0.0, None)
     estimator.record(5, 1.0)
     assert (estimator.rate, estimator.left_s) == (0.0, None)
 
 
-def test_what_was_done_before_the_first_look_does_not_count() -> None:
+def test_work_done_before_the_first_sample_does_not_count() -> None:
     estimator = RateEstimator(1000)
     estimator.record(900, 10.0)
     estimator.record(950, 15.0)

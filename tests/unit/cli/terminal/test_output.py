@@ -10,7 +10,7 @@ from wsaios.kernel.views import Transition, Why
 AT = datetime(2026, 1, 2, 3, 4, 5, 678_000, UTC)
 
 
-def test_columns_are_as_wide_as_their_widest_cell_and_numbers_stand_to_the_right() -> None:
+def test_columns_are_as_wide_as_their_widest_cell_and_numbers_are_right_aligned() -> None:
     assert list(table(("name", "rows"), [("a", 1), ("longer", 12_345)])) == [
         "name      rows",
         "a            1",

@@ -47,12 +47,12 @@ def test_a_slow_batch_has_a_line_every_five_seconds() -> None:
     assert found[-1] == "running: 4 %, 40/1,000 rows, 0 failed, 2.0 rows/s, 8:00 left"
 
 
-def test_nothing_is_said_twice() -> None:
+def test_no_progress_line_is_repeated() -> None:
     found = lines_of(10, [(second, 3) for second in range(100)])
     assert len(found) == 1
 
 
-def test_other_parts_are_told_only_when_they_take_long() -> None:
+def test_other_phases_are_shown_only_when_they_take_long() -> None:
     assert lines_of(1000, [(done / 1000, done) for done in range(1001)], "accept") == []
     assert lines_of(50_000, [(1.0, 50_000)], "accept") == ["accepting 50,000 rows"]
     found = lines_of(10 << 20, [(1.0, 1 << 20), (6.0, 4 << 20)], "check")

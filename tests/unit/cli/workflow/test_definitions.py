@@ -37,7 +37,7 @@ def wrong(tmp_path: Path) -> str:
     return str(tmp_path / "wrong.yml")
 
 
-def test_a_right_definition_is_told_in_numbers(right: str) -> None:
+def test_a_valid_definition_is_summarized_in_numbers(right: str) -> None:
     done = run("check", right)
     assert done.exit_code == 0
     assert ["steps", "2"] in [line.split() for line in done.stdout.splitlines()]
@@ -89,7 +89,7 @@ def test_handlers_that_are_named_are_the_only_ones(right: str) -> None:
     assert "did you mean 'fetsh'?" in done.stderr
 
 
-def test_a_file_that_is_not_there_is_told(tmp_path: Path) -> None:
+def test_a_file_that_is_not_there_is_reported(tmp_path: Path) -> None:
     done = run("check", str(tmp_path / "none.json"))
     assert done.exit_code == 2
     assert "No such file" in done.stderr
@@ -108,7 +108,7 @@ def test_a_drawing_says_what_it_leaves_out(right: str) -> None:
     assert (found["left_out"], found["mermaid"].splitlines()[0]) == (1, "flowchart TD")
 
 
-def test_a_package_that_is_missing_is_told_with_what_to_install(right: str) -> None:
+def test_a_package_that_is_missing_is_reported_with_what_to_install(right: str) -> None:
     Path(right).write_text(RIGHT.replace("fetch}", "fetch, when: 1 > 0}"), encoding="utf-8")
     for module in ("yaml", "jsonschema_rs", "cel"):
         code = f"import sys; sys.modules[{module!r}] = None; from wsaios.cli import main; main()"

@@ -224,7 +224,7 @@ async def test_a_failing_status_is_an_error_with_status_and_trimmed_body(service
         ("500 Internal Server Error", "7", None),
     ],
 )
-async def test_a_service_that_asks_to_wait_is_heard(
+async def test_retry_after_from_a_service_is_passed_on(
     service: Service, status: str, header: str, wait_s: float | None
 ) -> None:
     service.routes["/"] = http(status, retry_after=header)
@@ -247,7 +247,7 @@ async def test_an_answer_that_is_too_long_is_refused(service: Service) -> None:
     await action.aclose()
 
 
-async def test_a_packed_answer_is_refused(service: Service, action: HttpAction) -> None:
+async def test_a_compressed_answer_is_refused(service: Service, action: HttpAction) -> None:
     service.routes["/"] = http(body=b"\x1f\x8b", content_encoding="gzip")
     with pytest.raises(ReplyRefused, match="compressed"):
         await action.call("GET", service.url, allow_private=True)
@@ -265,7 +265,7 @@ async def test_an_answer_that_is_not_http_is_unreachable(service: Service, actio
         await action.call("GET", service.url, allow_private=True)
 
 
-async def test_nobody_listening_is_unreachable_and_names_the_address(action: HttpAction) -> None:
+async def test_a_closed_port_is_unreachable_and_names_the_address(action: HttpAction) -> None:
     server = await asyncio.start_server(lambda _reader, writer: writer.close(), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     server.close()
@@ -396,7 +396,7 @@ async def test_the_body_of_a_redirect_is_not_read(service: Service, action: Http
     assert (await action.call("GET", f"{service.url}/from", allow_private=True))["status"] == 200
 
 
-async def test_a_redirect_without_a_place_is_an_answer(service: Service, action: HttpAction) -> None:
+async def test_a_redirect_without_a_location_is_an_answer(service: Service, action: HttpAction) -> None:
     service.routes["/"] = http("304 Not Modified")
     assert (await action.call("GET", service.url, allow_private=True))["status"] == 304
 

@@ -16,7 +16,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, ProgressReport, Verdict
 
 
-async def test_it_tells_what_the_attempt_is() -> None:
+async def test_the_context_describes_the_attempt() -> None:
     async def ask(context: Context) -> dict[str, Any]:
         return {
             "task_id": context.task_id,
@@ -59,7 +59,7 @@ async def test_of_many_progress_reports_in_one_turn_only_the_latest_is_passed_on
     assert (note.fraction, note.note, note.saved) == (0.999, "999 done", None)
 
 
-async def test_progress_is_reported_while_the_handler_goes_on() -> None:
+async def test_progress_is_reported_while_the_handler_continues() -> None:
     go_on = asyncio.Event()
 
     async def wait(context: Context) -> None:
@@ -123,7 +123,7 @@ async def test_progress_is_cut_to_its_range(given: float, told: float) -> None:
 
 
 @pytest.mark.parametrize("given, field", [((float("nan"),), "fraction"), (("half",), "fraction"), ((0.5, 5), "note")])
-async def test_progress_that_is_none_is_refused(given: Any, field: str) -> None:
+async def test_invalid_progress_is_refused(given: Any, field: str) -> None:
     async def work(context: Context) -> None:
         context.progress(*given)
 
@@ -234,7 +234,7 @@ async def test_a_thread_learns_that_it_is_cancelled() -> None:
         assert served.of(Ended, ref)[0].result == b"true"
 
 
-async def test_what_is_said_after_the_end_was_told_is_dropped() -> None:
+async def test_progress_after_the_outcome_was_reported_is_dropped() -> None:
     go_on, over = threading.Event(), threading.Event()
 
     def work(context: Context) -> None:

@@ -110,7 +110,7 @@ def test_a_long_message_is_cut() -> None:
     assert len(failure.traceback) <= MAX_TRACEBACK_CHARS
 
 
-def test_an_exception_that_cannot_be_told_is_a_failure_all_the_same() -> None:
+def test_an_exception_that_cannot_be_formatted_is_still_a_failure() -> None:
     def fails() -> None:
         raise Mute
 
@@ -129,7 +129,7 @@ def test_the_cause_is_part_of_the_traceback() -> None:
     assert "invalid literal" in told(fails).traceback
 
 
-def test_what_is_no_text_is_told_as_escapes() -> None:
+def test_invalid_unicode_is_reported_as_escapes() -> None:
     def fails() -> None:
         raise ValueError("caf\udce9")
 
@@ -138,7 +138,7 @@ def test_what_is_no_text_is_told_as_escapes() -> None:
     assert failure.traceback.endswith("ValueError: caf\\udce9\n")
 
 
-async def test_the_reason_of_an_answer_is_told_whatever_it_is() -> None:
+async def test_the_reason_of_an_answer_is_reported_whatever_it_is() -> None:
     def gives_up(reason: object) -> None:
         raise GiveUp(reason or "caf\udce9")  # type: ignore[arg-type]  # what a user may do
 
@@ -149,7 +149,7 @@ async def test_the_reason_of_an_answer_is_told_whatever_it_is() -> None:
 
 
 @pytest.mark.parametrize("seconds", [-1.0, float("nan"), float("inf"), 1e300])
-def test_a_time_that_is_none_is_refused(seconds: float) -> None:
+def test_an_invalid_retry_delay_is_refused(seconds: float) -> None:
     with pytest.raises(InvalidInput, match="seconds"):
         RetryAfter(seconds)
 

@@ -202,7 +202,7 @@ def test_a_batched_handler_that_cannot_take_rows_is_refused(function: Callable[.
         added(function, batched=True)
 
 
-def test_a_name_stands_for_one_function() -> None:
+def test_a_name_refers_to_one_function() -> None:
     handlers = Handlers()
     handlers.add("shout", plain)
     assert handlers.add("shout", plain) == handlers.get("shout")
@@ -234,7 +234,7 @@ def test_a_function_that_is_defined_again_takes_the_place_of_the_first() -> None
 
 
 @pytest.mark.parametrize("text", ["work = lambda: 1", "def make():\n  def work(): pass\n  return work\nwork = make()"])
-def test_functions_that_may_stand_beside_each_other_do_not_replace_each_other(text: str) -> None:
+def test_distinct_functions_do_not_replace_each_other(text: str) -> None:
     handlers = Handlers()
     handlers.add("work", defined(text))
     with pytest.raises(InvalidInput, match="with another function"):

@@ -57,7 +57,7 @@ async def test_a_cancellation_of_the_handler_s_own_is_a_failure() -> None:
             assert end.failure.kind == "CancelledError"
 
 
-async def test_a_coroutine_may_clean_up_when_it_is_out_of_time() -> None:
+async def test_a_coroutine_may_clean_up_when_it_times_out() -> None:
     cleaned = asyncio.Event()
 
     async def work() -> None:
@@ -170,7 +170,7 @@ async def test_a_row_that_cannot_be_read_fails_alone() -> None:
         assert ends[2].result == b"3"
 
 
-async def test_a_call_that_awaits_other_tasks_gives_its_slot_away_until_the_last_of_these_awaits() -> None:
+async def test_a_call_that_awaits_other_tasks_releases_its_slot_until_the_last_await_ends() -> None:
     first, second, last = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     async def await_one(event: asyncio.Event) -> None:

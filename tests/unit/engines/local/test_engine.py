@@ -115,7 +115,7 @@ async def test_stop_ends_coroutines_and_their_clean_up_runs() -> None:
         assert served.reports == []
 
 
-async def test_stop_returns_although_a_coroutine_goes_on() -> None:
+async def test_stop_returns_although_a_coroutine_continues() -> None:
     begun, go_on = asyncio.Event(), asyncio.Event()
 
     async def work() -> None:

@@ -7,7 +7,7 @@ from wsaios.kernel.task import LaneSpec
 LANE = LaneSpec("pool", 2, "process")
 
 
-def test_the_shorter_the_calls_the_more_wait() -> None:
+def test_shorter_calls_are_prefetched_in_larger_numbers() -> None:
     assert PrefetchEstimator(LANE, 2).took("a", 1.0) == Prefetch("pool", "a", 512)
     assert PrefetchEstimator(LANE, 2).took("a", 1_000.0) == Prefetch("pool", "a", 20)
     assert PrefetchEstimator(LANE, 2).took("a", 9_000.0) == Prefetch("pool", "a", 2)
@@ -24,12 +24,12 @@ def test_only_a_great_change_is_reported() -> None:
     assert reports[-1].rows >= 10
 
 
-def test_slots_beyond_the_workers_count_as_at_hand() -> None:
+def test_slots_beyond_the_workers_count_as_prefetch() -> None:
     assert PrefetchEstimator(LaneSpec("pool", 12, "process"), 2).took("a", 1_000.0) == Prefetch("pool", "a", 10)
     assert PrefetchEstimator(LaneSpec("pool", 2_000, "process"), 2).took("a", 1.0) is None
 
 
-def test_where_nothing_moves_all_is_taken_back_until_a_call_ends() -> None:
+def test_without_progress_all_prefetch_is_withdrawn_until_a_call_ends() -> None:
     prefetch = PrefetchEstimator(LANE, 2)
     prefetch.took("a", 1_000.0)
     prefetch.took("b", 1e6)
@@ -38,14 +38,14 @@ def test_where_nothing_moves_all_is_taken_back_until_a_call_ends() -> None:
     assert prefetch.took("a", 1_000.0) == Prefetch("pool", "a", 20)
 
 
-def test_what_is_on_its_way_may_be_a_little_more_than_what_may_wait() -> None:
+def test_calls_in_flight_may_slightly_exceed_the_prefetch_allowance() -> None:
     prefetch = PrefetchEstimator(LANE, 2)
     assert prefetch.too_many("a", 1)
     prefetch.took("a", 1_000.0)
     assert [prefetch.too_many("a", ahead) for ahead in (20, 40, 41)] == [False, False, True]
 
 
-def test_what_is_not_known_leaves_no_room_in_a_pipe() -> None:
+def test_a_call_of_unknown_duration_leaves_no_room_for_prefetch() -> None:
     prefetch = PrefetchEstimator(LANE, 2)
     assert prefetch.usual_us("a") == AHEAD_US
     prefetch.took("a", 5.0)

@@ -56,7 +56,7 @@ async def one_left(pool: list[threading.Thread]) -> None:
         await asyncio.wait(joins, return_when=asyncio.FIRST_COMPLETED)
 
 
-async def test_threads_start_as_works_come_up_to_the_slots() -> None:
+async def test_threads_start_on_demand_up_to_the_slots() -> None:
     lanes = {"pool": LaneSpec("pool", 3, "thread")}
     async with running(lanes=lanes) as served:
         gate = Gate(served, "pool")
@@ -88,7 +88,7 @@ async def test_threads_leave_when_the_engine_stops() -> None:
         assert not thread.is_alive()
 
 
-async def test_works_begin_in_the_order_in_which_they_came() -> None:
+async def test_calls_start_in_submission_order() -> None:
     order: list[int] = []
 
     def note(number: int) -> None:
@@ -204,7 +204,7 @@ async def test_a_lane_that_loses_slots_says_so_once_until_all_stuck_threads_came
             event.set()
 
 
-async def test_the_time_of_a_work_runs_from_its_beginning() -> None:
+async def test_the_timeout_of_a_call_runs_from_its_start() -> None:
     async with running(lanes=ONE | {"default": LaneSpec("default", 1)}) as served:
         served.handlers.add("never", asyncio.Event().wait)
         gate = Gate(served, "one")
@@ -221,7 +221,7 @@ async def test_the_time_of_a_work_runs_from_its_beginning() -> None:
         assert served.of(Ended, wanted[1])[0].verdict == Verdict.SUCCEEDED
 
 
-async def test_a_thread_that_waits_keeps_nothing_of_its_last_work_alive() -> None:
+async def test_an_idle_thread_keeps_no_reference_to_its_last_call() -> None:
     class Thing:
         """Something that can be watched."""
 
@@ -239,7 +239,7 @@ async def test_a_thread_that_waits_keeps_nothing_of_its_last_work_alive() -> Non
         assert watched[0]() is None
 
 
-async def test_a_micro_batch_that_is_out_of_time_is_halved_no_further() -> None:
+async def test_a_micro_batch_that_times_out_is_halved_no_further() -> None:
     calls: list[int] = []
     open_ = threading.Event()
 
@@ -280,7 +280,7 @@ async def test_a_process_that_a_function_forks_ends_where_it_comes_back_out() ->
         assert [end.result for end in await served.ends(served.work("rows", {}, {}))] == [b"0", b"0"]
 
 
-async def test_short_calls_may_wait_beyond_the_slots_and_long_ones_may_not() -> None:
+async def test_short_calls_may_be_prefetched_and_long_ones_may_not() -> None:
     async with running(lanes=ONE) as served:
         gate = Gate(served, "one")
         # On a machine that is busy a call may take longer than what may wait.
@@ -293,7 +293,7 @@ async def test_short_calls_may_wait_beyond_the_slots_and_long_ones_may_not() -> 
         assert not [report for report in served.reports if isinstance(report, Prefetch) and report.handler == "gate"]
 
 
-async def test_what_waits_beyond_the_slots_is_given_back_when_no_call_ends() -> None:
+async def test_prefetched_calls_are_returned_when_no_call_ends() -> None:
     async with running(lanes=ONE) as served:
         gate = Gate(served, "one")
         while not any(isinstance(report, Prefetch) and report.rows for report in served.reports):

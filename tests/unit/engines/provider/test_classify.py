@@ -85,7 +85,7 @@ def answer(status: int, **headers: str) -> httpx.Response:
     ],
     ids=repr,
 )
-def test_a_refusal_is_told_from_everything_else_and_nothing_is_raised(
+def test_a_refusal_is_distinguished_from_other_errors_and_nothing_is_raised(
     error: BaseException, wait_s: float | None
 ) -> None:
     found = classify(error)
@@ -167,7 +167,7 @@ def test_google_names_the_wait_in_the_body():
     assert classify(error) == (Cause.RATE_LIMIT, error, 7.0)
 
 
-def test_the_answer_is_told_where_the_exception_does_not_and_nothing_is_read_for_it() -> None:
+def test_the_response_is_reported_if_the_exception_lacks_it_and_no_body_is_read() -> None:
     class Telling(Carrying):
         body = "it is in the message"
 

@@ -73,7 +73,7 @@ def test_a_value_is_written_unless_it_holds_nan_or_infinity(value: Any) -> None:
         (Shape([Point(1), Point(INF)]), "result.points[1].x is inf"),
     ],
 )
-def test_the_first_number_that_is_none_is_named_with_its_place(value: object, place: str) -> None:
+def test_the_first_non_finite_number_is_named_with_its_path(value: object, place: str) -> None:
     assert refused(value).startswith(place)
 
 
@@ -99,7 +99,7 @@ def test_what_json_cannot_carry_is_named_with_its_place(value: object, told: str
     assert told in refused(value)
 
 
-def test_keys_are_looked_at_however_deep_they_stand() -> None:
+def test_keys_are_checked_at_any_depth() -> None:
     deep: Any = {1: 2}
     for _ in range(400):
         deep = {"a": [deep]}
@@ -144,5 +144,5 @@ def test_the_limit_counts_bytes_and_names_both_sizes() -> None:
     assert "limit is 10" in failure.message
 
 
-def test_what_can_become_a_list_is_told_how() -> None:
+def test_the_error_for_a_value_that_could_be_a_list_says_how_to_convert_it() -> None:
     assert refused({"mean": array("d", [1.0])}).endswith("which JSON cannot represent; use its .tolist()")

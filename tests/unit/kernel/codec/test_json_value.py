@@ -91,7 +91,7 @@ def test_subclasses_become_plain_values() -> None:
 @pytest.mark.parametrize(
     "one, other", [(1, True), (1, 1.0), (0, False), (None, False), ([1], [1, 2]), ({"a": 1}, {"b": 1}), ([1], {"0": 1})]
 )
-def test_values_that_json_tells_apart_are_not_the_same(one: Any, other: Any) -> None:
+def test_values_that_differ_in_json_are_not_the_same(one: Any, other: Any) -> None:
     assert not same(one, other)
 
 

@@ -78,7 +78,7 @@ def test_a_copy_takes_the_place_of_what_a_killed_one_left(desk: Desk, tmp_path: 
     assert not (tmp_path / "copy.db.partial").exists()
 
 
-def test_the_empty_log_that_a_look_at_an_earlier_copy_left_is_in_nobodys_way(desk: Desk, tmp_path: Path) -> None:
+def test_an_empty_log_left_by_reading_an_earlier_copy_does_not_block_a_new_one(desk: Desk, tmp_path: Path) -> None:
     copy = tmp_path / "copy.db"
     for _ in range(2):
         backup(locate(tmp_path / "work.db"), str(copy), nothing)
@@ -176,7 +176,7 @@ def test_a_database_of_another_program_is_not_copied(tmp_path: Path) -> None:
         assert [path.name for path in tmp_path.iterdir()] == ["other.db"]
 
 
-def test_no_room_is_said_of_the_copy_and_leaves_nothing(desk: Desk, tmp_path: Path) -> None:
+def test_a_full_disk_is_reported_for_the_copy_and_leaves_nothing(desk: Desk, tmp_path: Path) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, hard))
     try:

@@ -95,7 +95,7 @@ def test_an_error_that_is_not_of_the_database_undoes_the_commit_too(desk: Desk, 
     desk.add(task(2))
 
 
-def test_an_owner_whose_epoch_was_taken_stands_down(path: Path) -> None:
+def test_an_owner_whose_epoch_was_taken_steps_down(path: Path) -> None:
     desk = Desk(SqliteLedger(path))
     desk.write(shards=[shard(1)])
     _sql(path, "UPDATE owner SET epoch = epoch + 1")
@@ -192,7 +192,7 @@ def test_a_file_is_found_by_a_relative_path_and_a_link_from_any_folder(
     assert _sql(path, "SELECT count(*) FROM live") == [(1,)]
 
 
-def test_a_failed_open_lets_go_of_the_lock(path: Path) -> None:
+def test_a_failed_open_releases_the_lock(path: Path) -> None:
     path.write_bytes(b"no database" * 1000)
     ledger = SqliteLedger(path)
     with pytest.raises(LedgerBroken):
@@ -203,7 +203,7 @@ def test_a_failed_open_lets_go_of_the_lock(path: Path) -> None:
     second.close()
 
 
-def test_closing_says_that_the_owner_left_in_peace(path: Path) -> None:
+def test_closing_records_a_clean_shutdown(path: Path) -> None:
     def clean() -> Any:
         return _sql(path, "SELECT clean FROM owner")[0][0]
 
@@ -283,7 +283,7 @@ def test_reads_need_no_owner(path: Path) -> None:
     alone.close()
 
 
-def test_reads_of_a_ledger_that_nobody_made_say_so(path: Path) -> None:
+def test_reads_of_a_ledger_that_does_not_exist_say_so(path: Path) -> None:
     with pytest.raises(LedgerUnavailable, match="no such ledger"):
         SqliteLedger(path).reads()
     with pytest.raises(LedgerUnavailable, match="no such ledger"):
@@ -291,7 +291,7 @@ def test_reads_of_a_ledger_that_nobody_made_say_so(path: Path) -> None:
     assert not path.exists()
 
 
-def test_reads_and_commits_go_on_beside_each_other(desk: Desk) -> None:
+def test_reads_and_commits_continue_beside_each_other(desk: Desk) -> None:
     reads = desk.ledger.reads()
     seen: list[int] = []
     done = threading.Event()

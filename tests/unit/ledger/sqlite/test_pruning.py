@@ -63,12 +63,12 @@ def test_a_ledger_in_memory_can_be_checked() -> None:
         ("UPDATE live SET body = x'ff00' WHERE id = 1", "1 tasks have a record that cannot be read"),
     ],
 )
-def test_a_contradiction_is_said_with_its_count(path: Path, text: str, said: str) -> None:
+def test_a_contradiction_is_reported_with_its_count(path: Path, text: str, said: str) -> None:
     _break(path, text)
     assert any(problem.startswith(said) for problem in SqliteLedger(path).check())
 
 
-def test_damaged_pages_are_said(path: Path) -> None:
+def test_damaged_pages_are_reported(path: Path) -> None:
     connection = apsw.Connection(str(path))
     root = connection.execute("SELECT rootpage FROM sqlite_schema WHERE name = 'live_ready'").get
     size = int(connection.pragma("page_size") or 0)

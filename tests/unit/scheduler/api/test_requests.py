@@ -51,7 +51,7 @@ def test_the_dispatcher_has_a_handler_for_every_request() -> None:
     assert set(Dispatcher(wiring.service)._routes) == set(KINDS)  # noqa: SLF001  # the table is what is tested
 
 
-def test_calls_survive_the_way() -> None:
+def test_requests_survive_encoding() -> None:
     decoder = msgspec.msgpack.Decoder(FromClient)
     moment = datetime(2026, 1, 2, 3, 4, 5, 678901, UTC)
     for message in (
@@ -63,7 +63,7 @@ def test_calls_survive_the_way() -> None:
         assert decoder.decode(msgspec.msgpack.encode(message)) == message
 
 
-def test_answers_survive_the_way() -> None:
+def test_replies_survive_encoding() -> None:
     batch = Batch(5, 1, "h", "default", 7, rows=3, ranges=[(1, 3)], ended={6: 3}, meta={"name": "x"})
     found = msgspec.msgpack.decode(msgspec.msgpack.encode(batch), type=answer_type(BatchFind))
     assert found == batch

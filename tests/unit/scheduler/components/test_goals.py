@@ -229,7 +229,7 @@ def test_a_goal_finished_and_then_added_before_loading_is_open() -> None:
     assert [found.id for found in queue.open()] == [goal]
 
 
-def test_finishing_what_is_not_stored_either_is_said_when_loading() -> None:
+def test_finishing_what_is_not_stored_either_is_reported_when_loading() -> None:
     queue = GoalQueue(sink=lambda _: None)
     queue.finish("goal_nobody")
     with pytest.raises(UnknownGoal, match="goal_nobody"):

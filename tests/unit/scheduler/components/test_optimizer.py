@@ -135,7 +135,7 @@ def test_a_bad_template_is_named_and_changes_nothing(template: Any) -> None:
 
 
 @pytest.mark.parametrize("duration_s", [-1, math.nan, math.inf])
-def test_a_duration_that_is_none_is_refused(duration_s: float) -> None:
+def test_an_invalid_duration_is_refused(duration_s: float) -> None:
     with pytest.raises(InvalidInput, match="duration_s"):
         seeded().tell(["a"], ok=True, duration_s=duration_s)
 

@@ -120,7 +120,7 @@ def test_a_bad_key_is_refused_for_reading_writing_and_watching(key: Any) -> None
         store.set(key, 1)
 
 
-def test_the_star_is_told_everything() -> None:
+def test_a_star_watcher_receives_every_change() -> None:
     store, told = StateStore(), list[Told]()
     store.watch("*", recorder(told))
     store.set("a.b", 1)
@@ -129,7 +129,7 @@ def test_the_star_is_told_everything() -> None:
     assert told == [("a.b", None, 1), ("c", None, [2]), ("a.b", 1, 3)]
 
 
-def test_a_prefix_is_told_what_begins_with_it() -> None:
+def test_a_prefix_watcher_receives_changes_under_its_prefix() -> None:
     store, told = StateStore(), list[Told]()
     store.watch("site.*", recorder(told))
     store.set("site.rank", 5)
@@ -144,7 +144,7 @@ def test_a_prefix_is_told_what_begins_with_it() -> None:
     ]
 
 
-def test_an_exact_key_is_told_of_its_value_however_it_was_set() -> None:
+def test_an_exact_key_watcher_receives_its_value_however_it_was_set() -> None:
     store, told = StateStore(), list[Told]()
     store.watch("a.b", recorder(told))
     store.set("a.b", {"c": 1})
@@ -161,7 +161,7 @@ def test_an_exact_key_is_told_of_its_value_however_it_was_set() -> None:
     ]
 
 
-def test_an_equal_value_tells_nobody_and_emits_nothing() -> None:
+def test_an_equal_value_notifies_no_watcher_and_emits_nothing() -> None:
     changes: list[Change] = []
     told: list[Told] = []
     store = StateStore(sink=changes.append)
@@ -183,7 +183,7 @@ def test_unsubscribing_ends_it_and_may_be_repeated() -> None:
     assert told == [("a", None, 1)]
 
 
-def test_a_watcher_that_raises_harms_nobody_and_is_remembered() -> None:
+def test_a_watcher_that_raises_affects_nothing_else_and_is_remembered() -> None:
     store, told = StateStore(), list[Told]()
 
     def broken(_key: str, _old: object, _new: object) -> None:
@@ -231,7 +231,7 @@ def test_calls_of_watchers_go_through_the_port() -> None:
 
 
 @pytest.mark.parametrize("pattern", ["a*b", "**", "*a", "", 5, None])
-def test_a_pattern_that_is_none_is_refused(pattern: Any) -> None:
+def test_an_invalid_pattern_is_refused(pattern: Any) -> None:
     with pytest.raises(InvalidInput, match=r"watch pattern|state key"):
         StateStore().watch(pattern, print)
 
@@ -262,7 +262,7 @@ def test_a_dict_set_above_facts_replaces_them() -> None:
     assert facts_of(changes) == [("a", {"value": {"e": 3}, "version": 3, "revision": 3})]
 
 
-def test_loading_tells_no_watcher_and_emits_nothing_of_its_own() -> None:
+def test_loading_notifies_no_watcher_and_emits_nothing_of_its_own() -> None:
     changes: list[Change] = []
     told: list[Told] = []
     store = StateStore(sink=changes.append)

@@ -60,7 +60,7 @@ def model_delete(model, explicit, key):
 
 @settings(derandomize=True, max_examples=150, deadline=None)
 @given(st.lists(steps, max_size=14))
-def test_the_state_matches_a_dict_and_no_version_stands_for_two_values(script):
+def test_the_state_matches_a_dict_and_no_version_has_two_values(script):
     facts, model, explicit = {}, {}, set()
     store = stored_in(facts)
     highest = dict.fromkeys(KEYS, 0)

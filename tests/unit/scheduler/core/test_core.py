@@ -122,7 +122,7 @@ def test_what_a_client_sends_for_the_first_time_is_not_looked_up_and_what_it_sen
     assert len(ledger.tables.live) == 1
 
 
-def test_an_interrupt_of_the_program_is_held_against_no_task_unless_it_comes_again_and_again() -> None:
+def test_an_interrupt_of_the_program_is_held_against_no_task_unless_it_repeats() -> None:
     rig = Rig()
     (number,) = rig.submit(NewTask("echo", b"{}", options=Options(max_attempts=1)))
     for _ in range(4):

@@ -79,7 +79,7 @@ def test_keys_come_sorted_whatever_order_the_library_has(cel: Cel) -> None:
         ("(" * 200 + "1" + ")" * 200, None, None, None),
     ],
 )
-def test_a_wrong_expression_is_told_with_its_place(
+def test_a_wrong_expression_is_reported_with_its_place(
     cel: Cel, source: str, position: int | None, name: str | None, told: str | None
 ) -> None:
     with pytest.raises(InvalidExpression) as refusal:
@@ -99,7 +99,7 @@ def test_a_wrong_expression_is_told_with_its_place(
         ("nothing", "there is no 'nothing' here"),
     ],
 )
-def test_a_missing_name_is_told_with_what_stands_before_it(cel: Cel, names: str, rest: str, told: str) -> None:
+def test_a_missing_name_is_reported_with_the_path_before_it(cel: Cel, names: str, rest: str, told: str) -> None:
     with pytest.raises(ExpressionFailed) as refusal:
         cel.compile(names + rest).evaluate(CONTEXT)
     assert refusal.value.reason == told
@@ -133,7 +133,7 @@ def test_references_are_what_an_expression_reads_and_where(cel: Cel) -> None:
 
 
 @pytest.mark.parametrize("text", ["'input.a'", '"""steps.x"""', "r'\\' + 'input.b'", "1 // input.c", "b'x'"])
-def test_what_stands_in_texts_and_comments_is_no_reference(cel: Cel, text: str) -> None:
+def test_names_in_strings_and_comments_are_not_references(cel: Cel, text: str) -> None:
     assert cel.compile(text).references == ()
 
 
@@ -227,7 +227,7 @@ def test_to_find_something_in_a_list_costs_a_step_an_element_and_no_more() -> No
     assert cel.spent < 2 * len(known) + 2_000
 
 
-def test_a_word_may_stand_right_behind_an_element(cel: Cel) -> None:
+def test_a_keyword_may_directly_follow_an_element(cel: Cel) -> None:
     assert cel.compile("input.x[0]in input.x").evaluate({"input": {"x": [7]}}) is True
 
 

@@ -32,7 +32,7 @@ CONTEXT = {"input": {"text": "你好😀", "texts": ["é", "ab"], "size": 7}}
         ("input.texts.filter(t, size(t) == 1).size() + {'a': 'size(é)'}.a.size()", 8),
     ],
 )
-def test_values(source, value):
+def test_standard_expressions_have_the_specified_values(source, value):
     assert Cel().compile(source).evaluate(CONTEXT) == value
 
 
@@ -45,7 +45,7 @@ def test_values(source, value):
         ("size(1)", "'size' does not take a value of this type"),
     ],
 )
-def test_errors(source, reason, caplog):
+def test_standard_error_cases_fail(source, reason, caplog):
     with pytest.raises(ExpressionFailed, match=reason):
         Cel().compile(source).evaluate(CONTEXT)
     assert not caplog.records

@@ -7,7 +7,7 @@ from wsaios.scheduler.planning.intake import intake_from_task, intake_task, task
 AT_US = 1_700_000_000_000_000
 
 
-def test_a_delay_counts_from_when_the_call_was_left() -> None:
+def test_a_delay_counts_from_when_the_task_was_put_in_the_intake() -> None:
     left = intake_task(TaskBuilder(1000), "mail", b"{}", {"delay_s": 5})
     assert left.due_us(AT_US) == AT_US + 5_000_000
     assert task_from_intake(left, None, 1000, AT_US).due_us == AT_US + 5_000_000

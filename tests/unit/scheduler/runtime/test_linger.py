@@ -36,7 +36,7 @@ class Waiting:
         return self.linger.holds(events, self.core.table)
 
 
-async def test_an_end_that_nobody_waits_for_lingers_until_its_moment_is_over() -> None:
+async def test_an_outcome_without_a_waiter_lingers_until_its_deadline() -> None:
     waiting = Waiting()
     end = ended(waiting.started)
     waiting.core.take([end], NOW_US + 1)
@@ -57,7 +57,7 @@ async def test_the_end_of_a_task_that_may_run_at_most_once_goes_at_once() -> Non
     assert not waiting.holds(end)
 
 
-async def test_an_end_goes_at_once_when_somebody_waits_for_it_or_begins_to() -> None:
+async def test_an_outcome_is_committed_at_once_when_a_waiter_exists_or_arrives() -> None:
     waiting = Waiting()
     end = ended(waiting.started)
     waiting.core.take([end], NOW_US + 1)
@@ -70,7 +70,7 @@ async def test_an_end_goes_at_once_when_somebody_waits_for_it_or_begins_to() -> 
     assert not waiting.holds(end)
 
 
-async def test_who_hears_everything_waits_unless_it_says_otherwise() -> None:
+async def test_a_subscriber_to_all_outcomes_counts_as_a_waiter_unless_it_opts_out() -> None:
     waiting = Waiting()
     end = ended(waiting.started)
     waiting.core.take([end], NOW_US + 1)
@@ -85,7 +85,7 @@ async def test_who_hears_everything_waits_unless_it_says_otherwise() -> None:
 
 
 @pytest.mark.parametrize("handler", ["echo", "nobody"])
-async def test_whatever_else_came_in_goes_at_once_and_takes_the_end_along(handler: str) -> None:
+async def test_any_other_event_commits_at_once_and_includes_the_lingering_outcome(handler: str) -> None:
     waiting = Waiting()
     end, more = ended(waiting.started), submitted("b", handler)
     waiting.core.take([end], NOW_US + 1)

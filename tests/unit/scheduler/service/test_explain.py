@@ -30,7 +30,7 @@ def guess(rig: Rig, ahead: int, grade: int = DEFAULT) -> float | None:
 
 
 @pytest.mark.parametrize("before, seconds", [("slow", 10.0), ("quick", 0.1)])
-def test_what_stands_before_it_takes_as_long_as_calls_of_its_own_handler(before: str, seconds: float) -> None:
+def test_tasks_ahead_are_estimated_by_the_duration_of_their_own_handler(before: str, seconds: float) -> None:
     rig = Rig([LaneSpec("default", 1), HandlerSpec("slow", "default"), HandlerSpec("quick", "default")])
     for handler, took_us in (("slow", SECOND_US), ("quick", SECOND_US // 100)):
         rig.submit(NewTask(handler, b"{}"))
@@ -51,13 +51,13 @@ def test_a_quick_call_that_hangs_does_not_slow_down_the_guess_for_other_handlers
     assert guess(rig, 8) == pytest.approx(45, rel=0.1)
 
 
-def test_nobody_knows_before_a_call_has_ended() -> None:
+def test_there_is_no_estimate_before_a_call_has_ended() -> None:
     rig = Rig()
     rig.submit(NewTask("echo", b"{}"))
     assert guess(rig, 0) is None
 
 
-def test_as_many_as_stand_before_it_take_their_time_on_all_slots() -> None:
+def test_the_time_of_the_tasks_ahead_is_spread_over_all_slots() -> None:
     rig = hall(2)
     assert guess(rig, 0) == pytest.approx(0.5)
     rig.submit(*[NewTask("echo", b"{}")] * 9)
@@ -75,7 +75,7 @@ def test_calls_that_run_for_longer_than_others_did_are_believed_to_go_on_like_th
     assert guess(rig, 7) == pytest.approx(8 * 4.5 / 2)
 
 
-def test_one_that_hangs_does_not_speak_for_the_others() -> None:
+def test_a_hanging_call_does_not_set_the_estimate_for_the_others() -> None:
     rig = hall(4)
     rig.submit(NewTask("echo", b"{}"))
     rig.now_us += 1000 * SECOND_US
@@ -83,7 +83,7 @@ def test_one_that_hangs_does_not_speak_for_the_others() -> None:
     assert guess(rig, 2) == pytest.approx(1.0, rel=0.01)
 
 
-def test_who_has_given_its_slot_away_is_not_counted() -> None:
+def test_a_call_that_released_its_slot_is_not_counted() -> None:
     rig = hall(1)
     rig.submit(NewTask("echo", b"{}"))
     rig.submit(*[NewTask("echo", b"{}", priority=9)] * 2)
@@ -97,14 +97,14 @@ def test_who_has_given_its_slot_away_is_not_counted() -> None:
     assert guess(rig, 0) == pytest.approx(4.0)
 
 
-def test_slots_that_are_kept_for_higher_classes_are_not_counted() -> None:
+def test_slots_reserved_for_higher_classes_are_not_counted() -> None:
     rig = hall(4, {"interactive": 2, "default": 1})
     assert guess(rig, 0, INTERACTIVE) == pytest.approx(0.25)
     assert guess(rig, 0, DEFAULT) == pytest.approx(0.5)
     assert guess(rig, 0, BULK) == pytest.approx(1.0)
 
 
-def test_calls_at_hand_beyond_the_slots_do_not_make_those_behind_them_late() -> None:
+def test_prefetched_calls_do_not_make_the_tasks_behind_them_late() -> None:
     rig = hall(1)
     rig.step(Reported(None, [Prefetch("default", "echo", 9)]))
     rig.submit(*[NewTask("echo", b"{}")] * 20)
@@ -130,7 +130,7 @@ def test_a_deadline_is_for_all_handlers_that_a_task_goes_through() -> None:
     assert said == [True, False]
 
 
-def test_what_another_one_asks_for_is_said_to_be_its_own() -> None:
+def test_the_resource_request_of_another_task_is_attributed_to_that_task() -> None:
     rig = Rig([LaneSpec("default", 9, resources={"gpu": 1.0}), HandlerSpec("embed", "default")])
     told = []
     for gpu in (1.0, 0.25, 0.25, 1.0):

@@ -14,7 +14,7 @@ ranges = st.lists(st.tuples(st.integers(0, 3), st.integers(0, 4095), st.integers
 
 
 @given(ranges)
-def test_every_id_has_its_place_in_the_order_of_the_ranges(parts: list[tuple[int, int]]) -> None:
+def test_every_id_has_its_index_in_the_order_of_the_ranges(parts: list[tuple[int, int]]) -> None:
     places = IdSet(parts)
     assert places.left == sum(length for _, length in parts)
     before = 0
@@ -27,7 +27,7 @@ def test_every_id_has_its_place_in_the_order_of_the_ranges(parts: list[tuple[int
 
 
 @given(ranges)
-def test_ids_outside_have_none(parts: list[tuple[int, int]]) -> None:
+def test_ids_outside_the_ranges_have_no_index(parts: list[tuple[int, int]]) -> None:
     places = IdSet(parts)
     known = {number for first, length in parts for number in (first, IdRange(first, length).last)}
     for first, length in parts:
@@ -57,6 +57,6 @@ def test_the_first_that_is_left_of_each_range_is_found(parts: list[tuple[int, in
     assert sorted(places.first_left()) == sorted(expected)
 
 
-def test_nothing_has_no_places() -> None:
+def test_an_empty_set_has_no_indexes() -> None:
     assert IdSet([]).left == 0
     assert not IdSet([(join(1, 1, 0), 0)]).mark(join(1, 1, 0))

@@ -15,7 +15,7 @@ from wsaios.scheduler.service.result_loader import ResultLoader
 from wsaios.simulation.ledger import SimLedger
 
 
-async def test_ends_asked_for_in_one_turn_share_a_look_and_each_hears_its_own() -> None:
+async def test_results_requested_in_one_turn_share_a_read_and_each_caller_gets_its_own() -> None:
     ledger, looks = SimLedger(), 0
     core = new_core(ledger, HandlerSpec("echo", "default"))
     first = core.step([submitted("a", "echo"), submitted("b", "nobody")], NOW_US)
@@ -43,7 +43,7 @@ async def test_ends_asked_for_in_one_turn_share_a_look_and_each_hears_its_own() 
         assert (closed.outcome.id, closed.result, closed.handler) == (gone, b"1", "echo")
 
 
-async def test_a_ledger_that_cannot_be_read_is_told_to_everyone_and_asked_anew_next_time() -> None:
+async def test_a_failed_read_reaches_every_caller_and_is_retried_next_time() -> None:
     failures = iter([LedgerUnavailable("work.db", "the disk is gone")])
 
     async def read(*_: object) -> Any:
@@ -58,7 +58,9 @@ async def test_a_ledger_that_cannot_be_read_is_told_to_everyone_and_asked_anew_n
 
 
 @pytest.mark.parametrize("number, expected", [(7, True), (8, False)])
-def test_an_end_is_on_its_way_from_launch_until_the_flight_has_left(number: int, *, expected: bool) -> None:
+def test_an_outcome_is_pending_from_the_start_of_its_commit_until_its_effects_are_applied(
+    number: int, *, expected: bool
+) -> None:
     pipeline, pending = CommitPipeline("work.db", CallThread("never started"), lambda: None), PendingCommit()
     pending.effects.ended = {7: 6}
     assert not pipeline.has_outcome(number)

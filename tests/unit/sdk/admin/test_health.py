@@ -26,7 +26,7 @@ def test_a_folder_that_is_not_there_is_wrong(tmp_path: Path) -> None:
     assert [each.remedy for each in health.wrong] == ["check that the folder exists and is writable"]
 
 
-def test_looking_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_checking_leaves_nothing_behind(tmp_path: Path) -> None:
     health = examine(f"sqlite:///{tmp_path}/work.db")
     assert (health.wrong, list(tmp_path.iterdir())) == ([], [])
     assert health.fdatasync_ms is not None

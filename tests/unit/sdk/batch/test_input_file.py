@@ -38,7 +38,7 @@ def test_what_is_no_file_is_refused_by_the_name_it_was_given(tmp_path: Path, mon
         assert refused.value.source == name
 
 
-def test_a_file_that_goes_away_is_told(tmp_path: Path) -> None:
+def test_a_file_that_goes_away_is_reported(tmp_path: Path) -> None:
     path = tmp_path / "in.csv"
     path.write_text("a")
     file = InputFile(str(path))

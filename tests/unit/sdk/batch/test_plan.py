@@ -55,7 +55,7 @@ def test_a_change_behind_the_limit_is_noticed_too(bench: Bench) -> None:
         list(plan.row_ids())
 
 
-def test_the_check_tells_how_far_it_is(bench: Bench) -> None:
+def test_the_check_reports_its_progress(bench: Bench) -> None:
     sizes, seen = list[int](), list[int]()
     prepare(bench.request(), bench.folder, sizes.append, seen.append)
     assert sizes == [bench.source.stat().st_size] == seen[-1:]

@@ -31,7 +31,7 @@ def fill(files: ResultFiles, failed: Sequence[int] = (), rows: int = 3) -> None:
 @pytest.mark.parametrize(
     "name, errors", [("r.jsonl", "r.errors.jsonl"), ("r", "r.errors"), ("a.b.ndjson", "a.b.errors.ndjson")]
 )
-def test_the_errors_stand_beside_the_results(tmp_path: Path, name: str, errors: str) -> None:
+def test_the_errors_file_is_beside_the_results(tmp_path: Path, name: str, errors: str) -> None:
     assert Paths.of(str(tmp_path / name)).errors == tmp_path / errors
 
 
@@ -102,7 +102,7 @@ def test_rows_that_ended_otherwise_are_errors_too(
     assert json.loads(paths.errors.read_text()) == {"id": 7, "row": 7, "type": kind, "message": message}
 
 
-def test_failpoints_stand_around_each_rename(tmp_path: Path) -> None:
+def test_failpoints_surround_each_rename(tmp_path: Path) -> None:
     paths, seen = Paths.of(str(tmp_path / "r.jsonl")), list[tuple[str, list[str]]]()
     with result_files(paths, ["work:say"]) as files:
         fill(files, failed=[2])
@@ -124,7 +124,7 @@ def test_whatever_goes_wrong_nothing_is_left_aside(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_full_disk_is_told_with_what_to_do(tmp_path: Path) -> None:
+def test_a_full_disk_is_reported_with_what_to_do(tmp_path: Path) -> None:
     paths = Paths.of(str(tmp_path / "r.jsonl"))
     with (
         pytest.raises(InvalidInput, match=r"r\.jsonl cannot be written: No space.*nothing is lost"),

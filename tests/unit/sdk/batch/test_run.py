@@ -18,7 +18,7 @@ async def states(bench: Bench) -> list[str]:
         return [each.state for each in await client.tasks()]
 
 
-async def test_a_listener_hears_every_part(bench: Bench) -> None:
+async def test_a_listener_is_notified_of_every_phase(bench: Bench) -> None:
     listener = Listener()
     summary = await bench.run(bench.plan("picky"), listener)
     assert listener.phases == [("accept", 3), ("run", 3), ("write", 3)]
@@ -43,7 +43,7 @@ async def test_where_nothing_ends_for_a_while_it_says_what_the_rows_wait_for(
     assert "rows are waiting for a retry; the next one: the handler asked to be called again" in listener.notes[0]
 
 
-async def test_limits_of_the_ledger_are_told_with_the_options_that_they_go_before(bench: Bench) -> None:
+async def test_stored_limits_are_reported_with_the_options_that_they_override(bench: Bench) -> None:
     async with AsyncClient(bench.ledger) as client:
         await client.limit(
             Limit("handler:rows_of_test:shout", rates={"requests": Rate(500, 3600)}), Limit("tenant:*", {"tasks": 7})
@@ -85,7 +85,7 @@ async def test_a_batch_with_a_paused_row_says_how_to_resume_it(bench: Bench) -> 
     assert (await bench.run(bench.plan())).succeeded == 3
 
 
-async def test_stopped_while_rows_are_taken_in_nothing_of_them_is_left(bench: Bench) -> None:
+async def test_a_stop_while_rows_are_admitted_leaves_none_of_them(bench: Bench) -> None:
     listener = Listener()
     run = BatchRun(bench.plan(), listener, ledger=bench.ledger)
     listener.at["accept"] = run.stop
@@ -95,7 +95,7 @@ async def test_stopped_while_rows_are_taken_in_nothing_of_them_is_left(bench: Be
     assert (await bench.run(bench.plan())).succeeded == 3
 
 
-async def test_stopped_before_it_began_it_takes_nothing_in(bench: Bench) -> None:
+async def test_a_run_stopped_before_it_began_admits_nothing(bench: Bench) -> None:
     run = BatchRun(bench.plan(), Listener(), ledger=bench.ledger)
     run.stop()
     summary = await run.go()
@@ -112,7 +112,7 @@ async def test_stopped_while_files_are_written_they_are_not_there_and_the_next_r
     assert (again.finished, again.ran, bench.out.exists()) == (True, 0, True)
 
 
-async def test_an_input_that_changes_while_it_is_taken_in_is_refused_and_nothing_is_left(bench: Bench) -> None:
+async def test_an_input_that_changes_while_it_is_admitted_is_refused_and_nothing_is_left(bench: Bench) -> None:
     plan = bench.plan()
     with pytest.raises(InputError, match="changed while the batch ran"):
         await bench.run(plan, Listener(accept=lambda: bench.texts("a", "b", "d")))

@@ -27,7 +27,7 @@ def verbs(kind: type) -> dict[str, inspect.Signature]:
     "face, inner",
     [(Client, AsyncClient), (BlockingTask, Task), (BlockingBatch, Batch), (BlockingTriggers, Triggers)],
 )
-def test_a_face_has_the_verbs_of_what_is_inside_with_the_same_parameters(face: type, inner: type) -> None:
+def test_a_blocking_wrapper_has_the_methods_and_parameters_of_the_async_class(face: type, inner: type) -> None:
     of_face, of_inner = verbs(face), verbs(inner)
     assert set(of_face) - {"close"} == set(of_inner)
     for name, signature in of_inner.items():
@@ -115,7 +115,7 @@ def test_stopping_ends_the_thread_and_whatever_still_runs_there() -> None:
     home.stop(nothing)
 
 
-def test_whoever_waits_at_the_end_is_told_so() -> None:
+def test_callers_still_waiting_at_shutdown_get_an_error() -> None:
     begun = threading.Event()
 
     async def forever() -> None:

@@ -8,13 +8,13 @@ from wsaios.kernel.errors import NoOwner, NotRunning
 from wsaios.sdk.transport.retry import ConnectionLost, RetryState
 
 
-async def test_nobody_is_told_to_start_what_runs_elsewhere() -> None:
+async def test_the_error_does_not_advise_starting_a_scheduler_that_runs_elsewhere() -> None:
     trouble = RetryState("the ledger", 0)
     with pytest.raises(NoOwner, match="no scheduler is running on the ledger"):
         await trouble.backoff(NotRunning())
 
 
-async def test_why_a_scheduler_has_ended_is_told_as_it_says_it() -> None:
+async def test_the_reason_a_scheduler_ended_is_reported_in_its_own_words() -> None:
     trouble = RetryState("the ledger", 0)
     with pytest.raises(NotRunning, match="shut itself down and must be replaced by a new one: the disk is gone"):
         await trouble.backoff(NotRunning(reason="the disk is gone"))

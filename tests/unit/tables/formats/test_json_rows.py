@@ -128,7 +128,7 @@ def test_what_is_not_one_whole_array_of_objects_is_refused(data: bytes, where: s
         ('{"a":' * 100_000 + "1" + "}" * 100_000, "nested too deeply"),
     ],
 )
-def test_json_that_python_would_take_but_nobody_can_use_is_refused(element: str, reason: str) -> None:
+def test_json_that_python_accepts_but_is_unusable_is_refused(element: str, reason: str) -> None:
     error = refusal(f"[{{}},\n{element}]".encode(), "json")
 
     assert error.where == "row 2, line 2"
@@ -141,7 +141,7 @@ def test_a_file_may_have_no_rows() -> None:
 
 
 @pytest.mark.parametrize("row", ['{"a": 1, "a": 2}', '{"b": {}, "c": {"a": 1, "a": 2}}', '{"a" : 1, "a" : 2}'])
-def test_a_key_that_stands_twice_is_refused(row: str) -> None:
+def test_a_duplicate_key_is_refused(row: str) -> None:
     error = refusal(f'[{{"a": "\\":"}},\n{row}]'.encode(), "json")
     assert (error.where, error.reason) == ("row 2, line 2", "duplicate key 'a' in one object")
 

@@ -73,7 +73,7 @@ def test_broken_json_says_column_and_reason(line: str, column: int, reason: str)
         ("[" * 100_000 + "]" * 100_000, "nested too deeply"),
     ],
 )
-def test_json_that_python_would_take_but_nobody_can_use_is_refused(line: str, reason: str) -> None:
+def test_json_that_python_accepts_but_is_unusable_is_refused(line: str, reason: str) -> None:
     error = refusal(f'{{"a": 0}}\n{line}\n'.encode(), "jsonl")
 
     assert error.where.startswith("line 2")
@@ -104,7 +104,7 @@ def test_blank_lines_are_skipped_and_counted() -> None:
     assert [(row.number, row.line, row.values) for row in rows] == [(1, 2, {"a": 1}), (2, 5, {"a": 2})]
 
 
-def test_a_key_that_stands_twice_is_refused() -> None:
+def test_a_duplicate_key_is_refused() -> None:
     error = refusal(b'{"a": 1}\n{"a": 1, "a": 2}', "jsonl")
     assert (error.where, error.reason) == ("line 2", "duplicate key 'a' in one object")
 

@@ -52,7 +52,7 @@ def test_what_has_no_name_is_refused(function: Any, told: str) -> None:
         function_ref_of("work", function)
 
 
-def test_a_name_that_says_where_the_function_stands_is_its_place() -> None:
+def test_a_name_that_gives_the_functions_location_is_used_as_its_reference() -> None:
     assert function_ref_of(f"{__name__}:CALLABLE", CALLABLE) == FunctionRef(__name__, "CALLABLE")
     for name in (f"{__name__}:CALLABLE", f"{__name__}:nothing", "nowhere:dumps", "json:"):
         assert function_ref_of(name, json.dumps) == FunctionRef("json", "dumps")

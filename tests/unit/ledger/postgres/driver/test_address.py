@@ -124,7 +124,7 @@ def test_the_rest_of_a_password_is_not_shown(secret: str) -> None:
         "postgresql://me:12/secret@db/work",
     ],
 )
-def test_what_is_no_place_is_refused_without_its_password(url: str) -> None:
+def test_an_invalid_url_is_refused_without_its_password(url: str) -> None:
     with pytest.raises(InvalidInput, match="ledger") as caught:
         address_of(url)
     assert "secret" not in str(caught.value)

@@ -3,7 +3,7 @@
 from wsaios.scheduler.components.executor.prefetch import PrefetchAllowance
 
 
-def test_the_last_word_counts_for_each_handler_of_each_lane() -> None:
+def test_the_latest_allowance_counts_for_each_handler_of_each_lane() -> None:
     prefetch = PrefetchAllowance()
     assert (prefetch.rows("a", "f"), prefetch.most("a")) == (0, 0)
     prefetch.set_allowance("a", "f", 5)

@@ -116,7 +116,7 @@ class SlotsMachine(RuleBasedStateMachine):
 TestSlots = SlotsMachine.TestCase
 
 
-def test_calls_at_hand_beyond_the_slots_count_with_their_part_of_them() -> None:
+def test_prefetched_calls_count_as_a_fraction_of_a_slot() -> None:
     timings = Timings(lambda _: None)
     one = Slots(timings)
     one.limit("thread", 1, {})
@@ -130,7 +130,7 @@ def test_calls_at_hand_beyond_the_slots_count_with_their_part_of_them() -> None:
     assert 950 < timings.run_us("h") < 1050
 
 
-def test_a_long_call_that_had_a_slot_from_the_first_counts_wholly_beside_short_ones_at_hand() -> None:
+def test_a_long_call_with_its_own_slot_counts_fully_beside_prefetched_short_ones() -> None:
     timings = Timings(lambda _: None)
     two = Slots(timings)
     two.limit("thread", 2, {})
@@ -142,7 +142,7 @@ def test_a_long_call_that_had_a_slot_from_the_first_counts_wholly_beside_short_o
     assert timings.run_us("long") == 1_000_000
 
 
-def test_a_tenant_has_had_what_its_calls_ran_and_not_what_they_waited_behind_others() -> None:
+def test_a_tenant_is_charged_for_run_time_and_not_for_time_waiting_behind_others() -> None:
     timings = Timings(lambda _: None)
     timings.uses = True
     one = Slots(timings)
@@ -158,7 +158,7 @@ def test_a_tenant_has_had_what_its_calls_ran_and_not_what_they_waited_behind_oth
     assert round(timings.share("short", 6_000), 3) == round(1_000 / 6_000, 3)
 
 
-def test_a_tenant_has_not_had_the_time_that_its_receivers_let_pass() -> None:
+def test_a_tenant_is_not_charged_for_the_time_its_callback_receivers_take() -> None:
     timings = Timings(lambda _: None)
     timings.uses = True
     one = Slots(timings)

@@ -66,6 +66,6 @@ class RestingMachine(RuleBasedStateMachine):
 TestResting = RestingMachine.TestCase
 
 
-def test_a_lane_in_which_nobody_rested_has_nobody() -> None:
+def test_a_lane_without_suspended_calls_has_none_to_resume() -> None:
     assert SuspendedCalls().best("default") is None
     assert SuspendedCalls().lanes() == []

@@ -64,7 +64,7 @@ class Hall:
         return [number for number, _ in refs]
 
 
-def test_a_call_that_rests_has_no_slot_and_goes_on_from_its_place() -> None:
+def test_a_suspended_call_has_no_slot_and_resumes_from_its_position() -> None:
     hall = Hall(1)
     task = hall.sits(1, 10)
     assert hall.executor.slots.free("lane") == 0
@@ -82,14 +82,14 @@ def test_a_call_that_rests_has_no_slot_and_goes_on_from_its_place() -> None:
     assert hall.yields.returns("lane") is None
 
 
-def test_it_waits_behind_what_is_better() -> None:
+def test_a_suspended_call_waits_behind_higher_priority_work() -> None:
     hall = Hall(1)
     hall.rests(hall.sits(1, 10))
     hall.waits(2, 5)
     assert hall.yields.returns("lane") is None
 
 
-def test_who_used_up_its_time_sinks_and_has_more_of_it_there_and_who_was_asked_does_not() -> None:
+def test_a_call_that_used_its_quantum_is_demoted_with_a_longer_one_and_a_preempted_call_is_not() -> None:
     hall = Hall(1, Ordering(MLFQ))
     task = hall.sits(1, 10)
     assert hall.yields.quantum_us() == 4000
@@ -105,7 +105,7 @@ def test_who_used_up_its_time_sinks_and_has_more_of_it_there_and_who_was_asked_d
     assert hall.yields.resume((1, FENCE), 600) == 8000
 
 
-def test_a_call_that_gets_another_place_has_it_also_while_it_rests() -> None:
+def test_a_suspended_call_can_be_repositioned() -> None:
     hall = Hall(2, Ordering(MLFQ))
     rests, runs = hall.sits(1, 10), hall.sits(2, 20)
     hall.rests(rests, used_up=True)
@@ -122,7 +122,7 @@ def test_a_call_that_gets_another_place_has_it_also_while_it_rests() -> None:
     assert call.place == (3, 2)
 
 
-def test_of_tenants_that_share_the_one_that_had_the_least_goes_on_first() -> None:
+def test_the_least_served_tenant_resumes_first() -> None:
     hall = Hall(4, Ordering(MLFQ, FairShare()))
     many, one = hall.sits(1, 10, tenant="many"), hall.sits(2, 20, tenant="one")
     hall.rests(one, 1000)
@@ -164,7 +164,7 @@ def test_a_call_that_also_awaits_has_no_slot_until_both_are_over() -> None:
     assert slots.free("lane") == 0
 
 
-def test_the_lowest_class_makes_room_and_of_it_the_one_that_began_last() -> None:
+def test_the_latest_call_of_the_lowest_class_is_preempted() -> None:
     hall = Hall(4)
     hall.sits(1, 50, BULK, at_us=1)
     hall.sits(2, 50, BULK, at_us=2)
@@ -179,7 +179,7 @@ def test_the_lowest_class_makes_room_and_of_it_the_one_that_began_last() -> None
     assert hall.asked(2) == [1, 3]
 
 
-def test_who_is_better_than_what_waits_or_has_no_slot_need_not_make_room() -> None:
+def test_a_call_that_outranks_the_waiting_task_or_has_no_slot_is_not_preempted() -> None:
     hall = Hall(3)
     hall.sits(1, 5, BULK)
     hall.rests(hall.sits(2, 50, BULK))
@@ -190,7 +190,7 @@ def test_who_is_better_than_what_waits_or_has_no_slot_need_not_make_room() -> No
     assert hall.asked(0) == []
 
 
-def test_nobody_makes_room_where_there_is_room() -> None:
+def test_nothing_is_preempted_while_a_slot_is_free() -> None:
     hall = Hall(2)
     hall.sits(1, 50, BULK)
     hall.waits(2, 10, INTERACTIVE)
@@ -214,7 +214,7 @@ def test_a_coroutine_that_does_not_react_keeps_no_other_from_being_asked_and_a_p
     assert hall.executor.preemption.next_us() is None
 
 
-def test_who_was_asked_and_stopped_may_be_asked_again() -> None:
+def test_a_call_that_yielded_may_be_preempted_again() -> None:
     hall = Hall(1)
     task = hall.sits(1, 50, BULK)
     hall.waits(2, 10, INTERACTIVE)
@@ -235,7 +235,7 @@ def test_calls_that_are_over_are_forgotten() -> None:
     assert not hall.executor.preemption.preemptible["lane"]
 
 
-def test_another_executor_takes_over_who_rests_and_who_may_be_asked() -> None:
+def test_another_executor_takes_over_suspended_and_preemptible_calls() -> None:
     before, after = Hall(2), Hall(2)
     before.rests(before.sits(1, 50, BULK), 5)
     before.sits(2, 60, BULK)

@@ -96,7 +96,7 @@ def test_a_large_task_starts_when_it_was_promised_or_when_what_ran_then_has_ende
         assert day.began[large] <= max(promised_us, tail_us)
 
 
-def test_many_small_ones_go_on_beside_a_large_one_that_waits() -> None:
+def test_many_small_ones_continue_beside_a_large_one_that_waits() -> None:
     """Without backfill they would wait as long as it does."""
     day = Day(1, honest=True)
     day.took_us = {"a": 300_000, "b": 5_000, "c": 5_000}

@@ -38,7 +38,7 @@ def test_what_is_held_does_not_ask_to_be_woken_for_a_micro_batch() -> None:
     assert [work.handler for work in rig.works] == ["vector"]
 
 
-def test_calls_known_as_short_wait_beyond_the_slots_and_others_do_not() -> None:
+def test_calls_known_to_be_short_are_prefetched_and_others_are_not() -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT]))
     rig.submit(*[NewTask("long", b"{}")] * 5)
@@ -50,7 +50,7 @@ def test_calls_known_as_short_wait_beyond_the_slots_and_others_do_not() -> None:
     assert started(rig) == ["short"] * 10
 
 
-def test_nothing_passes_a_better_one_that_has_no_room() -> None:
+def test_no_task_passes_a_higher_priority_one_that_has_no_slot() -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT]))
     rig.submit(*[NewTask("long", b"{}", priority=9)] * 3, *[NewTask("short", b"{}")] * 5)
@@ -61,7 +61,7 @@ def test_nothing_passes_a_better_one_that_has_no_room() -> None:
     assert started(rig) == ["long", "long", *["short"] * 5]
 
 
-def test_what_may_not_be_repeated_keeps_to_the_slots() -> None:
+def test_at_most_once_tasks_are_not_prefetched() -> None:
     rig = narrow()
     rig.step(Reported(None, [Prefetch("process", "once", 8)]))
     rig.submit(*[NewTask("once", b"{}")] * 5)
@@ -69,7 +69,7 @@ def test_what_may_not_be_repeated_keeps_to_the_slots() -> None:
 
 
 @pytest.mark.parametrize("first", [1, 4])
-def test_what_may_not_be_repeated_keeps_to_the_slots_behind_others_and_is_not_lost_with_them(first: int) -> None:
+def test_at_most_once_tasks_are_not_prefetched_behind_others_or_lost_with_them(first: int) -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT]))
     once = Options(delivery="at_most_once")
@@ -85,7 +85,7 @@ def test_what_may_not_be_repeated_keeps_to_the_slots_behind_others_and_is_not_lo
     assert {rig.ledger.tables.outcomes[task].state for task in ids if task not in lost} == {State.SUCCEEDED}
 
 
-def test_what_may_expire_keeps_to_the_slots_so_that_it_can_while_it_waits() -> None:
+def test_tasks_that_may_expire_are_not_prefetched_so_that_they_can_expire() -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT, Prefetch("process", "rows", 8)]))
     soon = rig.now_us + 1_000
@@ -101,14 +101,14 @@ def test_what_may_expire_keeps_to_the_slots_so_that_it_can_while_it_waits() -> N
     assert [len(work.attempts) for work in rig.works] == [4, 4, 2]
 
 
-def test_rows_beyond_the_slots_count_one_by_one() -> None:
+def test_prefetched_rows_count_one_by_one() -> None:
     rig = narrow()
     rig.step(Reported(None, [Prefetch("process", "rows", 8)]))
     rig.submit(*[NewTask("rows", b"{}")] * 100)
     assert [len(work.attempts) for work in rig.works] == [4] * 4
 
 
-def test_what_waits_beyond_the_slots_can_be_cancelled_and_paused_like_what_runs() -> None:
+def test_prefetched_calls_can_be_cancelled_and_paused_like_running_ones() -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT]))
     ids = rig.submit(*[NewTask("short", b"{}")] * 10)
@@ -131,7 +131,7 @@ def test_what_waits_beyond_the_slots_can_be_cancelled_and_paused_like_what_runs(
     assert {rig.ledger.tables.outcomes[task].state for task in (*ids[:8], ids[9], later)} == {State.SUCCEEDED}
 
 
-def test_a_loss_beyond_the_slots_counts_as_any_other() -> None:
+def test_the_loss_of_a_prefetched_call_counts_as_any_other() -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT, Prefetch("process", "rows", 8)]))
     rows = rig.submit(*[NewTask("rows", b"{}")] * 12)
@@ -166,7 +166,7 @@ def test_rows_that_run_at_most_once_are_lost_with_their_worker_only_if_they_may_
     assert [rig.ledger.tables.outcomes[task].state for task in rows] == [state] * 4
 
 
-def test_a_core_that_is_built_anew_knows_what_may_wait() -> None:
+def test_a_rebuilt_core_knows_the_prefetch_allowances() -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT]))
     rig.submit(*[NewTask("short", b"{}")] * 3)
@@ -178,7 +178,7 @@ def test_a_core_that_is_built_anew_knows_what_may_wait() -> None:
     assert len(rig.works) == 7
 
 
-def test_what_is_given_back_unbegun_is_ready_again_and_no_attempt_is_used_up() -> None:
+def test_a_returned_call_is_ready_again_and_uses_no_attempt() -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT]))
     ids = rig.submit(*[NewTask("short", b"{}", options=Options(max_attempts=1))] * 4)
@@ -197,7 +197,7 @@ def test_what_is_given_back_unbegun_is_ready_again_and_no_attempt_is_used_up() -
     assert not rig.core.table.tasks
 
 
-def test_what_is_given_back_again_and_again_says_so_once() -> None:
+def test_a_call_that_is_returned_repeatedly_records_that_once() -> None:
     rig = narrow()
     (number,) = rig.submit(NewTask("short", b"{}"))
     for _ in range(20):
@@ -208,7 +208,7 @@ def test_what_is_given_back_again_and_again_says_so_once() -> None:
     assert history[2][3] == "given back before it began"
 
 
-def test_what_was_at_hand_at_several_deaths_of_the_owner_runs_alone_only_if_it_had_a_slot() -> None:
+def test_a_prefetched_call_is_quarantined_after_owner_crashes_only_if_it_had_a_slot() -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT]))
     ids = rig.submit(*[NewTask("short", b"{}")] * 20)
@@ -241,7 +241,7 @@ def test_a_call_under_a_concurrency_key_does_not_take_it_before_it_has_a_slot() 
         (Limit("handler:long", rates={"requests": Rate(1_000, 1.0)}), 10),
     ],
 )
-def test_only_where_a_limit_counts_when_calls_begin_none_waits_beyond_the_slots(limit: Limit, begun: int) -> None:
+def test_prefetch_is_off_only_under_limits_that_count_call_starts(limit: Limit, begun: int) -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT]), SetLimits("set", [limit]))
     rig.submit(*[NewTask("short", b"{}")] * 20)

@@ -85,7 +85,7 @@ def day() -> Day:
     return Day({"mail": MAIL_US, "ask": 50_000, "train": 0}.__getitem__)
 
 
-def test_a_better_task_that_waits_for_an_hour_keeps_no_place_until_then(day: Day) -> None:
+def test_a_better_task_that_waits_for_an_hour_reserves_no_capacity_until_then(day: Day) -> None:
     (best,) = day.submit(task("ask", priority=5))
     day.submit(task("ask", "other"))
     day.submit(*[task("mail")] * 200)
@@ -99,7 +99,7 @@ def test_a_better_task_that_waits_for_an_hour_keeps_no_place_until_then(day: Day
     assert len(day.began) < 400
 
 
-def test_a_long_call_in_one_lane_stops_nobody_in_another(day: Day) -> None:
+def test_a_long_call_in_one_lane_blocks_nothing_in_another(day: Day) -> None:
     day.submit(task("train", priority=5))
     day.submit(task("train", "other"))
     day.submit(*[task("mail")] * 200)
@@ -107,7 +107,7 @@ def test_a_long_call_in_one_lane_stops_nobody_in_another(day: Day) -> None:
     assert len(day.began) > 200
 
 
-def test_why_says_what_the_better_one_waits_for_and_one_that_nobody_knows_waits_a_minute(day: Day) -> None:
+def test_why_says_what_the_better_task_waits_for_and_an_unknown_duration_counts_as_a_minute(day: Day) -> None:
     day.submit(task("train", priority=5))
     day.submit(task("train", "other"))
     day.until(NOW_US + 2_000_000)
@@ -133,7 +133,7 @@ def test_a_better_task_has_its_turn_however_wrong_what_was_expected_is(seed: int
     assert best in day.began
 
 
-def test_where_tenants_take_turns_nobody_waits_for_one_whose_turn_is_later() -> None:
+def test_under_fair_share_no_task_waits_for_one_whose_turn_is_later() -> None:
     rig = Rig([LaneSpec("default", 10), *(HandlerSpec(name, "default") for name in ("ask", "train", "mail", "chat"))])
     rig.step(Reorder(None, Ordering(fair=FairShare())))
     for handler, took_us in (("ask", 100_000_000), ("train", 1_000_000_000), ("mail", 1000)):
@@ -154,7 +154,7 @@ def test_where_tenants_take_turns_nobody_waits_for_one_whose_turn_is_later() -> 
     assert [work.handler for work in rig.works] == ["ask", "chat", "chat", "mail"]
 
 
-def test_where_tenants_take_turns_one_that_cannot_start_does_not_stand_for_its_class() -> None:
+def test_under_fair_share_a_task_that_cannot_start_does_not_represent_its_class() -> None:
     rig = Rig([*SPECS, LaneSpec("one", 1), HandlerSpec("chat", "one")])
     rig.step(Reorder(None, Ordering(fair=FairShare())), SetLimits(None, [Limit("tenant:busy", {"tasks": 1})]))
     rig.submit(task("mail", "busy"), task("chat", "zoe", 60))
@@ -167,7 +167,7 @@ def test_where_tenants_take_turns_one_that_cannot_start_does_not_stand_for_its_c
     assert [attempt.task for attempt in rig.works[-1].attempts] == [old]
 
 
-def test_where_tenants_take_turns_nobody_holds_something_for_another_in_a_ring() -> None:
+def test_under_fair_share_reservations_form_no_cycle() -> None:
     rig = Rig(
         [
             LaneSpec("one", 10),
@@ -206,7 +206,7 @@ def test_where_tenants_take_turns_nobody_holds_something_for_another_in_a_ring()
 
 
 @pytest.mark.parametrize("size, key", [(1, ""), (2, ""), (1, "door")])
-def test_who_comes_new_has_no_credit_for_the_time_before(size: int, key: str) -> None:
+def test_a_new_tenant_has_no_credit_for_earlier_time(size: int, key: str) -> None:
     rig = Rig([LaneSpec("default", 1), HandlerSpec("work", "default", size, 0)])
     rig.step(Reorder(None, Ordering(Fcfs(), FairShare())))
 

@@ -18,7 +18,7 @@ def beside(limit: int, priority: int = 0) -> NewTask:
 
 
 @pytest.mark.parametrize("case", ["the one before it is cancelled", "it is better"])
-def test_who_may_start_beside_what_runs_waits_for_no_other(case: str) -> None:
+def test_a_task_that_fits_beside_running_ones_waits_for_no_other(case: str) -> None:
     rig = Rig()
     rig.submit(beside(2))
     (patient,) = rig.submit(beside(1))
@@ -29,7 +29,7 @@ def test_who_may_start_beside_what_runs_waits_for_no_other(case: str) -> None:
     assert len(rig.works) == 2
 
 
-def test_who_waits_behind_one_that_may_not_start_any_more_starts() -> None:
+def test_a_task_starts_when_the_one_ahead_of_it_can_no_longer_start() -> None:
     rig = Rig()
     rig.submit(beside(2))
     rig.submit(beside(1, priority=5))
@@ -52,7 +52,7 @@ def test_under_one_key_the_best_of_all_lanes_is_next() -> None:
     assert [work.handler for work in rig.works] == ["mail"]
 
 
-def test_what_a_process_ended_for_keeps_its_place_under_a_key() -> None:
+def test_a_task_that_preempted_a_process_keeps_its_position_under_a_key() -> None:
     rig = Rig([
         LaneSpec("default", 1, "process"),
         LaneSpec("side", 1),
@@ -68,7 +68,7 @@ def test_what_a_process_ended_for_keeps_its_place_under_a_key() -> None:
     assert [work.handler for work in rig.works] == ["long", "echo"]
 
 
-def test_who_waits_for_a_key_is_not_held_against_all_others_that_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_task_waiting_for_a_key_is_not_compared_with_every_other_waiter(monkeypatch: pytest.MonkeyPatch) -> None:
     looks, never = Counter[int](), Limiter.never
 
     def counted(self: Limiter, options: Effective) -> str | None:

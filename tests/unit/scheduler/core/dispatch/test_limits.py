@@ -97,7 +97,7 @@ def test_a_limit_for_each_tenant_counts_each_by_itself() -> None:
 
 
 @pytest.mark.parametrize("on", ["tenant:acme", "tenant:*"])
-def test_calls_that_tell_an_end_take_nothing_of_what_their_tenant_may_run(on: str) -> None:
+def test_callbacks_do_not_count_against_the_limit_of_their_tenant(on: str) -> None:
     made = rig(Limit(on, {"tasks": 2}), specs=(*SPECS, HandlerSpec(CALLBACK_HANDLER, "other")))
     made.submit(*[task(CALLBACK_HANDLER, "acme")] * 5)
     made.submit(*[task(tenant="acme")] * 5)
@@ -238,7 +238,7 @@ def test_what_names_no_cost_takes_none_along_that_does() -> None:
     assert view(made, "tenant:default").used == {"tokens": 50}
 
 
-def test_more_than_was_said_is_owed() -> None:
+def test_usage_above_the_declared_cost_is_owed() -> None:
     made = rig(Limit("tenant:default", rates={"tokens": Rate(100, 60.0)}))
     made.submit(task(), task(), task())
     assert len(made.works) == 3
@@ -288,7 +288,7 @@ def test_what_was_taken_of_a_rate_is_forgotten_by_the_ledger_when_it_is_over() -
     assert not [key for part, key in made.ledger.tables.facts if part == "limit_used"]
 
 
-def test_a_limit_that_learns_cuts_once_for_a_round_of_refusals_and_waits_as_it_is_told() -> None:
+def test_an_adaptive_limit_is_cut_once_per_round_of_refusals_and_honours_retry_after() -> None:
     made = rig(Limit("handler:echo", learn=Learn(start=8, most=100)))
     made.submit(*[task()] * 60)
     assert len(made.works) == 8
@@ -309,7 +309,7 @@ def test_a_limit_that_learns_cuts_once_for_a_round_of_refusals_and_waits_as_it_i
     assert len(made.works) == 6
 
 
-def test_a_limit_that_learns_lets_one_more_run_after_each_round_also_when_a_round_ends_at_once() -> None:
+def test_an_adaptive_limit_grows_by_one_after_each_round_even_if_the_round_ends_at_once() -> None:
     made = rig(Limit("handler:echo", learn=Learn(start=10)))
     made.submit(*[task()] * 1000)
     for _ in range(20):
@@ -317,7 +317,7 @@ def test_a_limit_that_learns_lets_one_more_run_after_each_round_also_when_a_roun
     assert 29 <= len(made.works) <= 31
 
 
-def test_a_limit_that_learns_grows_slowly_only_near_the_level_that_was_refused() -> None:
+def test_an_adaptive_limit_grows_slowly_only_near_the_level_that_was_refused() -> None:
     made = rig(Limit("handler:echo", learn=Learn(start=12)))
     made.submit(*[task()] * 1000)
     end(made, verdict=Verdict.FAILED, failure=Failure("RateLimitError", "429"))
@@ -332,7 +332,7 @@ def test_a_limit_that_learns_grows_slowly_only_near_the_level_that_was_refused()
     assert levels[-1] - levels[-5] >= 3
 
 
-def test_what_a_service_refused_is_heard_by_a_limit_that_learns_and_costs_no_attempt() -> None:
+def test_a_refusal_reaches_the_adaptive_limit_and_costs_no_attempt() -> None:
     made = rig(Limit("handler:echo", learn=Learn(start=8)))
     (number,) = made.submit(task())
     end(made, verdict=Verdict.REFUSED, retry_after_s=5.0, failure=Failure("HTTPStatusError", "429"))
@@ -383,7 +383,7 @@ def test_no_more_of_a_resource_is_held_than_there_is() -> None:
     assert names(made) == ["long"] * 3
 
 
-def test_a_large_one_is_not_passed_by_what_would_delay_it() -> None:
+def test_a_large_task_is_not_passed_by_tasks_that_would_delay_it() -> None:
     made = gpu()
     made.submit(asks("long", 0.5))
     made.submit(asks("long", 1.0, priority=9))
@@ -394,7 +394,7 @@ def test_a_large_one_is_not_passed_by_what_would_delay_it() -> None:
     assert [asked(made, work) for work in made.works] == [1.0]
 
 
-def test_a_large_one_is_passed_by_what_is_over_before_it_can_start() -> None:
+def test_a_large_task_is_passed_by_tasks_that_finish_before_it_can_start() -> None:
     made = gpu()
     made.submit(asks("long", 0.5))
     made.submit(asks("long", 1.0, priority=9))
@@ -402,7 +402,7 @@ def test_a_large_one_is_passed_by_what_is_over_before_it_can_start() -> None:
     assert names(made) == ["long", "short"]
 
 
-def test_after_the_time_it_was_promised_nothing_passes_a_large_one_any_more() -> None:
+def test_nothing_passes_a_large_task_after_its_reserved_start_time() -> None:
     made = gpu()
     made.submit(asks("long", 0.5))
     made.submit(asks("long", 1.0, priority=9))
@@ -414,7 +414,7 @@ def test_after_the_time_it_was_promised_nothing_passes_a_large_one_any_more() ->
     assert names(made) == ["long"]
 
 
-def test_a_large_one_is_passed_by_what_it_leaves() -> None:
+def test_a_large_task_is_passed_by_tasks_that_fit_in_the_spare_capacity() -> None:
     made = gpu()
     made.submit(asks("long", 0.5), asks("long", 0.3))
     made.submit(asks("long", 0.6, priority=9))
@@ -423,7 +423,7 @@ def test_a_large_one_is_passed_by_what_it_leaves() -> None:
     assert [asked(made, work) for work in made.works] == [0.5, 0.3, 0.2]
 
 
-def test_one_that_asks_for_more_than_there_is_is_paused_says_so_and_holds_nobody_up() -> None:
+def test_a_task_that_needs_more_than_the_capacity_is_paused_with_a_reason_and_blocks_nothing() -> None:
     made = gpu()
     number, _, other = made.submit(*(task("long", "one", resources={"gpu": amount}) for amount in (2.0, 0.5, 0.5)))
     assert len(made.works) == 2
@@ -480,7 +480,7 @@ def test_one_that_waits_for_its_slot_is_left_its_place_after_a_second() -> None:
     assert [work.attempts[0].task for work in made.works] == [best]
 
 
-def test_who_waits_behind_one_that_is_cancelled_or_paused_goes_on() -> None:
+def test_a_task_behind_a_cancelled_or_paused_one_starts() -> None:
     made = gpu()
     made.submit(asks("long", 0.5))
     (large,) = made.submit(asks("long", 1.0, priority=9))
@@ -577,7 +577,7 @@ def gpus(amount: float, priority: int = 0) -> NewTask:
     return NewTask("echo", b"{}", priority=priority, options=Options(resources=amounts({"gpu": amount})))
 
 
-def test_one_that_asks_for_more_than_there_is_hides_nobody_although_it_came_when_others_waited() -> None:
+def test_a_task_that_needs_more_than_the_capacity_hides_no_other_although_it_came_later() -> None:
     made = Rig([LaneSpec("default", 4, resources={"gpu": 1.0}), HandlerSpec("echo", "default")])
     _, waits = made.submit(gpus(1), gpus(1))
     (large,) = made.submit(gpus(2, priority=5))
@@ -598,7 +598,7 @@ def test_a_row_that_asks_for_too_much_of_the_next_handler_gives_its_place_there_
         end(made)
 
 
-def test_a_paused_batch_holds_nobody_back_under_its_key() -> None:
+def test_a_paused_batch_blocks_nothing_under_its_key() -> None:
     def door(limit: int, priority: int = 0) -> NewTask:
         options = Options(concurrency_limit=limit)
         return NewTask("echo", b"{}", priority=priority, concurrency_key="door", options=options)

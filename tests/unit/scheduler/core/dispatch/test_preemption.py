@@ -43,7 +43,7 @@ def ended(ref: AttemptRef) -> Reported:
 
 
 @pytest.mark.parametrize("awaits", [False, True])
-def test_a_call_that_stopped_goes_on_when_its_turn_comes_in_a_core_that_is_built_anew(awaits: bool) -> None:
+def test_a_suspended_call_resumes_in_its_turn_in_a_rebuilt_core(awaits: bool) -> None:
     rig = hall(1)
     rig.submit(NewTask("long", b"{}"))
     rig.submit(NewTask("echo", b"{}", priority=9))
@@ -89,7 +89,7 @@ def test_the_next_one_is_asked_when_the_first_did_not_react() -> None:
     assert [work.handler for work in rig.works] == ["long", "long", "echo"]
 
 
-def test_a_call_that_stopped_goes_on_in_a_lane_that_is_paused_and_nothing_else() -> None:
+def test_only_suspended_calls_resume_in_a_paused_lane() -> None:
     rig = hall(1)
     rig.submit(NewTask("long", b"{}"))
     (long,) = running(rig)
@@ -112,7 +112,7 @@ def test_calls_that_run_learn_of_a_policy_that_limits_their_time() -> None:
 
 
 @pytest.mark.parametrize("kind", ["async", "process"])
-def test_as_many_calls_make_room_as_better_tasks_wait_whoever_they_belong_to(kind: LaneKind) -> None:
+def test_as_many_calls_are_preempted_as_better_tasks_wait_in_any_tenant(kind: LaneKind) -> None:
     rig = full(4, kind)
     rig.submit(*[urgent(tenant=tenant) for tenant in "abc"])
     assert asked(rig) == 3
@@ -130,7 +130,7 @@ def test_a_better_task_that_may_not_start_keeps_no_other_from_its_slot(kept_by: 
     assert len(rig.works) == 3
 
 
-def test_no_more_calls_make_room_than_limits_let_start_and_a_micro_batch_needs_one_slot() -> None:
+def test_no_more_calls_are_preempted_than_limits_let_start_and_a_micro_batch_needs_one_slot() -> None:
     rig = full(8, "process")
     rig.step(SetLimits("set", [Limit("handler:echo", {"tasks": 2})]))
     rig.submit(*[urgent(tenant=tenant) for tenant in "abcd"], *[urgent(key="door")] * 2)
@@ -141,7 +141,7 @@ def test_no_more_calls_make_room_than_limits_let_start_and_a_micro_batch_needs_o
 
 @pytest.mark.parametrize("by", ["limit", "key"])
 @pytest.mark.parametrize("first", ["rests", "waits"])
-def test_a_call_that_rests_goes_on_before_the_best_task_that_waits_for_what_it_keeps(by: str, first: str) -> None:
+def test_a_suspended_call_resumes_before_the_best_task_that_waits_for_what_it_holds(by: str, first: str) -> None:
     rig = hall(1)
     rig.step(SetLimits("set", [Limit("tenant:acme", {"tasks": 1 if by == "limit" else 9})]))
     key = "door" if by == "key" else ""
@@ -162,7 +162,7 @@ def test_a_call_that_rests_goes_on_before_the_best_task_that_waits_for_what_it_k
     assert last.body.priority == 100
 
 
-def test_who_went_on_from_a_better_place_makes_room_again_when_nobody_waits_for_what_it_keeps() -> None:
+def test_a_call_with_inherited_priority_yields_again_when_no_task_waits_for_what_it_holds() -> None:
     rig = hall(1)
     rig.step(LaneRegistered(LaneSpec("side", 1)), HandlerRegistered(HandlerSpec("slow", "side")))
     rig.step(SetLimits("all", [Limit("tenant:acme", {"tasks": 2})]))
@@ -185,7 +185,7 @@ def test_who_went_on_from_a_better_place_makes_room_again_when_nobody_waits_for_
 
 
 @pytest.mark.parametrize("over", ["cancelled", "timed out"])
-def test_a_call_whose_task_is_over_is_not_asked_in_place_of_one_that_can_make_room(over: str) -> None:
+def test_a_call_whose_task_has_ended_is_not_preempted_in_place_of_one_that_can_yield(over: str) -> None:
     rig = hall(2)
     for _ in range(2):
         rig.submit(BULK)
@@ -200,7 +200,7 @@ def test_a_call_whose_task_is_over_is_not_asked_in_place_of_one_that_can_make_ro
 
 
 @pytest.mark.parametrize("verb", ["cancel", "pause"])
-def test_a_micro_batch_that_stopped_stays_where_it_is_when_one_of_its_rows_is_taken_out(verb: Verb) -> None:
+def test_a_suspended_micro_batch_keeps_its_position_when_one_of_its_rows_is_removed(verb: Verb) -> None:
     rig = Rig([LaneSpec("default", 1), HandlerSpec("rows", "default", 3, 0, preemptible=True), ECHO])
     rig.submit(*[NewTask("rows", b"{}", priority=-60)] * 3)
     rows = running(rig)
@@ -212,7 +212,7 @@ def test_a_micro_batch_that_stopped_stays_where_it_is_when_one_of_its_rows_is_ta
     assert rig.resumes == [Resumed(rows[0], None)]
 
 
-def test_a_call_that_nobody_waits_for_any_more_goes_on_to_its_end() -> None:
+def test_a_suspended_call_whose_result_is_no_longer_wanted_runs_to_its_end() -> None:
     rig = hall(1)
     rig.submit(BULK)
     (long,) = running(rig)
@@ -222,7 +222,7 @@ def test_a_call_that_nobody_waits_for_any_more_goes_on_to_its_end() -> None:
     assert (rig.cancels, rig.resumes) == ([long], [Resumed(long, None)])
 
 
-def test_what_a_process_ended_for_keeps_its_place_under_a_limit() -> None:
+def test_a_task_that_preempted_a_process_keeps_its_position_under_a_limit() -> None:
     rig = Rig([LaneSpec("default", 1, "process"), LaneSpec("side", 1), *HANDLERS, HandlerSpec("mail", "side")])
     rig.step(SetLimits(None, [Limit("tenant:acme", {"tasks": 1})]))
     rig.submit(BULK, *[NewTask("mail", b"{}", tenant="acme")] * 3)
@@ -250,7 +250,7 @@ def test_no_process_ends_for_tasks_that_could_not_start_in_its_place() -> None:
     assert rig.cancels == running(rig)
 
 
-def test_one_call_goes_on_for_a_better_task_and_not_all_that_keep_the_same() -> None:
+def test_only_one_of_the_calls_holding_a_resource_resumes_for_a_better_task() -> None:
     rig = hall(3)
     rig.step(SetLimits(None, [Limit("tenant:acme", {"tasks": 3})]))
     rig.submit(*[NewTask("long", b"{}", priority=-60, tenant="acme")] * 3)
@@ -265,7 +265,7 @@ def test_one_call_goes_on_for_a_better_task_and_not_all_that_keep_the_same() -> 
     assert len(rig.works) == 8
 
 
-def test_a_call_that_goes_on_for_a_better_task_may_take_a_slot_that_is_kept_for_such() -> None:
+def test_a_call_that_resumes_for_a_better_task_may_take_a_slot_reserved_for_its_class() -> None:
     rig = Rig([LaneSpec("default", 2, reserved={"interactive": 1}), *HANDLERS])
     rig.submit(NewTask("long", b"{}", priority=-60, concurrency_key="door"))
     (long,) = running(rig)
@@ -276,7 +276,7 @@ def test_a_call_that_goes_on_for_a_better_task_may_take_a_slot_that_is_kept_for_
     assert rig.resumes == [Resumed(long, None)]
 
 
-def test_in_a_core_that_is_built_anew_a_call_still_has_its_own_place_to_go_back_to() -> None:
+def test_a_rebuilt_core_keeps_the_original_position_of_a_call_with_inherited_priority() -> None:
     rig = hall(1)
     rig.step(SetLimits(None, [Limit("tenant:acme", {"tasks": 1})]))
     rig.submit(NewTask("long", b"{}", priority=-60, tenant="acme"))
@@ -307,7 +307,7 @@ def test_a_call_has_the_place_that_a_new_policy_gives_to_its_task(began: str) ->
     assert reservation.turn.key == task.key
 
 
-def test_where_slots_are_kept_for_others_as_many_calls_make_room_at_once() -> None:
+def test_as_many_calls_are_preempted_at_once_when_slots_are_reserved_for_others() -> None:
     rig = Rig([LaneSpec("default", 5, "process", reserved={"interactive": 1}), *HANDLERS])
     rig.submit(*[BULK] * 4)
     rig.submit(*[NewTask("echo", b"{}", tenant=tenant) for tenant in "abc"])
@@ -329,7 +329,7 @@ def test_tenants_take_turns_under_a_limit_as_well() -> None:
     assert served == [False, True, True, False, True, False, False, False]
 
 
-def test_where_tenants_share_a_call_goes_on_in_the_turn_of_the_task_that_waits_for_what_it_keeps() -> None:
+def test_under_fair_share_a_call_resumes_in_the_turn_of_the_task_that_waits_for_what_it_holds() -> None:
     rig = hall(1)
     rig.step(Reorder(None, Ordering(fair=FairShare())))
     rig.submit(NewTask("long", b"{}", priority=-60, tenant="a", concurrency_key="door"))

@@ -33,7 +33,7 @@ def resume(rig: Rig) -> None:
     rig.step(Act(None, "resume", Scope("lane", name="default")))
 
 
-def test_nothing_starts_beside_it_in_a_core_that_was_built_anew_either() -> None:
+def test_nothing_starts_beside_a_suspect_in_a_rebuilt_core_either() -> None:
     rig = Rig()
     (suspect,) = rig.submit(NewTask("echo", b"{}"))
     for _ in range(3):
@@ -48,7 +48,7 @@ def test_nothing_starts_beside_it_in_a_core_that_was_built_anew_either() -> None
     assert len(rig.works) == 2
 
 
-def test_it_fails_when_processes_that_live_without_it_die_with_it() -> None:
+def test_a_suspect_fails_when_processes_crash_only_while_it_runs() -> None:
     rig = Rig()
     (suspect,) = rig.submit(NewTask("echo", b"{}"))
     for _ in range(3):
@@ -70,7 +70,7 @@ def test_it_fails_when_processes_that_live_without_it_die_with_it() -> None:
     assert failure.kind == "Poison"
 
 
-def test_a_thousand_that_are_innocent_run_in_groups_that_double() -> None:
+def test_a_thousand_innocent_suspects_run_in_groups_that_double() -> None:
     rig = Rig()
     rig.submit(*[NewTask("echo", b"{}") for _ in range(1000)])
     for _ in range(SUSPECT_DEATHS):
@@ -104,7 +104,7 @@ def test_the_one_that_ends_its_owner_is_found_among_a_thousand(place: int) -> No
     assert deaths <= SUSPECT_DEATHS + 10 + POISON_LOSSES
 
 
-def test_it_fails_although_another_suspect_that_awaits_others_is_there_at_each_death() -> None:
+def test_a_suspect_fails_although_another_that_awaits_tasks_is_present_at_each_crash() -> None:
     rig = Rig()
     parent, killer = rig.submit(NewTask("echo", b"{}"), NewTask("echo", b"{}"))
     for _ in range(SUSPECT_DEATHS):
@@ -126,7 +126,7 @@ def test_it_fails_although_another_suspect_that_awaits_others_is_there_at_each_d
     assert parent not in rig.ledger.tables.outcomes
 
 
-def test_one_that_awaits_others_is_innocent_as_well_when_it_has_lived_long_enough() -> None:
+def test_a_suspect_that_awaits_others_is_cleared_when_it_has_run_long_enough() -> None:
     rig, number = suspect()
     resume(rig)
     for _ in range(10):
@@ -137,7 +137,7 @@ def test_one_that_awaits_others_is_innocent_as_well_when_it_has_lived_long_enoug
     assert rig.core.table.tasks[number].state == State.RUNNING
 
 
-def test_the_one_that_kills_after_it_has_awaited_others_fails_and_nobody_for_it() -> None:
+def test_a_suspect_that_crashes_after_awaiting_others_fails_and_no_other_task_does() -> None:
     rig = Rig()
     killer, innocent = rig.submit(NewTask("echo", b"{}"), NewTask("echo", b"{}"))
     for _ in range(SUSPECT_DEATHS):
@@ -157,7 +157,7 @@ def test_the_one_that_kills_after_it_has_awaited_others_fails_and_nobody_for_it(
     assert rig.core.table.tasks[innocent].state in {State.READY, State.RUNNING}
 
 
-def test_its_time_may_run_out_while_what_it_waits_for_cannot_start() -> None:
+def test_a_suspect_may_time_out_while_what_it_waits_for_cannot_start() -> None:
     rig, number = suspect()
     resume(rig)
     rig.submit(NewTask("chat", b"{}"))
@@ -179,7 +179,7 @@ def test_no_task_fails_because_its_program_dies_at_every_start() -> None:
     assert all(rig.core.table.tasks[number].body.deaths <= SUSPECT_DEATHS + 1 for number in numbers)
 
 
-def test_who_lives_long_enough_alone_is_a_task_like_any_other() -> None:
+def test_a_suspect_that_runs_alone_long_enough_is_cleared() -> None:
     rig, number = suspect()
     resume(rig)
     rig.submit(NewTask("chat", b"{}"))
@@ -195,7 +195,7 @@ def test_who_lives_long_enough_alone_is_a_task_like_any_other() -> None:
     assert rig.core.table.tasks[number].state == State.RUNNING
 
 
-def test_it_waits_for_long_calls_only_as_long_as_they_may_be_the_reason() -> None:
+def test_a_suspect_waits_for_long_calls_only_while_they_may_be_the_cause() -> None:
     rig, _ = suspect()
     rig.submit(NewTask("chat", b"{}"))
     resume(rig)
@@ -208,7 +208,7 @@ def test_it_waits_for_long_calls_only_as_long_as_they_may_be_the_reason() -> Non
     assert [work.attempts[0].task for work in rig.works] == [waits]
 
 
-def test_an_end_while_it_was_told_to_stop_is_held_against_nobody() -> None:
+def test_a_crash_during_a_requested_stop_makes_no_task_a_suspect() -> None:
     rig = Rig()
     (number,) = rig.submit(NewTask("echo", b"{}"))
     for _ in range(5):
@@ -219,7 +219,7 @@ def test_an_end_while_it_was_told_to_stop_is_held_against_nobody() -> None:
     assert rig.core.table.tasks[number].body.deaths == 1
 
 
-def test_others_start_again_while_it_waits_for_its_next_attempt() -> None:
+def test_other_tasks_start_while_a_suspect_waits_for_its_next_attempt() -> None:
     rig, number = suspect()
     resume(rig)
     (work,) = rig.works
@@ -234,7 +234,7 @@ def test_others_start_again_while_it_waits_for_its_next_attempt() -> None:
     assert [work.handler for work in rig.works] == ["echo", "chat", "echo", "chat", "chat"]
 
 
-def test_others_do_not_wait_for_it_while_its_limit_holds_it_back() -> None:
+def test_other_tasks_do_not_wait_for_a_suspect_that_its_limit_holds_back() -> None:
     rig, _ = suspect()
     rig.step(SetLimits(None, [Limit("handler:echo", {"tasks": 0})]))
     resume(rig)
@@ -243,7 +243,7 @@ def test_others_do_not_wait_for_it_while_its_limit_holds_it_back() -> None:
     assert [work.handler for work in rig.works] == ["chat", "chat"]
 
 
-def test_it_does_not_start_beside_a_call_that_awaits_others_and_keeps_its_key() -> None:
+def test_a_suspect_does_not_start_beside_a_call_that_awaits_others_and_holds_its_key() -> None:
     rig, _ = suspect("door")
     rig.submit(NewTask("chat", b"{}", concurrency_key="door"))
     (chat,) = rig.works
@@ -254,7 +254,7 @@ def test_it_does_not_start_beside_a_call_that_awaits_others_and_keeps_its_key() 
     assert [work.handler for work in rig.works] == ["echo"]
 
 
-def test_what_waits_for_its_end_says_so() -> None:
+def test_tasks_that_wait_for_a_suspect_to_finish_say_so() -> None:
     rig, number = suspect()
     resume(rig)
     (waits,) = rig.submit(NewTask("chat", b"{}"))
@@ -265,7 +265,7 @@ def test_what_waits_for_its_end_says_so() -> None:
     assert encode(number) in kept[1]
 
 
-def test_it_is_alone_to_its_end_where_calls_yield() -> None:
+def test_a_suspect_runs_alone_to_its_end_where_calls_yield() -> None:
     rig, _ = suspect()
     rig.step(Reorder(None, Ordering(Mlfq())))
     resume(rig)
@@ -278,7 +278,7 @@ def test_it_is_alone_to_its_end_where_calls_yield() -> None:
     assert [resumed.ref for resumed in rig.resumes] == [ref]
 
 
-def test_others_do_not_wait_for_it_while_a_call_that_awaits_them_keeps_what_it_needs() -> None:
+def test_other_tasks_do_not_wait_for_a_suspect_while_an_awaiting_call_holds_what_it_needs() -> None:
     rig, gpu = Rig(LANES), Options(resources=(("gpu", MILLION),))
     rig.submit(NewTask("echo", b"{}", options=gpu))
     rig.restart()
@@ -295,7 +295,7 @@ def test_others_do_not_wait_for_it_while_a_call_that_awaits_them_keeps_what_it_n
     assert len(rig.works) == 3
 
 
-def test_one_that_asks_for_more_than_there_is_by_now_is_paused_and_says_so() -> None:
+def test_a_suspect_that_now_needs_more_than_the_capacity_is_paused_and_says_so() -> None:
     rig = Rig(LANES)
     rig.step(SetLimits(None, [Limit("lane:default", {"gpu": 4.0})]))
     (number,) = rig.submit(NewTask("echo", b"{}", options=Options(resources=(("gpu", 3 * MILLION),))))
@@ -308,7 +308,7 @@ def test_one_that_asks_for_more_than_there_is_by_now_is_paused_and_says_so() -> 
     assert str(task.body.reason).startswith("asks for 3 gpu of limit 'lane:default', which has 2")
 
 
-def test_one_that_died_alone_says_how_long_its_process_must_live_first() -> None:
+def test_a_suspect_that_crashed_alone_says_how_long_the_process_must_run_first() -> None:
     rig = Rig()
     (number,) = rig.submit(NewTask("echo", b"{}"))
     for _ in range(SUSPECT_DEATHS + 1):

@@ -146,7 +146,7 @@ class Day:
 
 
 @pytest.mark.parametrize("seeds", [range(first, first + 10) for first in range(0, 60, 10)], ids=str)
-def test_everything_ends_though_nobody_looks_again_without_a_reason(seeds: range) -> None:
+def test_every_task_finishes_without_spurious_wakeups(seeds: range) -> None:
     for seed in seeds:
         day = Day(seed)
         day.run()

@@ -43,7 +43,7 @@ def test_a_limit_for_every_handler_holds_beside_what_one_says_of_other_units() -
     assert len(made.works) == 2
 
 
-def test_a_resource_that_nothing_limits_is_told_once() -> None:
+def test_a_resource_that_nothing_limits_is_reported_once() -> None:
     made = rig(Limit("lane:default", {"gpu": 4}))
     for unit in ("gpu", "gpus", "gpus"):
         made.submit(task(resources={unit: 1}))

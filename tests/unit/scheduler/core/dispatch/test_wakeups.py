@@ -41,7 +41,7 @@ class Hall:
 
 @pytest.mark.parametrize("ordering", [Ordering(), Ordering(fair=FairShare())])
 @pytest.mark.parametrize("lanes", [("one",), ("two", "one")])
-def test_one_that_waits_for_its_key_holds_nobody_back(lanes: tuple[str, ...], ordering: Ordering) -> None:
+def test_a_task_that_waits_for_its_key_blocks_no_other(lanes: tuple[str, ...], ordering: Ordering) -> None:
     hall = Hall(*(LaneSpec(name, 1) for name in lanes), ordering=ordering)
     hall.submit("side", "y", key="k")
     runs = hall.submit("side")
@@ -54,7 +54,7 @@ def test_one_that_waits_for_its_key_holds_nobody_back(lanes: tuple[str, ...], or
     assert hall.runs(waits)
 
 
-def test_a_kept_slot_is_used_though_one_without_a_slot_goes_first_under_the_limit() -> None:
+def test_a_reserved_slot_is_used_though_a_task_without_a_slot_is_first_under_the_limit() -> None:
     hall = Hall(LaneSpec("one", 2, reserved={"interactive": 1}), ordering=Ordering(Fcfs()))
     known = hall.submit("one", "z")
     hall.wait(S // 100)
@@ -98,7 +98,7 @@ def test_short_calls_pass_a_large_one_however_many_wait_that_may_not() -> None:
     assert [work.handler for work in rig.works] == ["long"] * 3 + ["short"] * 2
 
 
-def test_where_tenants_take_turns_one_that_must_let_a_better_one_go_first_hides_nobody() -> None:
+def test_under_fair_share_a_task_that_must_let_a_better_one_go_first_hides_no_other() -> None:
     hall = Hall(LaneSpec("one", 1), ordering=Ordering(fair=FairShare()))
 
     def beside(handler: str, limit: int, priority: int = 0) -> None:
@@ -151,7 +151,7 @@ def test_a_handler_that_moved_to_another_lane_holds_nothing_in_the_old_one() -> 
     assert [work.handler for work in rig.works] == ["long", "stays"]
 
 
-def test_who_is_cancelled_while_it_waits_for_a_second_limit_no_longer_waits_for_the_first() -> None:
+def test_a_task_cancelled_while_it_waits_for_a_second_limit_no_longer_waits_for_the_first() -> None:
     rig = Rig()
     limits = [Limit("handler:echo", {"tasks": 1}), Limit("tenant:default", rates={"requests": Rate(1, 3600)})]
     rig.step(SetLimits(None, limits))

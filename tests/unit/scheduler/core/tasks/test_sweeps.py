@@ -90,7 +90,7 @@ def test_a_replay_holds_against_a_cancel_that_a_crash_cut_short() -> None:
 
 
 @pytest.mark.parametrize("first, then, left, met", [("cancel", "replay", ROWS, 2048), ("replay", "cancel", 0, 2000)])
-def test_who_waits_for_a_verb_is_told_what_it_met_when_the_opposite_is_said(
+def test_a_waiting_operation_gets_its_count_when_the_opposite_operation_arrives(
     first: Verb, then: Verb, left: int, met: int
 ) -> None:
     rig, (batch,) = batches()
@@ -104,7 +104,7 @@ def test_who_waits_for_a_verb_is_told_what_it_met_when_the_opposite_is_said(
     assert live(rig, batch) == left
 
 
-def test_a_cancel_of_everything_goes_on_but_for_a_batch_that_was_replayed() -> None:
+def test_a_cancel_of_everything_continues_but_for_a_batch_that_was_replayed() -> None:
     rig, (one, other) = batches(2)
     begin(rig, "cancel", ALL)
     rig.visit()

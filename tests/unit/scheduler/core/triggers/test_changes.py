@@ -80,7 +80,7 @@ def test_patterns_meet_each_value_below_them() -> None:
     )
 
 
-def test_a_trigger_hears_what_another_task_of_a_trigger_sets() -> None:
+def test_a_trigger_sees_what_the_task_of_another_trigger_sets() -> None:
     alarm = Alarm()
     alarm.put(OnChange("*"), "all")
     alarm.component_set.state.set("x.y", [1])

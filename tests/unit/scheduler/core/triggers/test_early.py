@@ -37,7 +37,7 @@ def only(alarm: Alarm) -> Run:
 
 
 @pytest.mark.parametrize("dies", [False, True])
-def test_what_comes_early_is_taken_in_its_order_by_one_step_each(*, dies: bool) -> None:
+def test_early_events_are_consumed_in_order_by_one_step_each(*, dies: bool) -> None:
     alarm = Alarm()
     run = alarm.start(asks())
     assert [send(alarm, run, data) for data in ("1", "2", "3")] == [0, 0, 0]
@@ -48,7 +48,7 @@ def test_what_comes_early_is_taken_in_its_order_by_one_step_each(*, dies: bool) 
     assert (only(alarm).output, kept(alarm)) == ("[1,2]", 0)
 
 
-def test_who_is_told_that_an_event_is_kept_is_told_so_after_its_commit() -> None:
+def test_a_buffered_event_is_acknowledged_after_its_commit() -> None:
     alarm = Alarm()
     run = alarm.start(asks())
     effects = alarm.core.step([Signal("token", "go", "1", run)], alarm.now_us)
@@ -108,7 +108,7 @@ def test_what_was_kept_is_taken_although_the_time_passes_before_its_filter_can_b
     assert alarm.steps()["one"] == "succeeded"
 
 
-def test_a_run_that_is_paused_takes_events_and_goes_on_with_them_later() -> None:
+def test_a_run_that_is_paused_takes_events_and_continues_with_them_later() -> None:
     alarm = Alarm()
     run = alarm.start(asks())
     alarm.ask(lambda token: Act(token, "pause", Scope("run", run)))
@@ -156,7 +156,7 @@ def test_what_no_step_took_is_there_when_the_run_is_tried_once_more(how: str, *,
     assert (only(alarm).output, kept(alarm)) == ("[1,2]", 0)
 
 
-def test_so_much_is_kept_for_a_run_and_no_more(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_buffered_events_per_run_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     alarm = Alarm()
     run = alarm.start(asks())
     monkeypatch.setattr(event_waits, "EARLY_EVENTS", 2)
@@ -169,7 +169,7 @@ def test_so_much_is_kept_for_a_run_and_no_more(monkeypatch: pytest.MonkeyPatch) 
     assert only(alarm).output == "[1,2]"
 
 
-def test_what_is_sent_again_is_kept_once_also_when_nobody_knows_of_the_first_time() -> None:
+def test_a_resent_event_is_buffered_once_even_if_the_first_outcome_is_unknown() -> None:
     alarm = Alarm()
     run = alarm.start(asks())
 

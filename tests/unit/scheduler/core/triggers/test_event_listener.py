@@ -38,7 +38,7 @@ def left(alarm: Alarm) -> list[str]:
     return [key for component, key in alarm.ledger.tables.facts if component == "event"]
 
 
-def test_an_event_is_told_to_triggers_and_steps_in_the_commit_that_acknowledges_it() -> None:
+def test_an_event_is_delivered_to_triggers_and_steps_in_the_commit_that_acknowledges_it() -> None:
     alarm = Alarm()
     alarm.put(OnEvent("go"))
     for _ in range(2):
@@ -51,7 +51,7 @@ def test_an_event_is_told_to_triggers_and_steps_in_the_commit_that_acknowledges_
     assert ended(alarm) == [("succeeded", '{"n":1}')] * 2
 
 
-def test_an_event_whose_commit_is_lost_was_not_told() -> None:
+def test_an_event_whose_commit_is_lost_is_not_delivered() -> None:
     alarm = Alarm()
     alarm.start(waits())
     alarm.core.step([Emit("token", "go", 1)], alarm.now_us)
@@ -85,7 +85,7 @@ def test_filters_decide_and_one_without_a_value_takes_nothing() -> None:
     assert [alarm.steps(run)["told"] for run in runs_] == ["succeeded"] * 3
 
 
-def test_a_filter_that_cannot_be_read_here_takes_nothing_and_harms_nobody() -> None:
+def test_a_filter_that_cannot_be_read_here_takes_nothing_and_affects_nothing_else() -> None:
     alarm = Alarm()
     runs_ = [alarm.start(waits(filter_)) for filter_ in ("event.data.n > 0", "")]
     alarm.restart(1000)
@@ -97,7 +97,7 @@ def test_a_filter_that_cannot_be_read_here_takes_nothing_and_harms_nobody() -> N
     assert alarm.steps(runs_[0])["told"] == "succeeded"
 
 
-def test_a_step_with_work_goes_on_with_what_the_event_carries() -> None:
+def test_a_step_with_work_continues_with_what_the_event_carries() -> None:
     alarm = Alarm()
     alarm.start(waits(handler="echo", args={"got": "${event.data.n}"}))
     alarm.emit("go", {"n": 7})
@@ -130,7 +130,7 @@ def test_what_comes_too_late_is_not_taken_by_steps_whose_time_was_over_while_no_
     assert [state for state, _ in ended(alarm)] == ["failed"] * 3
 
 
-def test_nobody_is_told_that_an_event_is_durable_before_it_reached_who_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_event_is_not_acknowledged_before_it_reaches_the_waiting_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     alarm = Alarm()
     for _ in range(5):
         alarm.start(waits())
@@ -144,7 +144,7 @@ def test_nobody_is_told_that_an_event_is_durable_before_it_reached_who_waits(mon
     assert [state for state, _ in ended(alarm)] == ["running"] * 5
 
 
-def test_what_a_client_emitted_while_nobody_ran_reaches_who_waited_then() -> None:
+def test_an_event_emitted_while_no_scheduler_ran_reaches_the_steps_that_waited_then() -> None:
     alarm = Alarm()
     alarm.put(OnEvent("go"))
     flow = Workflow("two")
@@ -161,7 +161,7 @@ def test_what_a_client_emitted_while_nobody_ran_reaches_who_waited_then() -> Non
     assert alarm.steps() == {"a": "succeeded", "b": "waiting"}
 
 
-def test_an_event_that_came_in_time_is_told_although_the_time_passes_before_all_runs_are_read(
+def test_a_timely_event_is_delivered_although_the_timeout_passes_before_all_runs_are_loaded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     alarm = Alarm()
@@ -176,7 +176,7 @@ def test_an_event_that_came_in_time_is_told_although_the_time_passes_before_all_
     assert ended(alarm) == [("succeeded", "1")] * 5
 
 
-def test_an_event_that_came_in_time_is_told_although_what_a_filter_reads_comes_after_the_time() -> None:
+def test_a_timely_event_is_delivered_although_the_data_for_its_filter_is_loaded_late() -> None:
     alarm = Alarm()
     flow = Workflow("timed", output="${steps.told.result}")
     flow.step("first", handler="echo")
@@ -190,7 +190,7 @@ def test_an_event_that_came_in_time_is_told_although_what_a_filter_reads_comes_a
     assert ended(alarm) == [("succeeded", '{"n":1}')]
 
 
-def test_who_waits_until_the_time_has_passed_is_ended_once_all_runs_are_read(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_step_whose_timeout_has_passed_ends_once_all_runs_are_loaded(monkeypatch: pytest.MonkeyPatch) -> None:
     alarm = Alarm()
     monkeypatch.setattr(runs, "_LOADS_PER_STEP", 2)
     flow = Workflow("timed")
@@ -208,7 +208,7 @@ def test_who_waits_until_the_time_has_passed_is_ended_once_all_runs_are_read(mon
     assert ended(alarm)[-1] == ("failed", None)
 
 
-def test_where_no_trigger_fires_steps_hear_at_once_and_triggers_later() -> None:
+def test_while_triggers_are_off_steps_get_events_at_once_and_triggers_later() -> None:
     alarm = Alarm()
     alarm.put(OnEvent("go"))
     flow = Workflow("two")

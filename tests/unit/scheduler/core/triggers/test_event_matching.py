@@ -138,7 +138,9 @@ def test_a_step_that_takes_nothing_of_what_was_kept_ends_when_its_time_is_over()
 
 
 @pytest.mark.parametrize("all_", [Signal, Emit])
-def test_one_event_for_many_dear_filters_is_told_in_one_commit_after_many_steps(all_: type[Signal | Emit]) -> None:
+def test_an_event_for_many_expensive_filters_is_delivered_in_one_commit_after_many_steps(
+    all_: type[Signal | Emit],
+) -> None:
     alarm = Alarm()
     seen = counting(alarm)
     runs = [alarm.start(dear(timeout_s=10), {"orders": ORDERS}) for _ in range(30)]
@@ -155,7 +157,7 @@ def test_one_event_for_many_dear_filters_is_told_in_one_commit_after_many_steps(
     assert (len(seen), {alarm.steps(run)["paid"] for run in runs}) == (len(runs), {"succeeded"})
 
 
-def test_a_filter_over_many_kept_events_does_not_keep_a_core_from_resting() -> None:
+def test_a_filter_over_many_buffered_events_lets_the_core_become_idle() -> None:
     alarm = Alarm()
     run = alarm.start(dear(early=True), {"orders": ORDERS})
     for number in range(-40, 0):

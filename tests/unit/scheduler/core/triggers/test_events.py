@@ -8,7 +8,7 @@ from wsaios.kernel.trigger import EmittedEvent, OnEvent, StartTask
 PATH = StartTask("echo", {"path": "${ event.data.path }", "event": "${ event.name }"})
 
 
-def test_an_event_is_told_once_to_each_trigger_in_one_commit() -> None:
+def test_an_event_is_delivered_once_to_each_trigger_in_one_commit() -> None:
     alarm = Alarm()
     alarm.put(OnEvent("upload"), "a", PATH)
     alarm.put(OnEvent("upload"), "b")
@@ -22,7 +22,7 @@ def test_an_event_is_told_once_to_each_trigger_in_one_commit() -> None:
     assert len(alarm.started()) == 2
 
 
-def test_an_event_that_was_not_committed_was_not_told() -> None:
+def test_an_event_that_was_not_committed_is_not_delivered() -> None:
     alarm = Alarm()
     alarm.put(OnEvent("upload"))
     alarm.core.step([Emit("token", "upload", {})], NOW_US)
@@ -50,7 +50,7 @@ def test_a_token_that_came_before_is_the_same_event() -> None:
     assert len(alarm.started()) == 2
 
 
-def test_what_is_emitted_where_nothing_fires_is_told_by_the_next_owner_to_those_of_then() -> None:
+def test_an_event_emitted_while_triggers_are_off_is_delivered_later_to_the_triggers_of_that_time() -> None:
     alarm = Alarm()
     alarm.put(OnEvent("e"), "then", StartTask("echo", {"who": "then", "n": "${ event.data }"}))
     alarm.put(OnEvent("e", "event.data == 2"), "two", StartTask("echo", {"who": "two"}))
@@ -66,7 +66,7 @@ def test_what_is_emitted_where_nothing_fires_is_told_by_the_next_owner_to_those_
     assert not [key for key in alarm.ledger.tables.facts if key[0] == "event"]
 
 
-def test_a_trigger_that_hears_another_event_from_now_on_keeps_its_name() -> None:
+def test_a_trigger_that_changes_its_event_keeps_its_name() -> None:
     alarm = Alarm()
     alarm.put(OnEvent("e"))
     alarm.emit("e", {})
@@ -109,14 +109,14 @@ class Ear:
         self.heard.append(event)
 
 
-def test_whoever_listens_in_the_core_hears_each_event_in_its_step() -> None:
+def test_listeners_in_the_core_receive_each_event_in_its_step() -> None:
     alarm, ear = Alarm(), Ear()
     alarm.core.triggers.events.listeners.append(ear)
     number = alarm.emit("e", {"a": 1})
     assert ear.heard == [EmittedEvent(number, "e", {"a": 1}, NOW_US)]
 
 
-def test_while_somebody_is_not_ready_events_wait_in_their_order_and_nobody_is_told() -> None:
+def test_events_wait_in_order_and_are_not_delivered_while_a_listener_is_not_ready() -> None:
     alarm, ear = Alarm(), Ear()
     alarm.put(OnEvent("e"), start=PATH)
     alarm.core.triggers.events.listeners.append(ear)

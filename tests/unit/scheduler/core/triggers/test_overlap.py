@@ -200,7 +200,7 @@ def test_a_batch_is_live_until_its_last_row_ended() -> None:
     assert alarm.view().waiting == 0
 
 
-def test_what_a_person_ended_while_nobody_ran_is_no_longer_waited_for() -> None:
+def test_what_a_person_ended_while_no_scheduler_ran_is_no_longer_waited_for() -> None:
     alarm = Alarm()
     alarm.put(MINUTELY, start=AT, overlap="skip")
     alarm.until(minutes(1)[0])
@@ -214,7 +214,7 @@ def test_what_a_person_ended_while_nobody_ran_is_no_longer_waited_for() -> None:
     assert at(alarm) == minutes(2)
 
 
-def test_what_waited_for_a_task_that_a_person_ended_while_nobody_ran_starts_with_the_next_owner() -> None:
+def test_what_waited_for_a_task_that_a_person_ended_while_no_scheduler_ran_starts_with_the_next_owner() -> None:
     alarm = Alarm()
     alarm.put(OnEvent("e"), start=NUMBER, overlap="queue")
     alarm.emit("e", 0)
@@ -258,7 +258,7 @@ def test_a_trigger_that_waits_for_what_is_not_there_is_freed_by_the_ledger() -> 
     assert at(alarm) == minutes(2)[1:]
 
 
-def test_pausing_keeps_what_waits_and_resuming_goes_on_with_it() -> None:
+def test_pausing_keeps_what_waits_and_resuming_continues_with_it() -> None:
     alarm = Alarm()
     alarm.put(OnEvent("e"), start=NUMBER, overlap="queue")
     alarm.emit("e", 0)
@@ -272,7 +272,7 @@ def test_pausing_keeps_what_waits_and_resuming_goes_on_with_it() -> None:
     assert alarm.view().skipped == 1
 
 
-def test_removing_forgets_what_waits_and_lets_go_on_what_runs() -> None:
+def test_removing_forgets_what_waits_and_lets_continue_what_runs() -> None:
     alarm = Alarm()
     alarm.put(OnEvent("e"), start=NUMBER, overlap="queue")
     alarm.emit("e", 0)

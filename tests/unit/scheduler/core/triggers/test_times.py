@@ -71,7 +71,7 @@ def test_a_death_beside_the_commit_of_a_firing_neither_loses_nor_doubles_it(writ
     "catch_up, limit, fires, missed",
     [("none", 100, [], 5), ("one", 100, [4], 4), ("all", 100, [0, 1, 2, 3, 4], 0), ("all", 2, [3, 4], 3)],
 )
-def test_what_passed_while_nobody_ran_is_made_up_for_as_asked(
+def test_times_missed_while_no_scheduler_ran_are_caught_up_as_configured(
     catch_up: CatchUp, limit: int, fires: list[int], missed: int
 ) -> None:
     alarm = Alarm()
@@ -120,7 +120,7 @@ def test_a_time_fires_once_however_often_it_is_declared() -> None:
     assert times(alarm) == [when.at_us, later.at_us]
 
 
-def test_a_time_that_passed_while_nobody_ran_fires_late_and_one_in_the_past_at_once() -> None:
+def test_a_time_that_passed_while_no_scheduler_ran_fires_late_and_one_in_the_past_at_once() -> None:
     alarm = Alarm()
     alarm.put(OnTime(NOW_US + HOUR_US), start=AT)
     alarm.put(OnTime(NOW_US - HOUR_US), "past", start=AT)

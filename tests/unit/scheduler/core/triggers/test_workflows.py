@@ -213,7 +213,7 @@ def test_what_was_published_in_the_same_moment_is_waited_for() -> None:
     assert [run.version == plan.version for run in alarm.runs()] == [False, False, True]
 
 
-def test_a_workflow_that_nobody_published_starts_nothing_and_says_so_until_it_is() -> None:
+def test_an_unpublished_workflow_starts_nothing_and_says_so_until_it_is_published() -> None:
     alarm = Alarm()
     view = alarm.put(OnEvent("e"), start=START, overlap="queue")
     told = "workflow 'flow': no workflow of this name was published"
@@ -230,7 +230,7 @@ def test_a_workflow_that_nobody_published_starts_nothing_and_says_so_until_it_is
     assert (len(alarm.runs()), view.fired, view.fault) == (1, 1, "")
 
 
-def test_a_replaced_run_goes_on_when_there_is_nothing_to_put_in_its_place() -> None:
+def test_a_replaced_run_continues_when_there_is_nothing_to_put_in_its_place() -> None:
     alarm = alarm_with()
     alarm.put(OnEvent("e"), start=START, overlap="cancel_running")
     alarm.emit("e", {"n": 1})
@@ -350,7 +350,7 @@ def test_a_paused_trigger_begins_nothing_and_a_removed_one_is_forgotten() -> Non
     assert words(alarm) == ["succeeded"]
 
 
-def test_a_client_may_declare_one_while_nobody_runs() -> None:
+def test_a_client_may_declare_one_while_no_scheduler_runs() -> None:
     alarm = alarm_with()
     alarm.restart(fires=False)
     alarm.step(PutTrigger("put", TriggerSpec("t", OnEvent("e"), START)))

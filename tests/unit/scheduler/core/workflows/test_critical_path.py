@@ -45,7 +45,7 @@ def test_without_measurements_the_number_of_steps_counts_and_then_how_long_they_
     assert order(rig, plan) == ["short", "slow", "long", "quick", "last"]
 
 
-def test_a_run_that_waited_for_days_goes_on_with_the_longest_way() -> None:
+def test_a_run_that_waited_for_days_continues_with_the_longest_way() -> None:
     rig, flow = Rig(SPECS), Workflow("approved")
     flow.step("approval", handler="asks")
     flow.step("short", handler="echo", depends_on="approval")

@@ -48,7 +48,7 @@ def choices(count: int) -> Workflow:
     ],
     ids=["expressions of items", "large arguments", "conditions"],
 )
-def test_what_is_dear_to_begin_begins_a_few_in_each_step(
+def test_expensive_items_start_a_few_per_step(
     begun: list[int], flow: Workflow, given: list[object], count: int
 ) -> None:
     alarm = Alarm()
@@ -58,7 +58,7 @@ def test_what_is_dear_to_begin_begins_a_few_in_each_step(
     assert max(begun) < FEW
 
 
-def test_other_work_begins_between_the_items_of_a_dear_fan_out(begun: list[int]) -> None:
+def test_other_work_starts_between_the_items_of_an_expensive_fan_out(begun: list[int]) -> None:
     alarm = Alarm()
     alarm.start(fan_out("${input.x.exists(x, x == item)}"), {"x": NUMBERS})
     alarm.submit(NewTask("echo", b"{}"))

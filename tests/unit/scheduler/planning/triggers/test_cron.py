@@ -251,7 +251,7 @@ def test_times_by_hand(expression: str, zone: str, begin: str, expected: list[st
         ("0 0 ٣ * *", "bad day-of-month"),
     ],
 )
-def test_what_cannot_be_read_is_told(expression: str, told: str) -> None:
+def test_what_cannot_be_read_is_reported(expression: str, told: str) -> None:
     with pytest.raises(InvalidInput, match=told):
         Cron(expression, UTC)
 

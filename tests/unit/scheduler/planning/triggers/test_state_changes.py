@@ -26,9 +26,7 @@ def leaves(value: Any, path: str = "") -> dict[str, Any]:
 
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.tuples(KEYS, VALUES), max_size=6), st.lists(st.tuples(KEYS, VALUES), max_size=4), KEYS)
-def test_what_is_told_is_what_is_different(
-    before: list[tuple[str, Any]], after: list[tuple[str, Any]], key: str
-) -> None:
+def test_only_differences_are_reported(before: list[tuple[str, Any]], after: list[tuple[str, Any]], key: str) -> None:
     said: list[Change] = []
     store = StateStore(sink=said.append)
     for each, value in before:

@@ -13,7 +13,7 @@ TEXT = b"""{"name":"n","steps":[
 ]}"""
 
 
-def test_an_option_stands_in_a_step_under_its_name_and_in_a_ledger_at_its_place() -> None:
+def test_an_option_has_its_name_in_a_step_and_its_position_in_the_ledger() -> None:
     definition = msgspec.json.decode(TEXT, type=Definition)
     assert canonical(definition) == (
         b'{"name":"n","steps":[{"backoff_max_s":9.0,"delivery":"at_most_once","handler":"h","id":"a","max_attempts":5},'

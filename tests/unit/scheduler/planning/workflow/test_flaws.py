@@ -102,7 +102,7 @@ STEP = '{"id": "a", "handler": "m:f"'
         ("input: {n: {type: ⟦int}}\n" + HEAD + "- {id: a, handler: f}", "type", "type", "", "one of string, integer"),
     ],
 )
-def test_a_flaw_is_told_with_its_place_and_its_name(
+def test_a_flaw_is_reported_with_its_place_and_its_name(
     text: str, kind: FlawKind, name: str, suggestion: str, told: str
 ) -> None:
     clean, places = marked(text)
@@ -133,7 +133,7 @@ def test_a_flaw_is_told_with_its_place_and_its_name(
         ('a: "\\ud8⟦00"', "invalid YAML"),
     ],
 )
-def test_what_is_no_yaml_that_json_can_carry_is_told(text: str, told: str) -> None:
+def test_what_is_no_yaml_that_json_can_carry_is_reported(text: str, told: str) -> None:
     clean, places = marked(text)
     found = flaws(clean)
     assert told in str(found[0])
@@ -168,7 +168,7 @@ def test_flaws_of_json_have_their_place_too(text: str, kind: FlawKind, told: str
     assert told in str(found[0])
 
 
-def test_all_flaws_are_told_at_once_in_the_order_of_the_text() -> None:
+def test_all_flaws_are_reported_at_once_in_the_order_of_the_text() -> None:
     text, places = marked(
         """\
 name: n
@@ -240,12 +240,12 @@ def test_an_id_with_a_dash_is_read_by_index() -> None:
     assert 'contains - as steps["a-b"]' in str(flaws(text % "'${steps.a.result}'")[0])
 
 
-def test_a_byte_that_is_not_utf_8_is_told() -> None:
+def test_a_byte_that_is_not_utf_8_is_reported() -> None:
     found = flaws(b"name: n\nsteps: \xff")
     assert (found[0].line, found[0].column) == (2, 8)
 
 
-def test_where_fields_without_end_are_wrong_a_thousand_are_told_and_that_there_are_more() -> None:
+def test_at_most_a_thousand_wrong_fields_are_reported_with_a_note_of_more() -> None:
     found = flaws(HEAD + "".join(f"- {{id: s{number}, handler: f, odd: 1}}\n" for number in range(1_200)))
     assert [each.kind for each in found] == ["limit", *["unknown-field"] * 1_000]
     assert found[-1].line == 1_002

@@ -102,7 +102,7 @@ def test_a_cycle_is_found_for_each_group_that_has_one_and_is_one(parents: Parent
 
 
 @given(dags(), st.data(), st.integers(1, 5))
-def test_ways_that_are_missing_are_found(parents: Parents, data: st.DataObject, chunk: int) -> None:
+def test_missing_paths_are_found(parents: Parents, data: st.DataObject, chunk: int) -> None:
     numbers = st.integers(0, len(parents) - 1)
     queries = data.draw(st.dictionaries(numbers, st.lists(numbers, max_size=4)))
     order = ordered(parents, children_of(parents)).steps

@@ -76,7 +76,7 @@ def test_arguments_condition_and_items_are_those_of_the_definition() -> None:
     assert Output(FLOW.definition.output, CEL).value(CONTEXT) == {"pages": [7], "said": "skipped"}
 
 
-def test_a_value_of_the_wrong_type_is_told_and_not_guessed() -> None:
+def test_a_value_of_the_wrong_type_is_reported_and_not_guessed() -> None:
     wrong = {**CONTEXT, "steps": {"list": {"result": {"a": {"size": 1}}, "state": "succeeded"}}}
     other = plan("name: n\nsteps:\n- {id: a, handler: f, when: run.id, foreach: input.x}\ninput: {x: {}}")
     with pytest.raises(ExpressionFailed, match="when needs true or false, not str"):
@@ -111,7 +111,7 @@ def test_input_is_checked_and_completed() -> None:
         ({"most": 1, "any": float("nan")}, ["nan"]),
     ],
 )
-def test_all_that_is_wrong_with_an_input_is_told(given: dict[str, Any] | None, told: list[str]) -> None:
+def test_all_that_is_wrong_with_an_input_is_reported(given: dict[str, Any] | None, told: list[str]) -> None:
     with pytest.raises(InvalidInput) as refusal:
         bind_input(FLOW.definition, given)
     assert [each for each in told if each not in str(refusal.value)] == []

@@ -54,13 +54,13 @@ def test_values_are_filled_at_any_depth_and_keys_are_no_templates() -> None:
 
 
 @pytest.mark.parametrize("text", ["${", "a ${input.n", "${{}", "${'}'"])
-def test_a_hole_that_is_not_closed_is_refused(text: str) -> None:
+def test_an_unclosed_placeholder_is_refused(text: str) -> None:
     with pytest.raises(InvalidExpression, match="not closed"):
         split_template(text)
 
 
 @given(st.lists(st.sampled_from(["${input.n}", "${ 'a}' }", "$${", "text", "}", "{", "$ ", " "]), max_size=8))
-def test_the_parts_of_a_text_are_all_of_it_and_holes_know_their_place(parts: list[str]) -> None:
+def test_the_parts_cover_the_whole_text_and_placeholders_know_their_offset(parts: list[str]) -> None:
     text = "".join(parts)
     found = [part for part in split_template(text) if isinstance(part, Placeholder)]
     expected = [part.strip("${ }") for part in parts if part.startswith("${")]

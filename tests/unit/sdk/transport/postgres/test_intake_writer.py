@@ -52,7 +52,7 @@ async def test_a_call_waits_for_a_server_that_restarts_before_its_id_is_given_an
         assert wire.done[-1] == "intake_add"
 
 
-async def test_who_has_no_id_yet_or_lost_nothing_on_its_way_has_surely_left_nothing() -> None:
+async def test_a_call_without_an_id_or_a_lost_statement_has_certainly_stored_nothing() -> None:
     with pytest.raises(LedgerUnavailable, match="is restarting"):
         await outbox(Wire(intake_ids=1000), 0.0).submit(LEFT)
     idle = Wire(intake_add=1000)

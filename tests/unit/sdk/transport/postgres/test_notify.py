@@ -8,7 +8,7 @@ from wsaios.sdk.transport.postgres.notify import Wakeup
 
 
 @pytest.mark.parametrize("turns", range(6))
-async def test_one_who_is_woken_and_told_to_stop_at_once_stops(turns: int) -> None:
+async def test_a_listener_that_is_woken_and_stopped_at_the_same_time_stops(turns: int) -> None:
     alarm = Wakeup()
     waiting = asyncio.ensure_future(alarm.wait(30.0))
     for _ in range(5):
@@ -21,7 +21,7 @@ async def test_one_who_is_woken_and_told_to_stop_at_once_stops(turns: int) -> No
             await waiting
 
 
-async def test_one_who_hears_nothing_looks_by_itself() -> None:
+async def test_a_listener_without_notifications_polls() -> None:
     alarm = Wakeup()
     looking = asyncio.ensure_future(alarm.wait(0.01))
     done, _ = await asyncio.wait((looking,), timeout=30)

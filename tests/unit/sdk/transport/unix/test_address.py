@@ -140,7 +140,7 @@ def test_a_folder_that_cannot_be_written_is_named(tmp_path: Path) -> None:
         SocketAddress(tmp_path / "nowhere" / "work.db").bind()
 
 
-def test_a_file_is_told_from_another_of_the_same_name(ledger: Path) -> None:
+def test_a_file_is_distinguished_from_another_of_the_same_name(ledger: Path) -> None:
     assert identity(ledger) == ""
     ledger.touch()
     first = identity(ledger)

@@ -38,7 +38,7 @@ def test_a_frame_above_the_limit_is_refused_by_its_announcement() -> None:
         frames.take()
 
 
-def test_what_nobody_would_take_is_not_sent() -> None:
+def test_a_frame_above_the_limit_is_not_sent() -> None:
     with pytest.raises(BadFrame, match=str(MAX_FRAME_BYTES)):
         framed(b"x" * (MAX_FRAME_BYTES + 1))
 

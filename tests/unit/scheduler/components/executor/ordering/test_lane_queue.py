@@ -126,7 +126,7 @@ def test_long_calls_count_for_more_than_short_ones() -> None:
     assert abs(had["long"] - had["short"]) <= 20_000
 
 
-def test_slots_that_are_kept_stay_free_for_their_class() -> None:
+def test_reserved_slots_stay_free_for_their_class() -> None:
     rig = Rig(4, reserved={"interactive": 2})
     rig.submit("a", 10, grade=0)
     assert rig.start(0) == [("a", 0)] * 2
@@ -141,7 +141,7 @@ def test_slots_that_are_kept_stay_free_for_their_class() -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from("se"), st.integers(0, 2)), max_size=60), st.integers(0, 3), st.integers(0, 3))
-def test_no_class_takes_what_is_kept_for_those_above(
+def test_no_class_takes_slots_reserved_for_higher_ones(
     steps: list[tuple[str, int]], interactive: int, default: int
 ) -> None:
     kept = {2: interactive, 1: default}

@@ -100,7 +100,7 @@ class TimerMachine(RuleBasedStateMachine):
 TestTimers = TimerMachine.TestCase
 
 
-def test_only_what_waits_for_a_time_is_due() -> None:
+def test_only_delayed_tasks_become_due() -> None:
     task = ready(1, 0)
     task.due_us = 5
 

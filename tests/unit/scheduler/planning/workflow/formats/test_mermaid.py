@@ -29,7 +29,7 @@ def test_steps_have_the_shape_of_what_they_do_and_arrows_go_to_what_waits() -> N
     ]
 
 
-def test_what_is_left_out_is_said_in_the_drawing() -> None:
+def test_what_is_left_out_is_reported_in_the_drawing() -> None:
     lines = list(mermaid(plan(FLOW), most=2))
     assert '  left["… and 2 more steps"]:::left' in lines
     assert [line for line in lines if "-.->" in line] == ["  s0 -.-> left", "  s1 -.-> left"]

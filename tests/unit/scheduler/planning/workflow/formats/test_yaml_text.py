@@ -69,7 +69,7 @@ def test_what_is_written_as_yaml_or_json_is_read_as_it_was(value: object) -> Non
 
 @pytest.mark.slow
 @given(VALUES)
-def test_every_part_of_a_text_is_found_where_it_stands(value: object) -> None:
+def test_every_part_of_a_text_has_its_location(value: object) -> None:
     paths = dict(every(value, ()))
     text = json.dumps(value, ensure_ascii=False, indent=1)
     spans = locate_json(text, paths)
@@ -133,7 +133,7 @@ def test_a_deep_json_is_refused() -> None:
     assert "nested too deeply" in str(flaws(deep % ("[" * 50_000, "]" * 50_000), "json")[0])
 
 
-def test_a_pyyaml_without_libyaml_is_told_with_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_pyyaml_without_libyaml_is_reported_with_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(yaml, "CSafeLoader")
     with pytest.raises(MissingExtra) as caught:
         value_of("a: 1")
