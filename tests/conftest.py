@@ -17,7 +17,7 @@ _SERVERS: Final = pytest.StashKey[ExitStack]()
 hypothesis.settings.register_profile("wsaios", deadline=None, print_blob=True)
 hypothesis.settings.load_profile("wsaios")
 
-# Whoever starts the tests with nohup, or in the background of a script, has these ignored in every process below.
+# Under nohup, or in the background of a script, every child process would ignore these.
 for _number in (signal.SIGINT, signal.SIGHUP):
     if signal.getsignal(_number) == signal.SIG_IGN:
         signal.signal(_number, signal.SIG_DFL)

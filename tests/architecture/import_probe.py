@@ -71,7 +71,7 @@ class Probe:
         raise PermissionError(what)
 
     def try_module(self, name: str) -> None:
-        # A fresh package each time, so that a ring that only closes from this side shows as well.
+        # A fresh package each time, so that an import cycle that only closes from this side shows as well.
         for loaded in [one for one in sys.modules if one.partition(".")[0] == "wsaios"]:
             del sys.modules[loaded]
         before = registrations()

@@ -29,7 +29,7 @@ class Fault(NamedTuple):
 
 
 class FaultProxy:
-    """Stands before a port of 127.0.0.1, in a thread of its own; connections pass in both directions."""
+    """A proxy for a port of 127.0.0.1, in a thread of its own; connections pass in both directions."""
 
     def __init__(self, target: Callable[[], int]) -> None:
         """`target` says the port behind, at each new connection."""
@@ -69,7 +69,7 @@ class FaultProxy:
         return self._call(self._cut())
 
     def open(self) -> int:
-        """How many connections there are, dead ones that nobody has closed included."""
+        """How many connections there are, including dead ones that are still open."""
         return self._call(self._count())
 
     @property
@@ -82,7 +82,7 @@ class FaultProxy:
 
     async def _listen(self) -> None:
         listening = socket.create_server(("127.0.0.1", 0))
-        # Whoever sends faster than this passes on must feel it, as on a slow line.
+        # A sender that is faster than this rate must block, as on a slow link.
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _CHUNK)
         self.port = listening.getsockname()[1]
         self._server = await asyncio.start_server(self._accept, sock=listening, limit=_CHUNK)
@@ -142,7 +142,7 @@ class _Pair:
         self._dead = False
 
     async def serve(self, port: int) -> None:
-        """Pass bytes on until one side ends; whoever fell into a black hole stays there until its client gives up."""
+        """Pass bytes on until one side ends; a connection in a black hole stays there until its client gives up."""
         if self._lost(0):
             while data := await self._reader.read(_CHUNK):
                 self._lost(len(data))

@@ -72,7 +72,7 @@ class PostgresServer:
         return f"postgresql://{who}@127.0.0.1:{self.port}/{database}"
 
     def fresh(self, **options: str) -> str:
-        """Where a new ledger of nobody else is: a schema that is not there yet."""
+        """Return the URL of a new ledger: a schema that does not exist yet."""
         self._schemas += 1
         query = "&".join(f"{name}={value}" for name, value in {"schema": f"ledger_{self._schemas}", **options}.items())
         return f"{self.url()}?{query}"

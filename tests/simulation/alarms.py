@@ -43,7 +43,7 @@ _ROWS: Final = [_TAG, {**_TAG, "row": 1}, {**_TAG, "row": 2}]
 _CLOCKS: Final = ("skips", "queues", "replaces", "allows", "runs", "renews")
 _FLOW: Final = "alarm"
 _RUN: Final = StartWorkflow(_FLOW, {"trigger": "${ trigger.name }", "key": "${ trigger.key }"}, {"priority": 10})
-_PATIENCE: Final = 4
+_MAX_WAIT_STEPS: Final = 4
 """Looks after which a firing must have begun whose workflow is being read."""
 _NAME: Final = re.compile("[@!]")
 _STATE: Final = ("state", "alarm.value")
@@ -95,7 +95,7 @@ class Told(msgspec.Struct):
 
 
 class Alarms:
-    """Programs that declare their triggers at each start, and whoever emits, pauses, removes and changes."""
+    """Programs that declare their triggers at each start, and clients that emit, pause, remove and change."""
 
     def __init__(self, world: World, purpose: Purpose) -> None:
         self._world = world
@@ -106,7 +106,7 @@ class Alarms:
         self._numbers: dict[int, int] = {}
 
     def declare(self) -> None:
-        """As a program does when it starts; whoever hears nothing says it again."""
+        """As a program does when it starts; a declaration without an answer is repeated."""
         self._publish(self.plans[0])
         for spec in self._specs:
             self._put(spec)
@@ -260,7 +260,7 @@ class Law:
                 require(standing.live == lives, Check.TRIGGERS, "{} believes {}, there is {}", name, standing, run)
             stuck = waiting[name] and not standing.live and not standing.paused
             self._stuck[name] = self._stuck[name] + 1 if stuck else 0
-            most = _PATIENCE if isinstance(spec.start, StartWorkflow) else 0
+            most = _MAX_WAIT_STEPS if isinstance(spec.start, StartWorkflow) else 0
             seen = self._stuck[name] > most
             require(not seen, Check.TRIGGERS, "{} firings of {} wait for nothing", waiting[name], name)
             self.met["a firing waits"] += waiting[name]

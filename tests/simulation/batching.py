@@ -172,7 +172,7 @@ class Batching:
         return True
 
     def _give_up(self, client: Client) -> None:
-        """Nobody knows what became of a chunk, so the batch is taken back, as `Service.submit_many` does."""
+        """The outcome of a chunk is unknown, so the batch is withdrawn, as `Service.submit_many` does."""
         self._abort(client)
 
     def _leave(self, client: Client) -> None:

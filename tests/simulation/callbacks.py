@@ -1,4 +1,4 @@
-"""The law of callbacks: the commit that holds an end accepts one call that tells of it, and no other call."""
+"""The law of callbacks: the commit that holds an end accepts one call that reports it, and no other call."""
 
 from collections import Counter
 

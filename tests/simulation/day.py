@@ -9,7 +9,7 @@ from tests.simulation.batching import Batching
 from tests.simulation.fate import Fate
 from tests.simulation.flows import Flows
 from tests.simulation.handlers import tag_of
-from tests.simulation.intake import Shelf
+from tests.simulation.intake import SimulatedIntake
 from tests.simulation.limits import no_limits, some_limits
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import LANES, POLICIES, VARIANTS
@@ -54,7 +54,7 @@ class Day:
         self.world = self.driver.world
         self.acting = Acting(self.world)
         self.batching = Batching(self.world)
-        self.ready_index = Shelf(self.world)
+        self.intake = SimulatedIntake(self.world)
         self.flows = Flows(self.world, driver.tables)
         driver.invariants.flows = self.flows
         self.flows.know(driver.alarms.plans)
@@ -68,7 +68,7 @@ class Day:
             "submit": self.world.submit,
             "family": self._family,
             "batch": self.batching.turn,
-            "leave": self.ready_index.leave,
+            "leave": self.intake.leave,
             "act": self.acting.task,
             "replay": lambda: self.acting.task("replay"),
             "act on batch": lambda: self.acting.batch(self.batching.opened()),
@@ -97,7 +97,7 @@ class Day:
         while self._rng.random() < scenario.busy:
             self._do()
         if self._rng.random() < _TAKES:
-            self.ready_index.take()
+            self.intake.take()
         if self._rng.random() < scenario.prune:
             self._prune()
         if self._rng.random() < scenario.restart:
@@ -120,7 +120,7 @@ class Day:
                 break
             if turn % 50 == 49:
                 self._let_all_go()
-            self.ready_index.take()
+            self.intake.take()
             driver.turn()
         self._check_drained()
 
@@ -129,7 +129,7 @@ class Day:
         busy = driver.inbox or driver.again or self.world.pending or not driver.engine.idle or driver.missing()
         waits = any(component.startswith("trigger_w") for component, _ in driver.tables.facts)
         waits = waits or bool(self.flows.unfinished())
-        return not busy and not waits and not driver.tables.live and driver.core.idle() and self.ready_index.empty()
+        return not busy and not waits and not driver.tables.live and driver.core.idle() and self.intake.empty()
 
     def _let_all_go(self) -> None:
         driver = self.driver
@@ -165,11 +165,11 @@ class Day:
         driver.purpose.check_stored()
         self._check_orders()
         self.flows.check_drained(driver.core)
-        self.ready_index.check()
+        self.intake.check()
         driver.alarms.check(driver.law)
 
     def _check_orders(self) -> None:
-        """A submission of which nobody knows was taken whole or not at all, and once where it carried a token."""
+        """A submission with an unknown outcome was accepted whole or not at all, and once where it carried a token."""
         found: dict[tuple[int, int], list[int]] = {}
         for number, tag in driver_tags(self.driver).items():
             found.setdefault(tag, []).append(number)

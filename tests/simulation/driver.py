@@ -43,7 +43,7 @@ _FETCH: Final = -1
 Standing = Hold | RestrictToBatch | HandlerRegistered | LaneRegistered
 
 
-class Flight:
+class PendingCommit:
     """A commit that is made or on its way; works before `decided` were decided before the last events came in."""
 
     def __init__(self) -> None:
@@ -88,7 +88,7 @@ class Driver:
         self.law = Law(tables)
         self.injector = Random(f"driver {seed}")
         self.again = True
-        self.next = Flight()
+        self.next = PendingCommit()
         self.met: Counter[str] = Counter()
         self.wake_us: int | None = None
         self._rng = Random(f"core {seed}")
@@ -121,7 +121,7 @@ class Driver:
             self.stale += self.core.table.counts["stale"]
         self._answers, self._asked, self.again, self.wake_us = [], [], True, None
         self._visiting = not recover
-        self.next = Flight()
+        self.next = PendingCommit()
         components = self.purpose.components(opening, died=died) if recover else None
         self.core = small_core(self.known, self.scenario, opening, self._rng, components, died=died)
 
@@ -163,7 +163,7 @@ class Driver:
             self.purpose.check()
             self.law.after(pending.now_us)
 
-    def _written(self, pending: Flight) -> None:
+    def _written(self, pending: PendingCommit) -> None:
         """A commit is durable: what it says is looked at."""
         self.invariants.committed(pending.effects, pending.events)
         commit = pending.effects.commit
@@ -184,9 +184,9 @@ class Driver:
         except Exception as error:
             raise Red(Check.STEP, f"{type(error).__name__}: {error}") from error
 
-    def _launch(self) -> Flight:
+    def _launch(self) -> PendingCommit:
         """The other half: the commit is taken down, and nothing that comes later may change it."""
-        pending, self.next = self.next, Flight()
+        pending, self.next = self.next, PendingCommit()
         try:
             pending.effects = effects = self.core.finish()
             effects.commit.purge_rows = self.scenario.purge_rows
@@ -200,7 +200,7 @@ class Driver:
         self.core.handed(effects)
         return pending
 
-    def _meanwhile(self, pending_commits: list[Flight]) -> None:
+    def _meanwhile(self, pending_commits: list[PendingCommit]) -> None:
         """The commit is on its way, and more comes in."""
         for _ in range(self.injector.randint(1, 2)):
             self.crowd()
@@ -215,7 +215,7 @@ class Driver:
             pending_commits.append(self._launch())
             self.met["a commit behind another one"] += 1
 
-    def _arrive(self, pending: Flight, told: Committed | None, death: Mishap | None) -> None:
+    def _arrive(self, pending: PendingCommit, told: Committed | None, death: Mishap | None) -> None:
         """A commit is durable."""
         effects = pending.effects
         self.core.committed(effects)
@@ -263,8 +263,8 @@ class Driver:
         events, self.inbox = inbox[:cut], inbox[cut:]
         return events
 
-    def _rebuild(self, pending_commits: list[Flight], error: Exception, *, written: bool) -> None:
-        """As the live loop does it: who waited is told that nobody knows, and the ledger is read again.
+    def _rebuild(self, pending_commits: list[PendingCommit], error: Exception, *, written: bool) -> None:
+        """As the live loop does it: waiters learn that the outcome is unknown, and the ledger is read again.
 
         The first of `pending_commits` failed, so those behind it did not take place.
         """
@@ -332,7 +332,7 @@ class Driver:
                 self.post(Reported(None, ends))
         die_here(death, Mishap.DEATH_DISPATCHED)
 
-    def _reservation(self, pending: Flight) -> None:
+    def _reservation(self, pending: PendingCommit) -> None:
         self._hear(pending.events)
         self.met["a call gives its slot away"] += self.occupancy.yielded
         self.met["a call goes on"] += len(pending.effects.resumes)
@@ -360,7 +360,7 @@ class Driver:
                 self.occupancy.hear(event.reports)
                 self.limited.hear(event.reports)
 
-    def _after(self, pending: Flight, *, did: bool) -> After:
+    def _after(self, pending: PendingCommit, *, did: bool) -> After:
         return After(
             self.core,
             pending.effects,

@@ -25,7 +25,7 @@ _FAULTY_STEPS: Final = 100
 
 
 class Fate(Driver):
-    """Owners that come and go on one ledger; `visitor` asks for something while no owner lives."""
+    """Owners that come and go on one ledger; `visitor` makes a request while no owner is running."""
 
     def __init__(self, seed: int, scenario: Scenario, ledger: Callable[[Tables], SimLedger] = SimLedger) -> None:
         tables = Tables()
@@ -82,7 +82,7 @@ class Fate(Driver):
         return written
 
     def crowd(self) -> None:
-        """As the dice say; once the faults have stopped, or the owner is about to stop, nobody comes any more."""
+        """At random; none comes once the faults have stopped or the owner is about to stop."""
         if self.calm or self._closing:
             return
         while self.injector.random() < self.scenario.overlap:

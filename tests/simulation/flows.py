@@ -85,7 +85,7 @@ class Flows:
         self._by_version.update((plan.version, plan) for plan in plans)
 
     def start(self) -> None:
-        """Begin a run; one that nobody heard of is sent again under its token."""
+        """Begin a run; one that was not acknowledged is sent again under its token."""
         rng = self._rng
         if len(self._plans) < _PLANS:
             made = plan(rng, len(self._plans))
@@ -204,7 +204,7 @@ class Flows:
                 yield int(row.key.removeprefix("go "))
 
     def _check_told(self, number: int) -> None:
-        """Whoever waited when an event was emitted has taken it, unless a filter refused it."""
+        """Every step that waited when an event was emitted has received it, unless a filter refused it."""
         for row in self._tables.steps.values():
             if row.state == StepState.WAITING and row.at_us < self._emitted_us[number]:
                 wait_for = self._by_version[self._tables.runs[row.run].version].steps[row.number].wait_for

@@ -1,4 +1,4 @@
-"""Clients that leave work in the intake of the ledger, and what takes it in: each row once, whoever dies when."""
+"""Clients that leave work in the intake of the ledger, and its admission: each row once, despite any crash."""
 
 from typing import Final
 
@@ -15,7 +15,7 @@ from wsaios.kernel.task import NewTask
 _REASON: Final = "as the dice said"
 
 
-class Shelf:
+class SimulatedIntake:
     """Rows that were left, by their place; `tables.intake` has those that no commit has taken out."""
 
     def __init__(self, world: World) -> None:
@@ -45,7 +45,7 @@ class Shelf:
         world.tables.intake[place] = None
 
     def take(self) -> None:
-        """Whatever lies there is handed to the scheduler, unless it was and nobody has answered yet."""
+        """Hand every row to the scheduler, except those that still await an answer."""
         for place in [place for place in self._world.tables.intake if place not in self._posted]:
             self._post(place, self._rows[place])
 

@@ -1,4 +1,4 @@
-"""The life of every task as the ledger tells it: one place, one chain of changes, one outcome."""
+"""The life cycle of every task as the ledger records it: one place, one chain of changes, one outcome."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -51,7 +51,7 @@ class Lives:
             self._look(number)
 
     def all(self, accepted: Iterable[int], pruned: set[int]) -> None:
-        """Look at everything, whoever changed it; each of the accepted tasks is there."""
+        """Check every task, whichever process changed it; each of the accepted tasks is there."""
         tables = self._tables
         for number in accepted:
             if number not in tables.live and number not in tables.outcomes:
@@ -192,7 +192,7 @@ class Lives:
 
 
 def _must_raise(was: State, then: State) -> bool:
-    """Whether whoever held the task before such a change may no longer commit."""
+    """Whether the attempt that held the task before such a change may no longer commit."""
     if then in {State.RUNNING, State.PAUSED}:
         return True
     taken_back = was == State.RUNNING and then in {State.READY, State.CANCELLED, State.LOST}

@@ -8,7 +8,7 @@ import msgspec
 
 from tests.simulation.facts import After
 from tests.simulation.limits import excused, gated
-from tests.simulation.order import PATIENCE, lingering_until_us, may_start, place_of
+from tests.simulation.order import MAX_IDLE_STEPS, lingering_until_us, may_start, place_of
 from tests.simulation.red import Check, require
 from tests.simulation.stages import check_queues
 from wsaios.kernel.retry import POISON_LOSSES
@@ -113,8 +113,8 @@ class TimerCheck:
         self._late = self._late + 1 if late else 0
         wake_us = after.effects.wake_us
         soon = after.again or (wake_us is not None and wake_us <= after.now_us)
-        patient = not late or (soon and self._late <= PATIENCE)
-        require(patient, Check.TIMERS, "the times {} are over for {} steps at {}", late, self._late, after.now_us)
+        in_time = not late or (soon and self._late <= MAX_IDLE_STEPS)
+        require(in_time, Check.TIMERS, "the times {} are over for {} steps at {}", late, self._late, after.now_us)
         self._idle = 0 if after.did or not soon else self._idle + 1
         require(self._idle < 3, Check.TIMERS, "{} steps for nothing: wakes at {}, it is {}", 3, wake_us, after.now_us)
         times.extend(_fills(after))

@@ -1,4 +1,4 @@
-"""Who sits where, told from dispatches and reports alone; compared with what the core believes and with the engine."""
+"""Slot occupancy derived from dispatches and reports alone, compared with the core and the engine."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -40,7 +40,7 @@ class Call(msgspec.Struct, eq=False):
 
 
 class Occupancy:
-    """The calls of the owner at hand; `yielded` counts those that gave their slots away since the last flight.
+    """The calls of the current owner; `yielded` counts those that gave their slots away since the last flight.
 
     `suspects` counts all that began although they had been in flight at several deaths of owners.
     """
@@ -50,14 +50,14 @@ class Occupancy:
     def __init__(self) -> None:
         self._calls: dict[AttemptRef, Call] = {}
         self._prefetch: dict[tuple[str, str], int] = {}
-        self._most_lent: dict[tuple[str, str], int] = {}
+        self._max_prefetch: dict[tuple[str, str], int] = {}
 
     def forget(self) -> None:
         """Another core begins with nothing."""
         self._calls.clear()
         self.suspects = 0
         self._prefetch.clear()
-        self._most_lent.clear()
+        self._max_prefetch.clear()
 
     def take(self, work: Work, shard: Shard, resources: Amounts, deaths: int, now_us: int) -> None:
         """A work of a shard has taken a slot, and holds so much."""
@@ -77,7 +77,9 @@ class Occupancy:
                     self.yielded += 1
             elif isinstance(report, Prefetch):
                 name = report.lane, report.handler
-                self._most_lent[name] = max(self._most_lent.get(name, 0), self._prefetch.get(name, 0), report.rows)
+                self._max_prefetch[name] = max(
+                    self._max_prefetch.get(name, 0), self._prefetch.get(name, 0), report.rows
+                )
                 self._prefetch[name] = report.rows
             elif isinstance(report, WorkerLost):
                 for ref in report.held:
@@ -162,7 +164,7 @@ class Occupancy:
 
         `free`: it has no time to expire and no concurrency key, and was in flight at no death. True: it waits.
         """
-        prefetch = self._most_lent.get((work.lane, work.handler), 0) // rows
+        prefetch = self._max_prefetch.get((work.lane, work.handler), 0) // rows
         room = slots + (prefetch if free and not work.at_most_once else 0)
         taken = self.taken()[work.lane]
         require(taken <= room, Check.SLOTS, "{}: {} of {} and {} beyond", work, taken, slots, prefetch)
@@ -170,7 +172,7 @@ class Occupancy:
 
     def check_started(self, keys: Iterable[str]) -> None:
         """What has just started is within the limits of its keys."""
-        self._most_lent = dict(self._prefetch)
+        self._max_prefetch = dict(self._prefetch)
         for key in keys:
             if key:
                 require(

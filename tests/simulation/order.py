@@ -23,7 +23,7 @@ from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.core.tasks.control import Sweep
 
 _SPAN_US: Final = 200 * US_PER_POINT
-PATIENCE: Final = 60
+MAX_IDLE_STEPS: Final = 60
 """How many steps in a row rows may be on their way from the ledger while a slot is free."""
 
 
@@ -56,7 +56,7 @@ class OrderCheck:
     """No task starts while a better one that could start in the same lane waits, and no slot stays free beside one."""
 
     def __init__(self) -> None:
-        self._patience: dict[str, int] = {}
+        self._idle_steps: dict[str, int] = {}
         self._stood: dict[Ref, tuple[int, int, str]] = {}
 
     def after(self, after: After) -> None:
@@ -70,7 +70,7 @@ class OrderCheck:
         _check_let(after)
         alone = after.core.executor.suspects or after.core.cycle.quarantine.group
         if alone or after.held:
-            self._patience.clear()
+            self._idle_steps.clear()
             return
         best: dict[str, dict[Kind, Waiting]] = {}
         # What stands among tasks that are being cancelled comes into memory after them.
@@ -95,7 +95,7 @@ class OrderCheck:
             rows = [after.tables.live[attempt.task] for attempt in work.attempts]
             head = min(rows, key=lambda task: place_of(after, task))
             place, shard = place_of(after, head), after.shard(head.shard)
-            self._check_resting(after, work.lane, shard, place)
+            self._check_suspended(after, work.lane, shard, place)
             for (tenant, grade), waiting in best.get(work.lane, {}).items():
                 # Slots may have been kept from a lower class; tenants that share take turns within a class.
                 kept = grade < shard.grade and after.known.lanes[work.lane].reserved
@@ -107,7 +107,7 @@ class OrderCheck:
                     seen = "{} came {} µs after {} and went first"
                     require(later <= _SPAN_US, Check.BOUND, seen, head.id, later, waiting.task.id)
 
-    def _check_resting(self, after: After, lane: str, shard: Shard, place: tuple[int, int]) -> None:
+    def _check_suspended(self, after: After, lane: str, shard: Shard, place: tuple[int, int]) -> None:
         """A call that stopped at a checkpoint goes on before worse ones start; tenants that share take turns."""
         chosen, lifted = ordering(after), after.core.executor.yields.lifted
         shares = chosen is not None and chosen.fair is not None
@@ -146,10 +146,10 @@ class OrderCheck:
                 rest = suspended.best(name, partial(after.occupancy.room, lane))
                 known = rest is None or name in asked
                 require(known, Check.IDLE, "{}: slots are free, and {} waits to go on", name, rest)
-            patience = self._patience[name] = self._patience.get(name, 0) + 1 if idle else 0
+            idle_steps = self._idle_steps[name] = self._idle_steps.get(name, 0) + 1 if idle else 0
             if idle:
                 seen = "{}: slots are free, and {} waits"
-                require(name in asked | emptied and patience <= PATIENCE, Check.IDLE, seen, name, kinds)
+                require(name in asked | emptied and idle_steps <= MAX_IDLE_STEPS, Check.IDLE, seen, name, kinds)
 
 
 def _lanes_being_emptied(after: After, sweeps: list[Sweep]) -> set[str]:

@@ -24,7 +24,7 @@ _GOALS = ("first", "second", "third")
 _STRATEGIES = ({"actions": ["echo", "slow", "once"]}, {"actions": ["echo"]}, {"actions": ["late", "vector"]})
 
 
-class Faculties:
+class FiveComponents:
     """The five components of one process."""
 
     def __init__(self, changes: Changes) -> None:
@@ -44,14 +44,14 @@ class Purpose:
         self._changes = Changes(lambda: None)
         self._begun: dict[str, int] = {}
         self._actions: dict[int, bool] = {}
-        self.component_set = Faculties(self._changes)
+        self.component_set = FiveComponents(self._changes)
         self.met: Counter[str] = Counter()
 
     def components(self, opening: RecoveryState, *, died: bool) -> CoreComponents:
         """As `bootstrap` does it: a new process loads its components, a rebuilt core says again what may be lost."""
         if died:
             self._changes = Changes(lambda: None)
-            self.component_set = Faculties(self._changes)
+            self.component_set = FiveComponents(self._changes)
             for priority, goal in enumerate(_GOALS):
                 self.component_set.goals.add(goal, priority, cadence_s=CADENCE_US / 1e6)
             self.component_set.optimizer.init(_STRATEGIES)
@@ -96,7 +96,7 @@ class Purpose:
     def check_stored(self) -> None:
         """What the components know is what the next process will load."""
         facts = [(*at, msgspec.json.decode(text)) for at, (text, _) in self._tables.facts.items()]
-        loaded = Faculties(Changes(lambda: None))
+        loaded = FiveComponents(Changes(lambda: None))
         load(loaded, by_component(facts))
         now, then = self.component_set, loaded
         require(list(now.goals.open()) == list(then.goals.open()), Check.GOALS, "goals are not as they are stored")

@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import msgspec
 
-from tests.simulation.driver import Flight
+from tests.simulation.driver import PendingCommit
 from tests.simulation.fate import Fate
 from tests.simulation.mishaps import Mishap
 from tests.simulation.red import Check
@@ -101,7 +101,7 @@ class TwiceFate(Fate):
 class HastyFate(Fate):
     """A driver that lets go before its commit."""
 
-    def _launch(self) -> Flight:
+    def _launch(self) -> PendingCommit:
         pending = super()._launch()
         self._let_go(pending.effects, None, None)
         return pending

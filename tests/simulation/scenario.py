@@ -32,7 +32,7 @@ HANDLERS: Final = (
     HandlerSpec("late", "narrow", 2, 5_000, _FAST, preemptible=True),
 )
 CALLER: Final = HandlerSpec(CALLBACK_HANDLER, "default", options=_FAST)
-"""Nobody submits to it: its tasks tell of the ends of others."""
+"""No client submits to it: its tasks are callbacks."""
 VARIANTS: Final = {
     "echo": (HANDLERS[0], msgspec.structs.replace(HANDLERS[0], lane="narrow")),
     "vector": tuple(msgspec.structs.replace(HANDLERS[4], batch_size=size) for size in (4, 4, 2, 1)),

@@ -25,7 +25,7 @@ from wsaios.scheduler.planning.triggers import due
 
 
 class Known:
-    """The lanes and handlers that the process at hand has made known."""
+    """The lanes and handlers that the current process has registered."""
 
     def __init__(self) -> None:
         self.lanes: dict[str, LaneSpec] = {}

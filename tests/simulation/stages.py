@@ -8,7 +8,7 @@ from wsaios.kernel.task import Batch, Flag, Shard
 
 
 def check_queues(after: After, batch: Batch) -> None:
-    """A batch says how many of its rows stand before each handler and run before that."""
+    """A batch says how many of its rows are queued for each handler and run before that."""
     before = batch.handler
     for queue in queues(dict(batch.meta)):
         rows, _, paused = after.standing(batch.id, queue.handler)

@@ -1,4 +1,4 @@
-"""What a verb on many tasks has met when it is said to be done: everything in its scope that was there when asked."""
+"""A completed operation on many tasks has covered everything that was in its scope when it was requested."""
 
 from collections.abc import Sequence
 from itertools import pairwise
@@ -22,7 +22,7 @@ class Swept:
         tables = world.tables
         self._live: list[int] = []
         self._ended: dict[int, int] = {}
-        # Which lane a task belongs to is for the owner at hand to say.
+        # Which lane a task belongs to is decided by the current owner.
         if scope.kind == "lane":
             return
         if verb == "cancel":

@@ -34,7 +34,7 @@ _PLAIN_OPTIONS: Final = (
 
 
 class Asked(msgspec.Struct):
-    """One question on its way; `told(value, error)` hears the answer, `unheard()` that nobody will ever give one."""
+    """One question on its way; `told(value, error)` hears the answer, `unheard()` that none will ever come."""
 
     kind: str
     told: Callable[[object, Exception | None], None]
@@ -100,7 +100,7 @@ class World:
         asked.told(value, error)
 
     def owner_died(self) -> None:
-        """Nobody will answer what was asked before."""
+        """Earlier requests will never be answered."""
         pending, self.pending = self.pending, {}
         for asked in pending.values():
             self.counts["unanswered at a death"] += 1

@@ -1,4 +1,4 @@
-"""A batch outlives whoever watches it: readers that leave, full devices, streams that were never open."""
+"""A batch survives problems with its output: closed pipes, full devices, streams that were never open."""
 
 import os
 import pty

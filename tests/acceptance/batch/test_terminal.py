@@ -20,7 +20,7 @@ def on_a_terminal(folder: Folder, *arguments: str, term: str = "xterm-256color",
     os.close(follower)
     shown = bytearray()
     with os.fdopen(leader, "rb", buffering=0) as terminal:
-        # A terminal that nobody holds open any more answers with an error.
+        # Reading a terminal fails once no process holds it open.
         try:
             while piece := terminal.read(65_536):
                 shown += piece

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.callbacks.program import TASKS
-from tests.integration.callbacks.receiver import SECRET, Receiver, Told
+from tests.integration.callbacks.receiver import SECRET, Delivery, Receiver
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.ids import decode
@@ -42,9 +42,9 @@ class Site:
             [sys.executable, "-m", "tests.acceptance.callbacks.program", self.url, receiver.url],
             env={**os.environ, "WSAIOS_CALLBACK_SECRET": SECRET, "WSAIOS_FAILPOINT": failpoint},
         )
-        heard: list[Told] = []
+        heard: list[Delivery] = []
 
-        def hear(told: Told) -> None:
+        def hear(told: Delivery) -> None:
             heard.append(told)
             if len(heard) == until:
                 process.kill()
@@ -58,7 +58,7 @@ class Site:
         return status
 
     def check_ended(self) -> None:
-        """Nobody was told of what has not ended."""
+        """No callback was sent for unfinished work."""
         reads = ledger_of(self.url, Settings()).reads()
         numbers = tuple(sorted(decode(task) for task in self.told))
         assert [outcome.id for outcome in reads.asked(ById(numbers)).outcomes] == list(numbers)

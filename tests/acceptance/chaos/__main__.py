@@ -47,7 +47,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     with served(durable=True) if "postgres" in ledgers else nullcontext() as server:
         for row in _rows(chosen, folder, lengths, server):
             rows.append(row)
-            # Whoever is interrupted keeps what was measured.
+            # Keep the measurements if the run is interrupted.
             _write(rows, options.json)
             _progress(len(rows), len(chosen), row)
     _report(rows)

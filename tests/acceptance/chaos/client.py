@@ -18,7 +18,7 @@ from wsaios.kernel.errors import TaskFailed, WsaiosError
 MOST = 5000
 SAMPLE = 10
 TICK_S = 0.02
-PATIENCE_S = 90.0
+TIMEOUT_S = 90.0
 LONG = -1
 """The number of the one task that runs until it is released."""
 
@@ -84,10 +84,10 @@ class Submitter:
             await self._await(n, task.id)
 
     async def _await(self, n: int, task_id: str) -> None:
-        until_s = time.monotonic() + PATIENCE_S
+        until_s = time.monotonic() + TIMEOUT_S
         while True:
             try:
-                result = await self._client.result(task_id, timeout_s=PATIENCE_S)
+                result = await self._client.result(task_id, timeout_s=TIMEOUT_S)
             except (WsaiosError, TimeoutError) as error:
                 if isinstance(error, TaskFailed) or time.monotonic() > until_s:
                     self._note({"n": n, "no_result": f"{type(error).__name__}: {error}", "at_us": now_us()})

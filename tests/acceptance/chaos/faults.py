@@ -81,7 +81,7 @@ def kill_again(stage: Stage, for_s: float) -> None:
     until_s = time.monotonic() + for_s
     pause_s = min(20.0, max(1.5, for_s / 6))
     while True:
-        # Between two owners nobody has that pid.
+        # Between two owners no process has that pid.
         with suppress(ProcessLookupError):
             stage.workers.kill(stage.place.owner() if stage.place.kind == "postgres" else None)
         if time.monotonic() + pause_s > until_s:

@@ -22,12 +22,12 @@ _LOOK_S: Final = 0.1
 
 
 class Lengths(NamedTuple):
-    """How long it runs before, during and after the fault; afterwards at most `patience_s` until it has recovered."""
+    """How long it runs before, during and after the fault; afterwards at most `timeout_s` until it has recovered."""
 
     before_s: float
     fault_s: float
     after_s: float
-    patience_s: float = 60.0
+    timeout_s: float = 60.0
 
 
 def run(scenario: Scenario, folder: Path, lengths: Lengths, server: PostgresServer | None) -> Figures:
@@ -44,7 +44,7 @@ def run(scenario: Scenario, folder: Path, lengths: Lengths, server: PostgresServ
         scenario.cause(stage, lengths.fault_s)
         over_us = now_us()
         time.sleep(lengths.after_s)
-        _wait(folder, over_us, lengths.patience_s)
+        _wait(folder, over_us, lengths.timeout_s)
         times = Times(began_us, fault_us, over_us, now_us())
         # No sooner: an owner may be deposed seconds after the fault is over.
         (folder / "release").touch()

@@ -18,8 +18,8 @@ TIMES = Times(0, 10 * SECOND_US, 15 * SECOND_US, 30 * SECOND_US)
 EACH_US = 10_000
 
 
-class Still(Place):
-    """A ledger that says what it is told to."""
+class FakeLedger(Place):
+    """A ledger that returns what the test gives it."""
 
     def __init__(self, ends: list[End], left: int = 0, contradictions: tuple[str, ...] = ()) -> None:
         super().__init__("sqlite", "", "")
@@ -61,7 +61,7 @@ def judged(
 
 def test_a_fault_that_everything_recovered_from_is_green(tmp_path: Path) -> None:
     seen = {"n": 5, "result": [5, "1.1"], "at_us": 60_000}
-    figures = judged(tmp_path, Still(ends_at(moments())), [*told_at(moments()), seen])
+    figures = judged(tmp_path, FakeLedger(ends_at(moments())), [*told_at(moments()), seen])
     assert (figures.wrong(), figures.slow()) == ([], [])
     assert figures.first_acknowledged_s == figures.first_ended_s == 0.5
     assert figures.longest_silence_s == pytest.approx(5.5, abs=0.02)
@@ -82,17 +82,17 @@ def test_a_fault_that_everything_recovered_from_is_green(tmp_path: Path) -> None
 )
 def test_each_violation_fails_the_verdict(tmp_path: Path, ends: Any, line: Line | None, expected: str) -> None:
     lines = [*told_at(moments()), *([line] if line else [])]
-    (found,) = judged(tmp_path, Still(ends(ends_at(moments()))), lines).wrong()
+    (found,) = judged(tmp_path, FakeLedger(ends(ends_at(moments()))), lines).wrong()
     assert expected in found
 
 
 def test_unfinished_tasks_and_contradictions_fail_the_verdict(tmp_path: Path) -> None:
-    place = Still(ends_at(moments()), left=3, contradictions=("a row is torn",))
+    place = FakeLedger(ends_at(moments()), left=3, contradictions=("a row is torn",))
     assert judged(tmp_path, place, told_at(moments())).wrong() == ["3 tasks have not ended", "a row is torn"]
 
 
 def test_a_scheduler_that_ended_by_itself_is_red(tmp_path: Path) -> None:
-    figures = judged(tmp_path, Still(ends_at(moments())), told_at(moments()), repeats=True)
+    figures = judged(tmp_path, FakeLedger(ends_at(moments())), told_at(moments()), repeats=True)
     figures.ended_by_themselves = 2
     assert figures.wrong() == ["2 schedulers ended by themselves"]
 
@@ -108,7 +108,7 @@ def test_a_scheduler_that_ended_by_itself_is_red(tmp_path: Path) -> None:
 def test_what_began_again_without_a_reason_is_red(
     tmp_path: Path, begun: tuple[int, ...], repeats: bool, again: int, expected: list[str]
 ) -> None:
-    figures = judged(tmp_path, Still(ends_at(moments())), told_at(moments()), begun, repeats=repeats)
+    figures = judged(tmp_path, FakeLedger(ends_at(moments())), told_at(moments()), begun, repeats=repeats)
     assert figures.again == again
     assert [line.partition(",")[0] for line in figures.wrong()] == expected
 
@@ -116,24 +116,24 @@ def test_what_began_again_without_a_reason_is_red(
 def test_the_long_call_may_be_lost_but_is_in_no_other_figure(tmp_path: Path) -> None:
     ends, told = ends_at(moments()), told_at(moments())
     end, line = End(LONG, State.SUCCEEDED, TIMES.over_us, [LONG, "1.1"]), {**told[0], "n": LONG}
-    assert judged(tmp_path, Still([*ends, end]), [line, *told]) == judged(tmp_path, Still(ends), told)
-    assert judged(tmp_path, Still(ends), [line, *told]).wrong() == ["1 acknowledged tasks are lost"]
+    assert judged(tmp_path, FakeLedger([*ends, end]), [line, *told]) == judged(tmp_path, FakeLedger(ends), told)
+    assert judged(tmp_path, FakeLedger(ends), [line, *told]).wrong() == ["1 acknowledged tasks are lost"]
 
 
 def test_work_that_never_continues_is_red(tmp_path: Path) -> None:
     never = moments((10.0, 30.0))
-    figures = judged(tmp_path, Still(ends_at(never)), told_at(never))
+    figures = judged(tmp_path, FakeLedger(ends_at(never)), told_at(never))
     assert figures.wrong() == ["nothing was acknowledged, or nothing ended, after the fault"]
 
 
 def test_an_answer_to_what_was_asked_during_the_fault_is_no_recovery(tmp_path: Path) -> None:
     late = [{**line, "at_us": max(line["at_us"], TIMES.over_us)} for line in told_at(moments((15.0, 30.0)))]
-    assert judged(tmp_path, Still(ends_at(moments())), late).first_acknowledged_s is None
+    assert judged(tmp_path, FakeLedger(ends_at(moments())), late).first_acknowledged_s is None
 
 
 def test_a_late_recovery_is_slow(tmp_path: Path) -> None:
     late = moments((10.0, 26.0))
-    figures = judged(tmp_path, Still(ends_at(late)), told_at(late))
+    figures = judged(tmp_path, FakeLedger(ends_at(late)), told_at(late))
     assert figures.wrong() == []
     assert [line.partition(" s after")[0] for line in figures.slow()] == [
         "the first acknowledgement came 11.0",
@@ -143,7 +143,7 @@ def test_a_late_recovery_is_slow(tmp_path: Path) -> None:
 
 def test_a_lower_rate_afterwards_is_slow(tmp_path: Path) -> None:
     sparse = [at for at in moments() if at < TIMES.fault_us or at % (2 * EACH_US) == 0]
-    figures = judged(tmp_path, Still(ends_at(sparse)), told_at(sparse))
+    figures = judged(tmp_path, FakeLedger(ends_at(sparse)), told_at(sparse))
     assert figures.wrong() == []
     assert figures.slow() == ["afterwards 50% of the rate before, 95% at least"]
 

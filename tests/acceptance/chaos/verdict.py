@@ -89,7 +89,7 @@ class Figures:
 
 
 def judge(place: Place, folder: Path, times: Times, *, repeats: bool = False) -> Figures:
-    """Judge a ledger that nobody works on, and the journals of its client and its schedulers."""
+    """Judge an idle ledger, and the journals of its client and its schedulers."""
     journal, ends = read(folder / "journal"), place.ends()
     # The long call ends when it is told to, and says nothing about rates or about whether work goes on.
     said = [line for line in journal if "id" in line and line["n"] != LONG]

@@ -27,7 +27,7 @@ def main(url: str, folder: Path) -> None:
         await asyncio.sleep(0.005)
         while n == LONG and not (folder / "release").exists():  # noqa: ASYNC110  # another process says it
             await asyncio.sleep(0.05)
-        # No other execution returns the same: whoever saw a result can tell whether it is the one that stands.
+        # No other execution returns the same: a client can check that the result it saw is the stored one.
         return [n, f"{os.getpid()}.{next(number)}"]
 
     asyncio.run(scheduler.run())

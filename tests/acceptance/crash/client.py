@@ -60,7 +60,7 @@ APPROVED: Final[dict[str, Any]] = {
         }
     ],
 }
-"""A run of it waits from its beginning on; whoever lives when nobody told it yet tells it."""
+"""A run of it waits from its beginning on; the current process sends its event if none has yet."""
 BEGUN: Final[dict[str, Any]] = {
     "name": "begun",
     "input": {"call": {"type": "string"}},
@@ -151,7 +151,7 @@ class Client:
         self.promise(f"{call}.first")
 
     def promise(self, call: str) -> None:
-        """Note that a call will be there, although nobody was told its id."""
+        """Note that a call will be there, although no client received its id."""
         self._acknowledge({"what": "promised", "call": call, "life": self.life})
 
     async def submit_many(self, handler: str, rows: Callable[[str], Rows], length: int, **options: Any) -> Batch:

@@ -36,7 +36,7 @@ class Step:
 class Record:
     """Everything that processes wrote down while they lived; `done` maps a verb to the ids it was noted for.
 
-    `silent` are calls whose submit returned right before a death, `promised` those of which nobody was told the id,
+    `silent` are calls whose submit returned right before a death, `promised` those for which no client received the id,
     `began_us` says when each life began, µs UTC. `cycles` has each goal's cycles as the last life read them.
     """
 

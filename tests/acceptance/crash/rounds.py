@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Final
 
+from tests.acceptance.crash.fork_server import ROOT, ForkServer, Process
 from tests.acceptance.crash.lines import Lines
-from tests.acceptance.crash.nursery import ROOT, Nursery, Process
 from tests.acceptance.crash.plan import Death, Plan
 from tests.acceptance.crash.verdict import Problem, Verdict, judge
 from tests.servers.postgres import PostgresServer
@@ -49,8 +49,8 @@ class Round:
 
 
 @dataclass
-class Ear:
-    """Hears what a worker says, and journals what it acknowledges, to the last line that it wrote before it died."""
+class OutputReader:
+    """Reads a worker's output and journals what it acknowledges, up to the last line before it died."""
 
     pipe: IO[bytes]
     journal: Lines
@@ -72,10 +72,10 @@ def run_rounds(
     """Run rounds, each in a folder of its own, `jobs` beside each other (0: one for each processor), in order."""
     workers = jobs or os.cpu_count() or 1
     nurseries = threading.local()
-    opened: list[Nursery] = []
+    opened: list[ForkServer] = []
 
     def prepare() -> None:
-        nurseries.own = Nursery()
+        nurseries.own = ForkServer()
         opened.append(nurseries.own)
 
     def run(plan: Plan) -> Round:
@@ -89,18 +89,18 @@ def run_rounds(
         with ThreadPoolExecutor(workers, initializer=prepare) as pool:
             yield from pool.map(run, plans)
     finally:
-        for nursery in opened:
-            nursery.close()
+        for fork_server in opened:
+            fork_server.close()
 
 
-def run_round(plan: Plan, folder: Path, nursery: Nursery, sabotage: str = "") -> Round:
+def run_round(plan: Plan, folder: Path, fork_server: ForkServer, sabotage: str = "") -> Round:
     """Run and judge one round in a folder that is not there yet, or has nothing but the address of its ledger."""
     began = time.monotonic()
     if [*folder.glob("*")] != [folder / "ledger"]:
         folder.mkdir(parents=True)
     lives = []
     for number, death in enumerate((*plan.deaths, None)):
-        lives.append(_live(plan, folder, number, death, nursery, sabotage))
+        lives.append(_live(plan, folder, number, death, fork_server, sabotage))
         if lives[-1].problem:
             break
     reached = folder / "places"
@@ -108,17 +108,17 @@ def run_round(plan: Plan, folder: Path, nursery: Nursery, sabotage: str = "") ->
     return Round(plan, folder, tuple(lives), judge(folder), time.monotonic() - began, places)
 
 
-def _live(plan: Plan, folder: Path, number: int, death: Death | None, nursery: Nursery, sabotage: str) -> Life:
+def _live(plan: Plan, folder: Path, number: int, death: Death | None, fork_server: ForkServer, sabotage: str) -> Life:
     journal = Lines(folder / "journal")
     output, spoken = os.pipe()
     with os.fdopen(output, "rb") as pipe:
-        ear = Ear(pipe, journal)
+        reader = OutputReader(pipe, journal)
         with (folder / f"errors.{number}").open("wb") as errors:
-            process = _start(plan, folder, number, death, (nursery, sabotage, spoken, errors.fileno()))
+            process = _start(plan, folder, number, death, (fork_server, sabotage, spoken, errors.fileno()))
         os.close(spoken)
-        listener = threading.Thread(target=ear.listen)
+        listener = threading.Thread(target=reader.listen)
         listener.start()
-        problem = _wait(process, ear, death)
+        problem = _wait(process, reader, death)
         listener.join()
     died = process.returncode == -signal.SIGKILL and not problem
     if died and death is not None and death.kind == "submit":
@@ -129,9 +129,11 @@ def _live(plan: Plan, folder: Path, number: int, death: Death | None, nursery: N
     return Life(death, died, problem)
 
 
-def _start(plan: Plan, folder: Path, number: int, death: Death | None, means: tuple[Nursery, str, int, int]) -> Process:
+def _start(
+    plan: Plan, folder: Path, number: int, death: Death | None, means: tuple[ForkServer, str, int, int]
+) -> Process:
     """Fork a worker that is to die; the last one is a new interpreter, as a person would start it."""
-    nursery, sabotage, output, errors = means
+    fork_server, sabotage, output, errors = means
     arguments = [str(folder), str(number), plan.seed]
     if sabotage:
         arguments += ["--sabotage", sabotage]
@@ -140,14 +142,14 @@ def _start(plan: Plan, folder: Path, number: int, death: Death | None, means: tu
         return subprocess.Popen(command, cwd=ROOT, env=_environment(folder, death), stdout=output, stderr=errors)
     arguments += ["--acknowledge", death.acknowledge]
     arguments += ["--dies-at", str(death.submission), "--dies-in", str(death.execution)]
-    return nursery.bear(arguments, _environment(folder, death), output, errors)
+    return fork_server.bear(arguments, _environment(folder, death), output, errors)
 
 
-def _wait(process: Process, ear: Ear, death: Death | None) -> str:
+def _wait(process: Process, reader: OutputReader, death: Death | None) -> str:
     """Wait for the end, or bring it about; returns what is wrong when it does not come by itself."""
     try:
         if death is not None and death.kind == "random":
-            ear.begun.wait(LIMIT_S)
+            reader.begun.wait(LIMIT_S)
             try:
                 process.wait(death.after_s)
             except subprocess.TimeoutExpired:

@@ -19,7 +19,7 @@ Row = dict[str, Any]
 
 TURNS = 14
 LATE_S = 0.15
-PATIENCE_S = 2.0
+TIMEOUT_S = 2.0
 QUICK: Final[dict[str, Any]] = {"backoff_initial_s": 0.004, "backoff_max_s": 0.02}
 
 
@@ -118,7 +118,7 @@ class Work:
         """Goes on until it is told to stop, and answers all the same; at most once in the life that asked for it."""
         run = self._start(context)
         if self._meet(call):
-            give_up_s = time.monotonic() + PATIENCE_S
+            give_up_s = time.monotonic() + TIMEOUT_S
             while not context.cancelled and time.monotonic() < give_up_s:
                 time.sleep(0.002)
         return self._end(context, call, run)
@@ -126,7 +126,7 @@ class Work:
     async def doze(self, call: str, context: Context) -> Answer:
         run = self._start(context)
         if self._meet(call):
-            await asyncio.sleep(PATIENCE_S)
+            await asyncio.sleep(TIMEOUT_S)
         return self._end(context, call, run)
 
     async def once(self, call: str, context: Context) -> Answer:
@@ -200,7 +200,7 @@ class Work:
 
     def _outlive(self, call: str, *, first: bool) -> None:
         if first:
-            self._second[call].wait(PATIENCE_S)
+            self._second[call].wait(TIMEOUT_S)
             self._returned[call].set()
         elif call in self._second:
             self._second[call].set()
@@ -208,7 +208,7 @@ class Work:
             time.sleep(LATE_S / 5)
 
     def _meet(self, call: str) -> bool:
-        """Whether this is the first execution in the life that submitted the call: nobody stops a later one."""
+        """Whether this is the first execution in the life that submitted the call: a later one is never stopped."""
         first = call not in self._met and call.startswith(f"L{self._life}.")
         self._met.add(call)
         self.running[call].set()

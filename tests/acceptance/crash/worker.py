@@ -122,7 +122,7 @@ async def pursue(scheduler: Scheduler, journal: Lines, life: int) -> None:
 
 async def fired(scheduler: Scheduler) -> None:
     """Return when no trigger waits for a time, and every run has ended: between two steps nothing of it may be live."""
-    while any(view.next_at for view in await scheduler.triggers.list()):  # noqa: ASYNC110  # nobody is told
+    while any(view.next_at for view in await scheduler.triggers.list()):  # noqa: ASYNC110  # no event to await
         await asyncio.sleep(LOOK_S)
     while any(run.state not in ENDED for run in await scheduler.runs()):  # noqa: ASYNC110  # the same
         await asyncio.sleep(LOOK_S)
@@ -131,7 +131,7 @@ async def fired(scheduler: Scheduler) -> None:
 async def drained(ledger: Path) -> None:
     """Return when no task is live, by a look past the scheduler."""
     connection = apsw.Connection(str(ledger), flags=apsw.SQLITE_OPEN_READONLY)
-    while connection.execute("SELECT EXISTS (SELECT 1 FROM live)").get:  # noqa: ASYNC110  # a file tells nobody
+    while connection.execute("SELECT EXISTS (SELECT 1 FROM live)").get:  # noqa: ASYNC110  # no event to await
         await asyncio.sleep(LOOK_S)
     connection.close()
 

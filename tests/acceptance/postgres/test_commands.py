@@ -34,7 +34,7 @@ def test_losing_the_progress_terminal_does_not_stop_the_work(
     durable_postgres: PostgresServer, tmp_path: Path, command: list[str]
 ) -> None:
     def read() -> None:
-        # A terminal that nobody holds open any more answers with an error.
+        # Reading a terminal fails once no process holds it open.
         with os.fdopen(leader, "rb", buffering=0) as terminal, suppress(OSError):
             while piece := terminal.read(65_536):
                 shown.extend(piece)

@@ -17,7 +17,7 @@ LEASE_S = 2.0
 
 
 async def main(url: str, rows: int, each_s: float) -> None:
-    # One that serves nobody does not stand by: it is told that it does not own.
+    # A scheduler that serves no clients does not become a standby: it gets an error.
     scheduler = Scheduler(url, settings=Settings(lease_s=LEASE_S, grace_s=0.5, serves=False))
 
     @scheduler.handler("work")

@@ -88,7 +88,7 @@ class PowerVfs(apsw.VFS):
             raise PowerCut
 
     def cut(self) -> None:
-        """The power is out, if it was not before; whoever goes on writes into the void."""
+        """The power is out, if it was not before; later writes are discarded."""
         if not self.out:
             self.out, self.cut_at = True, "idle"
         self.silent = True
@@ -121,7 +121,7 @@ class _PowerFile(apsw.VFSFile):
 
     def xSync(self, flags: int) -> None:  # noqa: N802  # the name that apsw calls
         self._disk.operate(f"sync {self._kind}")
-        # The real file need not be synced: nobody cuts the power of this machine.
+        # The real file need not be synced: the power cut is only simulated.
         if not self._disk.deaf and not self._disk.out:
             self._table.synced()
 

@@ -7,7 +7,7 @@ from typing import Any
 import apsw
 import pytest
 
-from tests.conformance.ledger.desk import Desk, shard, task
+from tests.conformance.ledger.ledger_owner import LedgerOwner, shard, task
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.ports.ledger import LiveAfter
 from wsaios.ledger.sqlite import SqliteLedger
@@ -43,20 +43,20 @@ def disk() -> Iterator[FullVfs]:
 
 
 def test_a_full_disk_is_reported_and_nothing_is_half_written(tmp_path: Path, disk: FullVfs) -> None:
-    desk = Desk(SqliteLedger(tmp_path / "work.db"))
-    desk.write(shards=[shard(1)])
-    desk.add(task(1))
+    owner = LedgerOwner(SqliteLedger(tmp_path / "work.db"))
+    owner.write(shards=[shard(1)])
+    owner.add(task(1))
     disk.full = True
     with pytest.raises(LedgerUnavailable, match="disk is full; free some space"):
-        desk.add(*(task(number) for number in range(2, 500)))
+        owner.add(*(task(number) for number in range(2, 500)))
     with pytest.raises(LedgerUnavailable, match="disk is full"):
-        desk.reopen()
+        owner.reopen()
     disk.full = False
-    desk.reopen()
-    assert [row.id for row in desk.ask(LiveAfter(0, 999, 9)).tasks] == [1]
-    desk.add(task(2))
-    assert desk.ledger.reads().totals().live == {2: 2}
-    desk.ledger.close()
+    owner.reopen()
+    assert [row.id for row in owner.ask(LiveAfter(0, 999, 9)).tasks] == [1]
+    owner.add(task(2))
+    assert owner.ledger.reads().totals().live == {2: 2}
+    owner.ledger.close()
 
 
 def test_an_owner_stops_on_a_full_disk_and_releases_the_ledger(tmp_path: Path, disk: FullVfs) -> None:

@@ -21,7 +21,7 @@ async def main(folder: Path, ledger: str, way: str, grace_s: float) -> None:
     @scheduler.handler("wait")
     async def wait(call: str) -> None:
         begun.set()
-        while not (folder / "release").exists():  # noqa: ASYNC110  # a file tells nobody
+        while not (folder / "release").exists():  # noqa: ASYNC110  # no event to await
             await asyncio.sleep(LOOK_S)
 
     if way == "run":

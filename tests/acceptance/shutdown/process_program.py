@@ -52,7 +52,7 @@ async def main(folder: Path, tasks: list[str]) -> None:
     await scheduler.start()
     for name in tasks:
         await scheduler.submit(name, {"folder": str(folder)}, delivery="at_most_once")
-    while len(list(folder.glob("began-*"))) < len(tasks):  # noqa: ASYNC110  # a file tells nobody
+    while len(list(folder.glob("began-*"))) < len(tasks):  # noqa: ASYNC110  # no event to await
         await asyncio.sleep(LOOK_S)
     asyncio.get_running_loop().call_soon(lambda: print("serving", flush=True))
     await scheduler.run()

@@ -31,7 +31,7 @@ async def main(folder: Path, grace_s: float, tasks: list[str]) -> None:
     @scheduler.handler("coroutine")
     async def coroutine(call: str) -> str:
         note("coroutine", call)
-        while not (folder / "release").exists():  # noqa: ASYNC110  # a file tells nobody
+        while not (folder / "release").exists():  # noqa: ASYNC110  # no event to await
             await asyncio.sleep(LOOK_S)
         return f"{call} {os.getpid()}"
 

@@ -40,7 +40,7 @@ class Program:
         """Send a signal."""
         self.process.send_signal(number)
 
-    def tell_until_it_ends(self, number: signal.Signals) -> int:
+    def signal_until_it_ends(self, number: signal.Signals) -> int:
         """Send a signal again and again: two that come at once may count as one."""
         for _ in range(300):
             self.process.send_signal(number)

@@ -46,7 +46,7 @@ def scheduler(folder: Path) -> Scheduler:
 async def the_rest(folder: Path) -> None:
     """Go on with what is left, until all is over."""
     async with scheduler(folder), AsyncClient(f"sqlite:///{folder}/work.db") as client, asyncio.timeout(LIMIT_S):
-        while await client.tasks(["ready", "running", "retrying"], limit=1):  # noqa: ASYNC110  # nobody tells
+        while await client.tasks(["ready", "running", "retrying"], limit=1):  # noqa: ASYNC110  # no event to await
             await asyncio.sleep(0.01)
 
 

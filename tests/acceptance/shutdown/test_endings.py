@@ -218,7 +218,7 @@ async def test_a_signal_ends_a_run_whose_start_is_stuck_behind_a_lock(
         with started([*PROGRAM, str(tmp_path), ledger, "run", "0"], tmp_path) as stuck:
             waits = "SELECT 1 FROM pg_locks WHERE NOT granted AND relation = $1::text::regclass"
             async with asyncio.timeout(LIMIT_S):
-                while not await holder.fetchval(waits, table):  # noqa: ASYNC110  # a lock tells nobody
+                while not await holder.fetchval(waits, table):  # noqa: ASYNC110  # no event to await
                     await asyncio.sleep(LOOK_S)
             stuck.tell(number)
             assert (stuck.end(), stuck.errors.read_text("utf-8")) == ("stopped\n", "")

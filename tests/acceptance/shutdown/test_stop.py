@@ -108,7 +108,7 @@ def test_a_sigint_during_the_stop_exits_at_once(tmp_path: Path, number: signal.S
     with started(program(tmp_path, LONG_S, *names), tmp_path) as serving:
         serving.serving()
         serving.tell(number)
-        assert serving.tell_until_it_ends(signal.SIGINT) == 130
+        assert serving.signal_until_it_ends(signal.SIGINT) == 130
 
     drain(tmp_path, *names)
 

@@ -61,7 +61,7 @@ async def main(url: str, journal: str, hold: str = "") -> None:
         run = await scheduler.run_workflow(flow(), idempotency_key="once")
         os.write(1, f"{run.id}\n".encode())
         if not sent.exists():
-            # The last owner may have died with it taken and nobody told.
+            # The last owner may have died after consuming it but before acknowledging it.
             with suppress(errors.NotPossible):
                 await run.signal("go", "gone")
             sent.touch()

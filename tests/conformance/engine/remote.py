@@ -7,7 +7,7 @@ import random
 import secrets
 
 from tests.conformance.engine.local import LocalRig
-from tests.conformance.engine.rig import LANES, MAX_RESULT_BYTES, NOW_US, PATIENCE_S
+from tests.conformance.engine.rig import LANES, MAX_RESULT_BYTES, NOW_US, TIMEOUT_S
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.local import Handlers, LocalEngine
@@ -71,7 +71,7 @@ class JoiningRouter(Router):
     async def start(self, sink):
         await super().start(sink)
         self.runs = self.runs or [asyncio.create_task(worker.run()) for worker in self._workers]
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while not all(engine.workers() for engine in self._remote.values()):  # noqa: ASYNC110
                 await asyncio.sleep(0.001)
 

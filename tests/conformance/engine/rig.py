@@ -33,7 +33,7 @@ from wsaios.kernel.ports.engine import (
 )
 from wsaios.kernel.task import LaneSpec
 
-PATIENCE_S: Final = 60.0
+TIMEOUT_S: Final = 60.0
 NOW_US: Final = 1_767_225_600_000_000
 MAX_RESULT_BYTES: Final = 1 << 20
 LANES: Final = {
@@ -90,7 +90,7 @@ class Rig(ABC):
 
     async def until(self, done: Callable[[], bool]) -> None:
         """Wait until `done()`; looked at again whenever something was reported or executed."""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while not done():
                 self._arrived.clear()
                 await self._arrived.wait()
@@ -144,7 +144,7 @@ class Rig(ABC):
         """Let everything end, stop, and check what must hold for whatever was reported."""
         self.release()
         self.calm()
-        assert await self.engine.drain(PATIENCE_S)
+        assert await self.engine.drain(TIMEOUT_S)
         await self.until(lambda: not self._stuck())
         self._check()
         if self.exact:

@@ -1,4 +1,4 @@
-"""Calls that make room at a checkpoint, and go on when they are told to."""
+"""Calls that yield at a checkpoint, and continue when they are resumed."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from tests.conformance.engine.rig import LANES, PATIENCE_S, Rig
+from tests.conformance.engine.rig import LANES, TIMEOUT_S, Rig
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Resumed, Returned, Verdict, Yielded
 
 SLOTS = LANES["default"].slots
@@ -28,7 +28,7 @@ async def test_a_preempted_call_releases_its_slot_and_continues_when_resumed(exa
         assert exact.engine.capacity()["default"] == SLOTS
         assert await exact.engine.probe([ref]) == {ref: "running"}
         exact.engine.resume([Resumed(ref, None)])
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while exact.engine.capacity()["default"] != SLOTS - 1:  # noqa: ASYNC110  # nothing is reported
                 await asyncio.sleep(0)
     exact.release()

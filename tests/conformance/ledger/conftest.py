@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance.ledger.desk import Another, ClientLedger, Desk, shard
+from tests.conformance.ledger.ledger_owner import Another, ClientLedger, LedgerOwner, shard
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.simulation.ledger import SimLedger
@@ -46,8 +46,8 @@ def lasting(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Another]
 
 
 @pytest.fixture
-def desk(another: Another) -> Desk:
+def owner(another: Another) -> LedgerOwner:
     """An open ledger with shard 1."""
-    made = Desk(another())
+    made = LedgerOwner(another())
     made.write(shards=[shard(1)])
     return made

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.conformance.ledger.desk import NOW_US, Desk
+from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner
 from tests.conformance.ledger.victim import age, before, fatal, ledger_at, prune
 from tests.servers.postgres import PostgresServer
 from wsaios.kernel.ports.failpoints import CLOSING, FAILPOINTS, OPENING, PRUNING
@@ -67,16 +67,16 @@ def work(new: Callable[[], str]) -> str:
 
 @pytest.fixture
 def expected(kind: str, new: Callable[[], str]) -> Expected:
-    """What is found after these steps when nobody dies; it is the same every time."""
+    """What is found after these steps without a crash; it is the same every time."""
 
-    def found(*steps: Callable[[Desk], None]) -> tuple[dict[str, Any], Any]:
+    def found(*steps: Callable[[LedgerOwner], None]) -> tuple[dict[str, Any], Any]:
         known = kind, *steps
         if known not in _KNOWN:
             place = new()
             ledger = ledger_at(place)
-            desk = Desk(ledger)
+            owner = LedgerOwner(ledger)
             for step in steps:
-                step(desk)
+                step(owner)
             ledger.close()
             _KNOWN[known] = _after(place)
         return _KNOWN[known]
@@ -95,13 +95,13 @@ def _victim(ledger: str, *act: str, **environment: str) -> subprocess.Popen[str]
     )
 
 
-def _picture(desk: Desk) -> dict[str, Any]:
+def _picture(owner: LedgerOwner) -> dict[str, Any]:
     """Everything that can be asked."""
-    reads = desk.ledger.reads()
-    told = desk.ledger.commit(
+    reads = owner.ledger.reads()
+    told = owner.ledger.commit(
         Commit(
-            desk.epoch,
-            desk.now_us,
+            owner.epoch,
+            owner.now_us,
             questions=[DependentsOf(2, 99), IdempotencyOf((("t", "k"),), NOW_US)],
             fetch=list(range(20)),
         )
@@ -112,9 +112,9 @@ def _picture(desk: Desk) -> dict[str, Any]:
 
 def _after(place: str) -> tuple[dict[str, Any], Any]:
     ledger = ledger_at(place)
-    desk = Desk(ledger)
-    opening = desk.opening
-    found = _picture(desk), (opening.shards, opening.batches, opening.running, opening.releases, opening.facts)
+    owner = LedgerOwner(ledger)
+    opening = owner.opening
+    found = _picture(owner), (opening.shards, opening.batches, opening.running, opening.releases, opening.facts)
     problems = ledger.check()
     ledger.close()
     assert problems == [], "the ledger contradicts itself"

@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
 from msgspec.structs import replace
 
-from tests.conformance.ledger.desk import (
+from tests.conformance.ledger.ledger_owner import (
     NOW_US,
     ClientLedger,
-    Desk,
+    LedgerOwner,
     arguments,
     body,
     kept,
@@ -64,8 +64,8 @@ class LedgerMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.desk = Desk(self.made())
-        self.desk.write(shards=[shard(number) for number in SHARDS])
+        self.owner = LedgerOwner(self.made())
+        self.owner.write(shards=[shard(number) for number in SHARDS])
         self.live: dict[int, Task] = {}
         self.ended: dict[int, tuple[Outcome, bytes]] = {}
         self.data: dict[int, bytes] = {}
@@ -78,13 +78,13 @@ class LedgerMachine(RuleBasedStateMachine):
         raise NotImplementedError
 
     def teardown(self) -> None:
-        self.desk.ledger.close()
+        self.owner.ledger.close()
 
     @rule(numbers=st.sets(IDS, max_size=6), place=st.sampled_from(SHARDS), fields=FIELDS, data=st.binary(max_size=20))
     def accept(self, numbers: set[int], place: int, fields: dict[str, Any], data: bytes) -> None:
         new = sorted(numbers - set(self.data))
         tasks = [_task(number, place, 1, fields) for number in new]
-        self.desk.write(accepted=tasks, payloads=[arguments(number, data, 2) for number in new])
+        self.owner.write(accepted=tasks, payloads=[arguments(number, data, 2) for number in new])
         self.live.update((row.id, stored(row)) for row in tasks)
         self.data.update(dict.fromkeys(new, data))
 
@@ -102,7 +102,7 @@ class LedgerMachine(RuleBasedStateMachine):
         states = [pick.draw(st.sampled_from(sorted(ENDED))) for _ in over]
         gone = [outcome(self.live[number], state) for number, state in zip(over, states, strict=True)]
         results = {number: pick.draw(st.binary(max_size=9)) for number in over if pick.draw(st.booleans())}
-        self.desk.write(updated=updated, ended=gone, results=[Payload(key, 0, data) for key, data in results.items()])
+        self.owner.write(updated=updated, ended=gone, results=[Payload(key, 0, data) for key, data in results.items()])
         self.live.update((row.id, stored(row)) for row in updated)
         for end in gone:
             data = results.get(end.id, b"")
@@ -114,7 +114,7 @@ class LedgerMachine(RuleBasedStateMachine):
     @rule(pick=st.data(), place=st.sampled_from(SHARDS), data=st.binary(max_size=9))
     def pass_on(self, pick: st.DataObject, place: int, data: bytes) -> None:
         chosen = pick.draw(st.lists(st.sampled_from(sorted(self.live)), unique=True))
-        self.desk.write(
+        self.owner.write(
             passed=[
                 StageAdvance(number, self.live[number].fence, self.live[number].shard, place, 2, data)
                 for number in chosen
@@ -133,7 +133,7 @@ class LedgerMachine(RuleBasedStateMachine):
         wrong.stored_fence = one.fence + pick.draw(st.sampled_from([-1, 1]))
         family = pick.draw(st.sampled_from(["updated", "ended", "accepted", "replayed"]))
         with pytest.raises(LedgerBroken):
-            self.desk.write(
+            self.owner.write(
                 **{family: [outcome(wrong) if family == "ended" else wrong]},
                 facts=[("state", key, value) for key, value in facts],
                 releases=[1],
@@ -144,39 +144,39 @@ class LedgerMachine(RuleBasedStateMachine):
     def replay(self, pick: st.DataObject, fields: dict[str, Any]) -> None:
         old, _ = self.ended.pop(pick.draw(st.sampled_from(sorted(self.ended))))
         row = _task(old.id, old.shard, old.fence + 1, fields)
-        self.desk.write(replayed=[row])
+        self.owner.write(replayed=[row])
         self.live[row.id] = stored(row)
 
     @precondition(lambda self: self.live)
     @rule(pick=st.data(), data=st.binary(max_size=9))
     def save(self, pick: st.DataObject, data: bytes) -> None:
         number = pick.draw(st.sampled_from(sorted(self.live)))
-        self.desk.write(saved=[Payload(number, 1, data)])
+        self.owner.write(saved=[Payload(number, 1, data)])
         self.saved[number] = data
 
     @rule(add=st.sets(st.tuples(IDS, IDS)), drop=st.sets(st.tuples(IDS, IDS)))
     def link(self, add: set[tuple[int, int]], drop: set[tuple[int, int]]) -> None:
         made = {(parent, child) for parent, child in add if parent != child}
-        self.desk.write(links=sorted(made), links_done=sorted(drop))
+        self.owner.write(links=sorted(made), links_done=sorted(drop))
         self.links = (self.links | made) - drop
 
     @rule(facts=st.lists(st.tuples(st.sampled_from("abc"), st.none() | st.integers() | st.text(max_size=3))))
     def say(self, facts: list[tuple[str, Any]]) -> None:
         facts = [(key, value) for key, value in facts if not isinstance(value, int) or abs(value) < 1 << 63]
-        self.desk.write(facts=[("state", key, value) for key, value in facts])
+        self.owner.write(facts=[("state", key, value) for key, value in facts])
         for key, value in facts:
             self.facts["state", key] = value
         self.facts = {place: value for place, value in self.facts.items() if value is not None}
 
     @rule(key=st.sampled_from("xyz"), number=IDS, window_us=st.integers(1, 20))
     def claim(self, key: str, number: int, window_us: int) -> None:
-        row = IdempotencyRow("t", key, number, "d", self.desk.now_us + window_us)
+        row = IdempotencyRow("t", key, number, "d", self.owner.now_us + window_us)
         old = self.keys.get(key)
-        if old is not None and old.until_us > self.desk.now_us + 1 and old.task != number:
+        if old is not None and old.until_us > self.owner.now_us + 1 and old.task != number:
             with pytest.raises(LedgerBroken):
-                self.desk.write(keys=[row])
+                self.owner.write(keys=[row])
         else:
-            self.desk.write(keys=[row])
+            self.owner.write(keys=[row])
             self.keys[key] = row
 
     @rule(ranges=st.lists(st.tuples(IDS, IDS), max_size=3), rows=st.integers(1, 40))
@@ -184,7 +184,7 @@ class LedgerMachine(RuleBasedStateMachine):
         within = {number for number in self.live if any(first <= number <= last for first, last in ranges)}
         purged = 0
         while within and purged < len(within):
-            purged += (told := self.desk.write(purged=ranges, purge_rows=rows).purged_rows)
+            purged += (told := self.owner.write(purged=ranges, purge_rows=rows).purged_rows)
             assert 0 < told <= rows
         for number in within:
             del self.live[number], self.data[number]
@@ -193,25 +193,25 @@ class LedgerMachine(RuleBasedStateMachine):
 
     @rule(rows=st.integers(1, 40), before_us=st.integers(0, 10))
     def prune_everything_before(self, rows: int, before_us: int) -> None:
-        while self.desk.ledger.prune(NOW_US + before_us, rows):
+        while self.owner.ledger.prune(NOW_US + before_us, rows):
             pass
         if before_us > 5:
             gone = set(self.ended)
             self.ended.clear()
             self.data = {number: data for number, data in self.data.items() if number not in gone}
             self.links = {(parent, child) for parent, child in self.links if not gone & {parent, child}}
-        self.keys = {key: row for key, row in self.keys.items() if row.until_us > self.desk.now_us}
+        self.keys = {key: row for key, row in self.keys.items() if row.until_us > self.owner.now_us}
 
     @rule()
     def begin_again(self) -> None:
-        opening = self.desk.reopen()
+        opening = self.owner.reopen()
         assert opening.running == [self.live[number] for number in sorted(self.live) if self.live[number].state == 3]
         assert opening.ready_shards == sorted({row.shard for row in self.live.values() if row.state == State.READY})
         used = {row.shard for row in self.live.values()} | {row.shard for row, _ in self.ended.values()}
         needed = {row.shard for row in self.live.values() if row.state in {State.READY, State.RUNNING}}
         assert [row.id for row in opening.shards] == sorted(needed)
         assert opening.shard_high == max(used, default=0)
-        self.desk.write(shards=[shard(number) for number in SHARDS if number not in used])
+        self.owner.write(shards=[shard(number) for number in SHARDS if number not in used])
 
     @rule(
         place=st.sampled_from(SHARDS),
@@ -232,36 +232,36 @@ class LedgerMachine(RuleBasedStateMachine):
             (DueAfter(at_us, number, limit), [row for row in due if row > (at_us, number)]),
             (ExpiringAfter(at_us, number, limit), [row for row in expiring if row > (at_us, number)]),
         ):
-            assert self.desk.ask(question).tasks == [self.live[found] for _, found in expected[:limit]]
+            assert self.owner.ask(question).tasks == [self.live[found] for _, found in expected[:limit]]
 
     @invariant()
     def every_task_is_as_it_should_be(self) -> None:
-        assert self.desk.ask(EVERYTHING).tasks == [self.live[number] for number in sorted(self.live)]
+        assert self.owner.ask(EVERYTHING).tasks == [self.live[number] for number in sorted(self.live)]
         everything = EndedAfter(0, 1 << 62, tuple(ENDED), 999)
-        assert self.desk.ask(everything).outcomes == [self.ended[number][0] for number in sorted(self.ended)]
-        reads = self.desk.ledger.reads()
+        assert self.owner.ask(everything).outcomes == [self.ended[number][0] for number in sorted(self.ended)]
+        reads = self.owner.ledger.reads()
         assert reads.outcomes(0, 1 << 62, 999) == [self.ended[number] for number in sorted(self.ended)]
         assert reads.totals().live == _counts(self.live.values())
         assert reads.totals().ended == _counts(row for row, _ in self.ended.values())
 
     @invariant()
     def everything_else_is_as_it_should_be(self) -> None:
-        desk = self.desk
+        owner = self.owner
         for parent in {parent for parent, _ in self.links} | {1}:
-            assert desk.ask(DependentsOf(parent, 99)).links == sorted(link for link in self.links if link[0] == parent)
-        asked = IdempotencyOf(tuple(("t", key) for key in "xyz"), desk.now_us)
+            assert owner.ask(DependentsOf(parent, 99)).links == sorted(link for link in self.links if link[0] == parent)
+        asked = IdempotencyOf(tuple(("t", key) for key in "xyz"), owner.now_us)
         rows = [self.keys[key] for key in "xyz" if key in self.keys]
-        assert desk.ask(asked).keys == [row for row in rows if row.until_us > desk.now_us]
+        assert owner.ask(asked).keys == [row for row in rows if row.until_us > owner.now_us]
         numbers = sorted(set(self.data) | set(self.saved) | {1})
-        told = desk.write(fetch=numbers)
+        told = owner.write(fetch=numbers)
         assert {number: row.data for number, row in told.payloads.items()} == self.data
         assert {number: row.data for number, row in told.saved.items()} == self.saved
-        assert desk.ask(ById(tuple(numbers))).tasks == [self.live[number] for number in sorted(self.live)]
+        assert owner.ask(ById(tuple(numbers))).tasks == [self.live[number] for number in sorted(self.live)]
 
     @invariant()
     def the_ledger_does_not_contradict_itself(self) -> None:
-        if isinstance(self.desk.ledger, SqliteLedger | PostgresLedger):
-            said = [line for line in self.desk.ledger.check() if "dependencies point" not in line]
+        if isinstance(self.owner.ledger, SqliteLedger | PostgresLedger):
+            said = [line for line in self.owner.ledger.check() if "dependencies point" not in line]
             assert said == []
 
 

@@ -2,7 +2,17 @@
 
 import pytest
 
-from tests.conformance.ledger.desk import NOW_US, Another, Desk, arguments, batch, outcome, shard, stored, task
+from tests.conformance.ledger.ledger_owner import (
+    NOW_US,
+    Another,
+    LedgerOwner,
+    arguments,
+    batch,
+    outcome,
+    shard,
+    stored,
+    task,
+)
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ids import SLOTS
 from wsaios.kernel.ports.ledger import Commit
@@ -54,10 +64,10 @@ def test_every_reopening_has_an_epoch_and_a_slot_of_its_own(another: Another, op
 
 def test_a_client_makes_its_ids_in_slot_0(lasting: Another) -> None:
     client = lasting()
-    desk = Desk(client, client.open_as_client(NOW_US, "a client"))
-    assert desk.opening.slot == 0
-    desk.add(task(5), shards=[shard(1)])
-    assert desk.reopen().slot == 0
+    owner = LedgerOwner(client, client.open_as_client(NOW_US, "a client"))
+    assert owner.opening.slot == 0
+    owner.add(task(5), shards=[shard(1)])
+    assert owner.reopen().slot == 0
     client.close()
     opening = lasting().open(NOW_US, "owner")
     assert (opening.ready_shards, opening.id_high, opening.epoch) == ([1], 5, 3)
@@ -76,11 +86,11 @@ def test_a_ledger_that_is_not_open_does_nothing(another: Another) -> None:
 
 
 def test_the_next_owner_gets_the_state_that_it_must_recover(lasting: Another) -> None:
-    desk = Desk(lasting())
+    owner = LedgerOwner(lasting())
     shards = [shard(1), shard(2, lane="gpu", batch=50), shard(3, concurrency_key="k"), shard(4, batch=60), shard(5)]
-    desk.write(shards=shards)
+    owner.write(shards=shards)
     running = task(30, State.RUNNING, fence=4)
-    desk.add(task(10), task(11, State.PENDING, shard=3), task(12, shard=2), task(13, shard=2), running)
+    owner.add(task(10), task(11, State.PENDING, shard=3), task(12, shard=2), task(13, shard=2), running)
     batches = [
         batch(50, state=0, rows=2),
         batch(51, rows=2, ended={6: 1, 7: 1}),
@@ -89,8 +99,8 @@ def test_the_next_owner_gets_the_state_that_it_must_recover(lasting: Another) ->
         batch(54, state=2),
         batch(60, state=0),
     ]
-    desk.write(batches=batches, releases=[77], facts=[("state", "a.b", {"x": [1]})])
-    desk.ledger.close()
+    owner.write(batches=batches, releases=[77], facts=[("state", "a.b", {"x": [1]})])
+    owner.ledger.close()
     opening = lasting().open(NOW_US - 5, "next")
     assert opening.shards == [shards[0], shards[1], shards[3]]
     assert opening.shard_high == 4
@@ -100,22 +110,22 @@ def test_the_next_owner_gets_the_state_that_it_must_recover(lasting: Another) ->
     assert opening.releases == [77]
     assert opening.facts == [("state", "a.b", {"x": [1]})]
     assert opening.id_high == 60
-    assert opening.clock_us == desk.now_us
+    assert opening.clock_us == owner.now_us
 
 
-def test_high_water_marks_never_fall(desk: Desk) -> None:
-    desk.ledger.commit(Commit(desk.epoch, NOW_US + 900, id_high=500, releases=[1]))
-    desk.ledger.commit(Commit(desk.epoch, NOW_US + 100, id_high=400, releases=[2]))
-    opening = desk.reopen()
+def test_high_water_marks_never_fall(owner: LedgerOwner) -> None:
+    owner.ledger.commit(Commit(owner.epoch, NOW_US + 900, id_high=500, releases=[1]))
+    owner.ledger.commit(Commit(owner.epoch, NOW_US + 100, id_high=400, releases=[2]))
+    opening = owner.reopen()
     assert (opening.id_high, opening.clock_us) == (500, NOW_US + 900)
 
 
 def test_everything_is_there_for_the_next_owner(lasting: Another) -> None:
-    desk = Desk(lasting())
-    desk.write(shards=[shard(1)])
-    one, two = desk.add(task(1), task(2))
-    desk.end(outcome(one))
-    desk.ledger.close()
+    owner = LedgerOwner(lasting())
+    owner.write(shards=[shard(1)])
+    one, two = owner.add(task(1), task(2))
+    owner.end(outcome(one))
+    owner.ledger.close()
     ledger = lasting()
     ledger.open(NOW_US, "next")
     view = ledger.reads().task_view(2)

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from tests.conformance.ledger.desk import NOW_US, Another, Desk, ids, outcome, task
+from tests.conformance.ledger.ledger_owner import NOW_US, Another, LedgerOwner, ids, outcome, task
 from wsaios.kernel.errors import NotRunning, WsaiosError
 from wsaios.kernel.ports.ledger import (
     ById,
@@ -42,32 +42,32 @@ def all_steps(of: int) -> StepsOf:
     return StepsOf(of, -1, -1, 99)
 
 
-def test_a_run_comes_back_as_it_was_written(desk: Desk) -> None:
+def test_a_run_comes_back_as_it_was_written(owner: LedgerOwner) -> None:
     first = run(5)
-    desk.write(definitions=[DEFINITION], runs=[first])
-    assert desk.ask(RunsById((5, 6))).runs == [first]
-    assert desk.ask(DefinitionOf(VERSION)).definitions == [DEFINITION]
-    assert desk.ask(DefinitionOf("b" * 64)).definitions == []
+    owner.write(definitions=[DEFINITION], runs=[first])
+    assert owner.ask(RunsById((5, 6))).runs == [first]
+    assert owner.ask(DefinitionOf(VERSION)).definitions == [DEFINITION]
+    assert owner.ask(DefinitionOf("b" * 64)).definitions == []
     ended = run(5, RunState.FAILED, tries=2, output='[1,"\\u0000"]', failure=FAILURE)
     # The content of a version never changes.
-    desk.write(definitions=[replace(DEFINITION, name="other")], runs=[first, ended])
-    assert desk.ask(RunsById((5,))).runs == [ended]
-    assert desk.ask(DefinitionOf(VERSION)).definitions == [DEFINITION]
+    owner.write(definitions=[replace(DEFINITION, name="other")], runs=[first, ended])
+    assert owner.ask(RunsById((5,))).runs == [ended]
+    assert owner.ask(DefinitionOf(VERSION)).definitions == [DEFINITION]
 
 
-def test_runs_are_listed_latest_first_and_by_state(desk: Desk) -> None:
+def test_runs_are_listed_latest_first_and_by_state(owner: LedgerOwner) -> None:
     rows = [run(1), run(2, RunState.SUCCEEDED), run(3, RunState.PAUSED), run(4, RunState.CANCELLED)]
-    desk.write(runs=rows)
-    assert [row.id for row in desk.ask(RunsBefore(1 << 62, (), 3)).runs] == [4, 3, 2]
-    assert [row.id for row in desk.ask(RunsBefore(4, (), 9)).runs] == [3, 2, 1]
-    assert [row.id for row in desk.ask(RunsBefore(1 << 62, (RunState.RUNNING, RunState.CANCELLED), 9)).runs] == [4, 1]
-    reads = desk.ledger.reads()
+    owner.write(runs=rows)
+    assert [row.id for row in owner.ask(RunsBefore(1 << 62, (), 3)).runs] == [4, 3, 2]
+    assert [row.id for row in owner.ask(RunsBefore(4, (), 9)).runs] == [3, 2, 1]
+    assert [row.id for row in owner.ask(RunsBefore(1 << 62, (RunState.RUNNING, RunState.CANCELLED), 9)).runs] == [4, 1]
+    reads = owner.ledger.reads()
     assert [row.id for row in reads.asked(RunsBefore(3, (), 9)).runs] == [2, 1]
     assert reads.totals().runs == {RunState.RUNNING: 1, RunState.PAUSED: 1}
 
 
-def test_a_step_shows_the_outcome_of_its_task_without_storing_it(desk: Desk) -> None:
-    one, two, three = desk.add(task(11), task(12), task(13))
+def test_a_step_shows_the_outcome_of_its_task_without_storing_it(owner: LedgerOwner) -> None:
+    one, two, three = owner.add(task(11), task(12), task(13))
     rows = [
         step(5, 0, at=11),
         step(5, 1, state=StepState.LIST, data='{"items":[1,2]}'),
@@ -76,39 +76,39 @@ def test_a_step_shows_the_outcome_of_its_task_without_storing_it(desk: Desk) -> 
         step(5, 2, state=StepState.SKIPPED),
         step(5, 3, state=StepState.FAILED, failure=FAILURE),
     ]
-    desk.write(runs=[run(5)], steps=rows)
-    assert desk.ask(all_steps(5)).steps == rows
-    desk.end(outcome(one), outcome(two, State.FAILED), results=[Payload(11, 0, b'"done"')])
-    told = desk.ask(all_steps(5)).steps
+    owner.write(runs=[run(5)], steps=rows)
+    assert owner.ask(all_steps(5)).steps == rows
+    owner.end(outcome(one), outcome(two, State.FAILED), results=[Payload(11, 0, b'"done"')])
+    told = owner.ask(all_steps(5)).steps
     assert [(row.ended, row.size) for row in told] == [(6, 6), (0, 0), (7, 0), (0, 0), (0, 0), (0, 0)]
-    assert desk.ask(StepsOf(5, 1, 0, 2)).steps == [rows[3], rows[4]]
-    assert desk.ask(ResultsOf((11, 12, 13, 14))).results == [Payload(11, 0, b'"done"')]
-    assert desk.ask(all_steps(6)).steps == []
+    assert owner.ask(StepsOf(5, 1, 0, 2)).steps == [rows[3], rows[4]]
+    assert owner.ask(ResultsOf((11, 12, 13, 14))).results == [Payload(11, 0, b'"done"')]
+    assert owner.ask(all_steps(6)).steps == []
     assert three.id == rows[3].task
 
 
-def test_a_row_of_a_step_is_replaced_and_removed_by_its_key(desk: Desk) -> None:
-    desk.add(task(11), task(12))
-    desk.write(runs=[run(5)], steps=[step(5, 0, at=11), step(5, 1, state=StepState.WAITING), step(5, 2, at=12)])
+def test_a_row_of_a_step_is_replaced_and_removed_by_its_key(owner: LedgerOwner) -> None:
+    owner.add(task(11), task(12))
+    owner.write(runs=[run(5)], steps=[step(5, 0, at=11), step(5, 1, state=StepState.WAITING), step(5, 2, at=12)])
     told = step(5, 1, state=StepState.SUCCEEDED, data="null")
     again = step(5, 0, state=StepState.SKIPPED)
-    desk.write(steps_gone=[(5, 0, WHOLE), (5, 2, WHOLE)], steps=[step(5, 1, state=StepState.WAITING), told, again])
-    assert desk.ask(all_steps(5)).steps == [again, told]
+    owner.write(steps_gone=[(5, 0, WHOLE), (5, 2, WHOLE)], steps=[step(5, 1, state=StepState.WAITING), told, again])
+    assert owner.ask(all_steps(5)).steps == [again, told]
 
 
-def test_a_rule_that_is_broken_leaves_nothing(desk: Desk) -> None:
+def test_a_rule_that_is_broken_leaves_nothing(owner: LedgerOwner) -> None:
     with pytest.raises(WsaiosError):
-        desk.write(definitions=[DEFINITION], runs=[run(5, RunState.SUCCEEDED, ended_us=0)])
-    desk.reopen()
+        owner.write(definitions=[DEFINITION], runs=[run(5, RunState.SUCCEEDED, ended_us=0)])
+    owner.reopen()
     with pytest.raises(WsaiosError):
-        desk.write(definitions=[DEFINITION], runs=[run(5)], steps=[step(5, 0, at=0)])
-    opening = desk.reopen()
+        owner.write(definitions=[DEFINITION], runs=[run(5)], steps=[step(5, 0, at=0)])
+    opening = owner.reopen()
     assert opening.runs == []
-    assert desk.ask(DefinitionOf(VERSION)).definitions == []
+    assert owner.ask(DefinitionOf(VERSION)).definitions == []
 
 
 def test_a_new_owner_gets_the_unfinished_runs(lasting: Another) -> None:
-    first = Desk(lasting())
+    first = LedgerOwner(lasting())
     rows = [run(1), run(2, RunState.SUCCEEDED), run(3, RunState.PAUSED), run(4, RunState.CANCELLING)]
     first.write(definitions=[DEFINITION], runs=rows)
     first.ledger.close()
@@ -116,59 +116,59 @@ def test_a_new_owner_gets_the_unfinished_runs(lasting: Another) -> None:
     assert opening.runs == [rows[0], rows[2], rows[3]]
 
 
-def test_what_a_step_names_is_kept_as_long_as_its_run(desk: Desk) -> None:
-    named, alone = desk.add(task(11), task(12))
-    desk.write(definitions=[DEFINITION], runs=[run(5)], steps=[step(5, 0, at=11)])
-    desk.end(outcome(named), outcome(alone))
+def test_what_a_step_names_is_kept_as_long_as_its_run(owner: LedgerOwner) -> None:
+    named, alone = owner.add(task(11), task(12))
+    owner.write(definitions=[DEFINITION], runs=[run(5)], steps=[step(5, 0, at=11)])
+    owner.end(outcome(named), outcome(alone))
     late = NOW_US + 1_000_000
-    desk.ledger.prune(late, 100)
-    assert [row.id for row in desk.ask(ById((11, 12))).outcomes] == [11]
-    desk.write(runs=[run(5, RunState.SUCCEEDED, ended_us=late)])
-    assert desk.ledger.prune(late, 100) == 0
-    while desk.ledger.prune(late + 1, 100):
+    owner.ledger.prune(late, 100)
+    assert [row.id for row in owner.ask(ById((11, 12))).outcomes] == [11]
+    owner.write(runs=[run(5, RunState.SUCCEEDED, ended_us=late)])
+    assert owner.ledger.prune(late, 100) == 0
+    while owner.ledger.prune(late + 1, 100):
         pass
-    assert desk.ask(RunsById((5,))).runs == []
-    assert desk.ask(all_steps(5)).steps == []
-    assert ids(desk.ask(ById((11,))).tasks) == []
-    assert desk.ask(ById((11,))).outcomes == []
-    assert desk.ask(DefinitionOf(VERSION)).definitions == []
+    assert owner.ask(RunsById((5,))).runs == []
+    assert owner.ask(all_steps(5)).steps == []
+    assert ids(owner.ask(ById((11,))).tasks) == []
+    assert owner.ask(ById((11,))).outcomes == []
+    assert owner.ask(DefinitionOf(VERSION)).definitions == []
 
 
-def test_a_definition_stays_while_a_run_needs_it_or_its_workflow_is_published(desk: Desk) -> None:
+def test_a_definition_stays_while_a_run_needs_it_or_its_workflow_is_published(owner: LedgerOwner) -> None:
     other = replace(DEFINITION, version="b" * 64, name="published")
     rows = [run(5, RunState.FAILED), run(6), run(7, RunState.SUCCEEDED, version=other.version, name="published")]
-    desk.write(definitions=[DEFINITION, other], runs=rows, facts=[("workflow", "published", {"versions": []})])
-    while desk.ledger.prune(NOW_US + 1_000_000, 100):
+    owner.write(definitions=[DEFINITION, other], runs=rows, facts=[("workflow", "published", {"versions": []})])
+    while owner.ledger.prune(NOW_US + 1_000_000, 100):
         pass
-    assert [row.id for row in desk.ask(RunsBefore(99, (), 9)).runs] == [6]
-    assert desk.ask(DefinitionOf(VERSION)).definitions == [DEFINITION]
-    assert desk.ask(DefinitionOf(other.version)).definitions == [other]
+    assert [row.id for row in owner.ask(RunsBefore(99, (), 9)).runs] == [6]
+    assert owner.ask(DefinitionOf(VERSION)).definitions == [DEFINITION]
+    assert owner.ask(DefinitionOf(other.version)).definitions == [other]
 
 
-def test_a_large_run_goes_in_pieces_and_is_gone_for_everyone_from_the_first(desk: Desk) -> None:
-    desk.write(runs=[run(5, RunState.FAILED)], steps=[step(5, n, state=StepState.SKIPPED) for n in range(10)])
-    desk.ledger.prune(NOW_US + 1_000_000, 4)
-    assert desk.ask(RunsById((5,))).runs == []
-    while desk.ledger.prune(NOW_US + 1_000_000, 4):
+def test_a_large_run_goes_in_pieces_and_is_gone_for_everyone_from_the_first(owner: LedgerOwner) -> None:
+    owner.write(runs=[run(5, RunState.FAILED)], steps=[step(5, n, state=StepState.SKIPPED) for n in range(10)])
+    owner.ledger.prune(NOW_US + 1_000_000, 4)
+    assert owner.ask(RunsById((5,))).runs == []
+    while owner.ledger.prune(NOW_US + 1_000_000, 4):
         pass
-    assert desk.ask(all_steps(5)).steps == []
+    assert owner.ask(all_steps(5)).steps == []
 
 
 def test_contradictions_are_counted(another: Another) -> None:
     ledger = another()
     if not hasattr(ledger, "check"):
         pytest.skip("this ledger has no check of its own")
-    desk = Desk(ledger)
-    desk.write(definitions=[DEFINITION], runs=[run(1)], steps=[step(1, 0, at=77), step(9, 0, state=StepState.SKIPPED)])
-    desk.write(runs=[run(1, RunState.FAILED, version="c" * 64)])
+    owner = LedgerOwner(ledger)
+    owner.write(definitions=[DEFINITION], runs=[run(1)], steps=[step(1, 0, at=77), step(9, 0, state=StepState.SKIPPED)])
+    owner.write(runs=[run(1, RunState.FAILED, version="c" * 64)])
     found = ledger.check()
     assert "2 steps belong to a run or a task that does not exist" in found
     assert any("runs have no definition" in line for line in found)
 
 
-def test_readers_can_answer_queries(desk: Desk) -> None:
-    desk.write(definitions=[DEFINITION], runs=[run(5)], steps=[step(5, 0, state=StepState.SKIPPED)])
-    reads = desk.ledger.reads()
+def test_readers_can_answer_queries(owner: LedgerOwner) -> None:
+    owner.write(definitions=[DEFINITION], runs=[run(5)], steps=[step(5, 0, state=StepState.SKIPPED)])
+    reads = owner.ledger.reads()
     assert reads.asked(RunsById((5,))).runs == [run(5)]
     assert reads.asked(all_steps(5)).steps == [step(5, 0, state=StepState.SKIPPED)]
     reads.close()  # type: ignore[attr-defined]  # every reader has it
@@ -176,10 +176,10 @@ def test_readers_can_answer_queries(desk: Desk) -> None:
         reads.asked(RunsById((5,)))
 
 
-def test_a_fact_is_read_with_its_current_value(desk: Desk) -> None:
-    desk.write(facts=[("workflow", "é\x00", {"a": [1, "\x00"]}), ("workflow", "gone", 1), ("state", "gone", 2)])
-    desk.write(facts=[("workflow", "gone", None)])
-    assert desk.ask(FactOf("workflow", "é\x00")).facts == [{"a": [1, "\x00"]}]
-    assert desk.ask(FactOf("workflow", "gone")).facts == []
-    assert desk.ask(FactOf("state", "gone")).facts == [2]
-    assert desk.ask(FactsOf("workflow")).facts == [{"a": [1, "\x00"]}]
+def test_a_fact_is_read_with_its_current_value(owner: LedgerOwner) -> None:
+    owner.write(facts=[("workflow", "é\x00", {"a": [1, "\x00"]}), ("workflow", "gone", 1), ("state", "gone", 2)])
+    owner.write(facts=[("workflow", "gone", None)])
+    assert owner.ask(FactOf("workflow", "é\x00")).facts == [{"a": [1, "\x00"]}]
+    assert owner.ask(FactOf("workflow", "gone")).facts == []
+    assert owner.ask(FactOf("state", "gone")).facts == [2]
+    assert owner.ask(FactsOf("workflow")).facts == [{"a": [1, "\x00"]}]

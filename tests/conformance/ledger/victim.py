@@ -8,7 +8,7 @@ import sys
 
 import msgspec
 
-from tests.conformance.ledger.desk import NOW_US, Desk, arguments, batch, outcome, shard, task
+from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, arguments, batch, outcome, shard, task
 from wsaios.kernel.intake import IntakeKind, IntakeTask
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import IdempotencyRow, Payload, StageAdvance
@@ -24,14 +24,14 @@ from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
 
 
-def before(desk: Desk) -> None:
+def before(owner: LedgerOwner) -> None:
     """What is there for sure."""
-    desk.write(shards=[shard(1)], batches=[batch(50, rows=9)])
-    tasks = desk.add(*(task(number) for number in range(1, 6)))
-    desk.end(outcome(tasks[0], State.FAILED), links=[(2, 3)], releases=[1], facts=[("state", "a", "old")])
-    if isinstance(desk.ledger, PostgresLedger):
+    owner.write(shards=[shard(1)], batches=[batch(50, rows=9)])
+    tasks = owner.add(*(task(number) for number in range(1, 6)))
+    owner.end(outcome(tasks[0], State.FAILED), links=[(2, 3)], releases=[1], facts=[("state", "a", "old")])
+    if isinstance(owner.ledger, PostgresLedger):
         bridge = Bridge()
-        bridge.run(_leave(desk.ledger.url))
+        bridge.run(_leave(owner.ledger.url))
         bridge.close()
 
 
@@ -45,10 +45,10 @@ async def _leave(url: str) -> None:
     await link.close()
 
 
-def fatal(desk: Desk) -> None:
+def fatal(owner: LedgerOwner) -> None:
     """One commit with every family in it."""
     changed = task(2, State.RUNNING, fence=2, stored_fence=1)
-    desk.write(
+    owner.write(
         shards=[shard(2)],
         batches=[batch(51)],
         replayed=[task(1, fence=2)],
@@ -76,16 +76,16 @@ def fatal(desk: Desk) -> None:
     )
 
 
-def prune(desk: Desk) -> None:
+def prune(owner: LedgerOwner) -> None:
     """Everything that `fatal` left to go: outcomes, a key whose time is over, an old value of a fact."""
-    age(desk)
-    desk.ledger.prune(desk.now_us, 1000)
+    age(owner)
+    owner.ledger.prune(owner.now_us, 1000)
 
 
-def age(desk: Desk) -> None:
+def age(owner: LedgerOwner) -> None:
     """Let all times be over."""
-    desk.now_us += NOW_US * 2
-    desk.write(shards=[shard(9)])
+    owner.now_us += NOW_US * 2
+    owner.write(shards=[shard(9)])
 
 
 def ledger_at(place: str, failpoint: Failpoint = nothing) -> SqliteLedger | PostgresLedger:
@@ -100,19 +100,19 @@ def main() -> None:
     act = sys.argv[2] if len(sys.argv) > 2 else "commit"
     if act == "open":
         say("armed")
-        Desk(ledger)
+        LedgerOwner(ledger)
         return
-    desk = Desk(ledger)
-    before(desk)
+    owner = LedgerOwner(ledger)
+    before(owner)
     if act == "commit":
         say("armed")
-        fatal(desk)
+        fatal(owner)
         sys.stdin.read()
         return
-    fatal(desk)
+    fatal(owner)
     say("armed")
     if act == "prune":
-        prune(desk)
+        prune(owner)
     ledger.close()
 
 

@@ -91,7 +91,7 @@ def fake(name: str, end: str) -> System:
 
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Return an empty folder; the systems' environment is this one, with a client of its own, and patience is short."""
+    """Return an empty folder; the systems' environment is this one, with a client of its own, and short timeouts."""
     programs = tmp_path / "environment" / "bin"
     programs.mkdir(parents=True)
     client = tmp_path / "client.py"

@@ -14,7 +14,7 @@ from standardwebhooks import Webhook, WebhookVerificationError
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"  # noqa: S105  # of these tests alone
 
 
-class Told(NamedTuple):
+class Delivery(NamedTuple):
     """One call whose signature was right."""
 
     id: str
@@ -36,22 +36,22 @@ class Receiver(http.server.ThreadingHTTPServer):
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Answer)
         self.answers: deque[tuple[int, dict[str, str]]] = deque()
-        self.before: Callable[[Told], object] = lambda _: None
-        self._told: SimpleQueue[Told | WebhookVerificationError] = SimpleQueue()
+        self.before: Callable[[Delivery], object] = lambda _: None
+        self._told: SimpleQueue[Delivery | WebhookVerificationError] = SimpleQueue()
 
     @property
     def url(self) -> str:
-        """An address with what nobody else should see."""
+        """An address that contains secrets."""
         return f"http://127.0.0.1:{self.server_port}/ended?token=private"
 
-    def next(self) -> Told:
+    def next(self) -> Delivery:
         """The next call, waiting for it."""
         told = self._told.get(timeout=30)
         if isinstance(told, WebhookVerificationError):
             raise told
         return told
 
-    async def heard(self) -> Told:
+    async def heard(self) -> Delivery:
         """The same, while the loop goes on."""
         return await asyncio.to_thread(self.next)
 
@@ -59,16 +59,18 @@ class Receiver(http.server.ThreadingHTTPServer):
         """Whether there is no call that was not looked at."""
         return self._told.empty()
 
-    def hear(self, headers: dict[str, str], body: str) -> Told | None:
+    def hear(self, headers: dict[str, str], body: str) -> Delivery | None:
         """A call, if it is signed."""
         try:
             Webhook(SECRET).verify(body, headers)
         except WebhookVerificationError as error:
             self._told.put(error)
             return None
-        return Told(headers["webhook-id"], headers["webhook-signature"], headers["webhook-timestamp"], json.loads(body))
+        return Delivery(
+            headers["webhook-id"], headers["webhook-signature"], headers["webhook-timestamp"], json.loads(body)
+        )
 
-    def answered(self, told: Told) -> None:
+    def answered(self, told: Delivery) -> None:
         """It has its answer."""
         self._told.put(told)
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.integration.callbacks.conftest import Site
-from tests.integration.callbacks.receiver import SECRET, Receiver, Told
+from tests.integration.callbacks.receiver import SECRET, Delivery, Receiver
 from wsaios import AsyncClient, Scheduler, Workflow
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, TaskFailed
 from wsaios.kernel.task import CALLBACK_HANDLER
@@ -31,7 +31,7 @@ async def calls(scheduler: Scheduler) -> list[Status]:
         return [task for task in await client.tasks() if task.handler == CALLBACK_HANDLER]
 
 
-async def ended(scheduler: Scheduler, told: Told) -> str:
+async def ended(scheduler: Scheduler, told: Delivery) -> str:
     """What became of a call; a failure in its words."""
     try:
         return str(await scheduler.result(told.id, timeout_s=30))

@@ -9,7 +9,7 @@ from pathlib import Path
 import wsaios
 from tests.servers.wsaios_worker import WorkerProcess
 
-PATIENCE_S = 90
+TIMEOUT_S = 90
 
 
 class Cluster(ExitStack):
@@ -49,7 +49,7 @@ class Cluster(ExitStack):
 
 async def until(check):
     """Poll until `check`, which may be a coroutine function, returns something true; return that."""
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while True:
             found = check()
             if found := (await found if inspect.isawaitable(found) else found):

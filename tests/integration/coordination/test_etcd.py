@@ -18,7 +18,7 @@ from wsaios.sdk.cluster.members import Member, leader_of, successor_of
 from wsaios.sdk.cluster.status import cluster_status
 
 DOUBLE = "tests.integration.coordination.jobs:double"
-PATIENCE_S = 90
+TIMEOUT_S = 90
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +40,7 @@ def configure(folder, etcd, lease_s):
 
 
 async def until(config, condition):
-    until_s = time.monotonic() + PATIENCE_S
+    until_s = time.monotonic() + TIMEOUT_S
     while not condition(status := await cluster_status(config)):
         assert time.monotonic() < until_s, status
         await asyncio.sleep(0.1)
@@ -91,7 +91,7 @@ def test_work_continues_when_the_leader_a_member_of_etcd_and_the_quorum_are_lost
             return asyncio.run(until(config, condition))
 
         def connect(address):
-            return stack.enter_context(Client(address, api_key=ADMIN_KEY, retry_s=PATIENCE_S))
+            return stack.enter_context(Client(address, api_key=ADMIN_KEY, retry_s=TIMEOUT_S))
 
         def status():
             return CliRunner().invoke(app, ["cluster", "status", "--config", str(path)])
@@ -120,14 +120,14 @@ def test_work_continues_when_the_leader_a_member_of_etcd_and_the_quorum_are_lost
         etcd.kill(1)
         leader.kill()
         submit()
-        assert [task.result(timeout_s=PATIENCE_S) for task in tasks] == [0, 2, 4, 6, 8, 10]
+        assert [task.result(timeout_s=TIMEOUT_S) for task in tasks] == [0, 2, 4, 6, 8, 10]
         assert len(discovering.tasks()) == len(tasks)
         shown = status()
         assert (shown.exit_code, "etcd has no quorum" in shown.output) == (75, True)
 
         assert etcd.start()
         wait_for(lambda found: roles(found) == {standby.url: "leader"})
-        until_s = time.monotonic() + PATIENCE_S
+        until_s = time.monotonic() + TIMEOUT_S
         while (shown := status()).exit_code and time.monotonic() < until_s:
             time.sleep(0.1)
         assert ["leader", "healthy", standby.url] in [line.split()[1:4] for line in shown.output.splitlines()]

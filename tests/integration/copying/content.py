@@ -7,7 +7,7 @@ from typing import Any, Final
 import apsw
 import msgspec
 
-from tests.conformance.ledger.desk import NOW_US, Desk, batch, body, outcome, shard, task
+from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, batch, body, outcome, shard, task
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.ports.ledger import IdempotencyRow, Payload
@@ -41,21 +41,21 @@ _OF_BATCH: Final = 2
 _LIVE: Final = (State.PENDING, State.READY, State.RUNNING, State.RETRYING, State.PAUSED)
 
 
-def desk_at(url: str) -> Desk:
+def owner_at(url: str) -> LedgerOwner:
     """Own the ledger at an address."""
-    return Desk(ledger_of(url, Settings()))  # type: ignore[arg-type]  # both can also be opened by a client
+    return LedgerOwner(ledger_of(url, Settings()))  # type: ignore[arg-type]  # both can also be opened by a client
 
 
 def fill(url: str, rng: random.Random, tasks: int = 60) -> None:
     """Put rows of every kind there, with the oddest values that each may have."""
-    desk = desk_at(url)
-    desk.write(
+    owner = owner_at(url)
+    owner.write(
         shards=[shard(1), shard(_OF_BATCH, batch=_KEPT), shard(3, concurrency_key=_plain(rng), lane="thread")],
         batches=[batch(_KEPT, state=0, keep=True, key=_text(rng), meta={"é": [1.5, None, _text(rng)]})],
     )
     made = [_task(rng, number) for number in range(FIRST, FIRST + tasks)]
     arguments = [Payload(row.id, rng.randrange(3), rng.randbytes(rng.choice((0, 3, 300, 9000)))) for row in made]
-    desk.write(accepted=made, payloads=arguments)
+    owner.write(accepted=made, payloads=arguments)
     for row in made:
         row.stored_fence = row.fence
     ended = [row for row in made if row.shard != _OF_BATCH and rng.random() < 0.5]
@@ -64,7 +64,7 @@ def fill(url: str, rng: random.Random, tasks: int = 60) -> None:
         each.failure = None if each.state == State.SUCCEEDED else Failure(_plain(rng), _text(rng), _text(rng))
     results = [Payload(row.id, 0, rng.randbytes(rng.randrange(40))) for row in ended if rng.random() < 0.8]
     waiting = [row for row in made if row not in ended]
-    desk.end(
+    owner.end(
         *outcomes,
         results=results,
         releases=[row.id for row in ended[:3]],
@@ -75,16 +75,16 @@ def fill(url: str, rng: random.Random, tasks: int = 60) -> None:
     )
     facts = [(rng.choice(("state", "goals")), _text(rng), rng.choice((None, 1, -0.5, _text(rng)))) for _ in range(20)]
     for place in range(0, len(facts), 5):
-        desk.write(facts=facts[place : place + 5] * 2)
-    desk.write(facts=[("state", "often", value) for value in range(90)])
-    desk.write(facts=[("state", rng.randbytes(3000).hex(), value) for value in range(5)])
-    desk.write(records=[RecordChange(_text(rng), _text(rng), rng.randbytes(n), n * NOW_US) for n in (0, 2, 3)])
-    _runs(desk, rng, waiting)
-    desk.ledger.prune(NOW_US + 5, 1000)
-    desk.ledger.close()
+        owner.write(facts=facts[place : place + 5] * 2)
+    owner.write(facts=[("state", "often", value) for value in range(90)])
+    owner.write(facts=[("state", rng.randbytes(3000).hex(), value) for value in range(5)])
+    owner.write(records=[RecordChange(_text(rng), _text(rng), rng.randbytes(n), n * NOW_US) for n in (0, 2, 3)])
+    _runs(owner, rng, waiting)
+    owner.ledger.prune(NOW_US + 5, 1000)
+    owner.ledger.close()
 
 
-def _runs(desk: Desk, rng: random.Random, waiting: list[Task]) -> None:
+def _runs(owner: LedgerOwner, rng: random.Random, waiting: list[Task]) -> None:
     failure = Failure(_plain(rng), _text(rng), "")
     said = msgspec.json.encode({"é": [1.5, None, _text(rng)]}).decode()
     runs = [
@@ -97,7 +97,7 @@ def _runs(desk: Desk, rng: random.Random, waiting: list[Task]) -> None:
         StepRow(_KEPT + 2, 9, WHOLE, 0, StepState.FAILED, NOW_US, None, failure),
     ]
     stored = [StoredDefinition(letter * 64, _plain(rng), NOW_US, rng.randbytes(50)) for letter in "ab"]
-    desk.write(definitions=stored, runs=runs, steps=steps)
+    owner.write(definitions=stored, runs=runs, steps=steps)
 
 
 def raw(path: Path) -> dict[str, list[tuple[Any, ...]]]:

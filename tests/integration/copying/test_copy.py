@@ -19,9 +19,9 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner
 
 from tests.architecture.modules import ROOT
-from tests.conformance.ledger.desk import shard, task
-from tests.integration.copying.content import FIRST, TABLES, desk_at, fill, raw
-from tests.integration.copying.victim import AT_THE_END, ONCE, REPEATED, Deaf
+from tests.conformance.ledger.ledger_owner import shard, task
+from tests.integration.copying.content import FIRST, TABLES, fill, owner_at, raw
+from tests.integration.copying.victim import AT_THE_END, ONCE, REPEATED, NullListener
 from tests.integration.intake.committing import committed
 from tests.servers.postgres import PostgresServer
 from wsaios import Client, Scheduler
@@ -40,7 +40,7 @@ Fresh = Callable[[str], str]
 
 def copy(source: str, target: str) -> Copied:
     """Copy without telling anybody how it goes."""
-    return copied(source, target, Deaf())
+    return copied(source, target, NullListener())
 
 
 @pytest.fixture
@@ -89,10 +89,10 @@ def test_pages_end_by_rows_and_by_size(fresh: Fresh, monkeypatch: pytest.MonkeyP
 @pytest.mark.slow
 def test_the_next_owner_continues_counting_and_makes_no_id_twice(ends: tuple[str, str]) -> None:
     source, target = ends
-    old = desk_at(source)
+    old = owner_at(source)
     old.ledger.close()
     copy(source, target)
-    new = desk_at(target)
+    new = owner_at(target)
     assert new.epoch > old.epoch
     assert new.opening.id_high == old.opening.id_high >= FIRST
     assert new.opening.clock_us >= old.opening.clock_us
@@ -113,7 +113,7 @@ def test_killed_at_every_place_it_continues_where_it_was(fresh: Fresh, direction
         assert (place, done.returncode, done.stderr) == (place, -signal.SIGKILL, "")
         if place not in ("open.migrating", "copy.owned", "copy.entered", "copy.finished"):
             with pytest.raises(LedgerUnavailable, match="unfinished copy of"):
-                desk_at(target)
+                owner_at(target)
     done_at_last = copy(source, target)
     assert done_at_last.earlier == done_at_last.rows
     fill(fresh_first := fresh("sqlite"), random.Random(2), 120)
@@ -137,13 +137,13 @@ def test_an_unfinished_copy_cannot_be_opened_or_used_as_a_source(ends: tuple[str
     source, target = ends
     _interrupted(source, target, "copy.added", 2)
     with pytest.raises(LedgerUnavailable, match=r"unfinished copy of .*; finish it first: wsaios ledger copy "):
-        desk_at(target)
+        owner_at(target)
     with Client(target) as client, pytest.raises(LedgerUnavailable, match="unfinished copy"):
         client.submit("any", {})
     with pytest.raises(LedgerUnavailable, match="unfinished copy"):
         copy(target, fresh("sqlite"))
     copy(source, target)
-    desk_at(target).ledger.close()
+    owner_at(target).ledger.close()
 
 
 async def test_an_unfinished_copy_accepts_no_submission_from_a_user_transaction(
@@ -172,7 +172,7 @@ def test_the_advice_to_remove_an_unfinished_copy_lists_the_work_left_in_it(
         INSERT INTO intake (kind, first, last, length, batch, ready, at_us, body) VALUES (1, 5, 5, 1, 0, true, 1, '')
     """
     asyncio.run(_done(postgres, target, left))
-    desk_at(source).ledger.close()
+    owner_at(source).ledger.close()
     with pytest.raises(NotPossible, match=r"its intake holds 1 submissions: resubmit them elsewhere"):
         copy(source, target)
 
@@ -216,14 +216,14 @@ def test_a_source_that_changed_during_the_copy_is_detected(ends: tuple[str, str]
     source, target = ends
     _interrupted(source, target, "copy.added", 2)
     other = fresh("sqlite")
-    copy(source, other)  # nobody's work: it changes nothing
+    copy(source, other)  # holds no work, so it changes nothing
     _interrupted(source, target, "copy.added", 2)
-    desk = desk_at(source)
-    desk.ledger.close()
+    owner = owner_at(source)
+    owner.ledger.close()
     with pytest.raises(NotPossible, match=r"has been used since the copy began; .*, and copy again from the start"):
         copy(source, target)
     with pytest.raises(LedgerUnavailable, match="unfinished copy"):
-        desk_at(target)
+        owner_at(target)
 
 
 def test_an_unfinished_copy_of_another_ledger_is_left_alone(ends: tuple[str, str], fresh: Fresh) -> None:
@@ -240,8 +240,8 @@ def test_a_copy_that_is_whole_is_compared_once_more(ends: tuple[str, str]) -> No
     source, target = ends
     first = copy(source, target)
     assert copy(source, target) == Copied(first.tables, first.rows)
-    desk = desk_at(target)
-    desk.ledger.close()
+    owner = owner_at(target)
+    owner.ledger.close()
     with pytest.raises(NotPossible, match=r"not empty \(1 in batch, 3 in shard"):
         copy(source, target)
 
@@ -259,7 +259,7 @@ def test_a_ledger_that_holds_something_is_not_written_to(fresh: Fresh) -> None:
 def test_an_empty_ledger_that_had_an_owner_is_taken(ends: tuple[str, str]) -> None:
     source, target = ends
     for _ in range(3):
-        desk_at(target).ledger.close()
+        owner_at(target).ledger.close()
     copy(source, target)
     assert contradictions(target) == []
 
@@ -267,11 +267,11 @@ def test_an_empty_ledger_that_had_an_owner_is_taken(ends: tuple[str, str]) -> No
 @pytest.mark.parametrize("owned", ["source", "target"])
 def test_a_live_scheduler_is_named_and_nothing_is_copied(ends: tuple[str, str], owned: str) -> None:
     source, target = ends
-    desk = desk_at(source if owned == "source" else target)
+    owner = owner_at(source if owned == "source" else target)
     with pytest.raises(LedgerOwned, match="is owned by 'the suite'"):
         copy(source, target)
-    desk.write(shards=[shard(77)])
-    desk.ledger.close()
+    owner.write(shards=[shard(77)])
+    owner.ledger.close()
     if owned == "source":
         assert not target.endswith(".db") or not Path(target).exists()
 
@@ -284,10 +284,10 @@ def test_a_scheduler_that_starts_during_a_copy_gets_an_error_naming_the_copy(end
         if place == "copy.moved":
             for url in ends:
                 with pytest.raises(LedgerOwned) as caught:
-                    _impatient(url)
+                    _open_with_short_wait(url)
                 said.append(str(caught.value))
 
-    copied(*ends, Deaf(), failpoint)
+    copied(*ends, NullListener(), failpoint)
     assert ["'wsaios ledger copy'" in text for text in said] == [True, True]
 
 
@@ -324,9 +324,9 @@ def test_a_difference_is_found_and_the_copy_stays_unfinished(fresh: Fresh) -> No
             connection.close()
 
     with pytest.raises(LedgerBroken, match=r"rows of payload do not match the 60 in .*0\.db; remove .*1\.db"):
-        copied(source, target, Deaf(), failpoint)
+        copied(source, target, NullListener(), failpoint)
     with pytest.raises(LedgerUnavailable, match="unfinished copy"):
-        desk_at(target)
+        owner_at(target)
 
 
 @pytest.mark.slow
@@ -340,20 +340,20 @@ def test_tasks_still_in_the_intake_are_copied_too(fresh: Fresh) -> None:
                 client.submit("any", {})
 
     with pytest.raises(NotPossible, match=r"1 submissions still in its intake; stop its clients, .* from the start"):
-        copied(source, target, Deaf(), failpoint)
+        copied(source, target, NullListener(), failpoint)
     with pytest.raises(NotPossible, match=r"1 submissions still in its intake; start a scheduler on it"):
         copy(source, fresh("sqlite"))
     with pytest.raises(LedgerUnavailable, match="unfinished copy"):
-        desk_at(target)
+        owner_at(target)
 
 
 def test_the_intake_of_a_copy_gives_out_no_id_twice(fresh: Fresh, postgres: PostgresServer) -> None:
     source, target = fresh("sqlite"), fresh("postgres")
     ahead = (1 << 40) - 1
-    desk = desk_at(source)
-    desk.write(shards=[shard(1)])
-    desk.add(task((ahead << 22) | 5))
-    desk.ledger.close()
+    owner = owner_at(source)
+    owner.write(shards=[shard(1)])
+    owner.add(task((ahead << 22) | 5))
+    owner.ledger.close()
     copy(source, target)
     with Client(target) as client:
         given = number_of(client.submit("any", {}).id)
@@ -363,7 +363,7 @@ def test_the_intake_of_a_copy_gives_out_no_id_twice(fresh: Fresh, postgres: Post
 def test_a_ledger_whose_intake_holds_something_is_not_empty(fresh: Fresh) -> None:
     source, target = fresh("sqlite"), fresh("postgres")
     fill(source, random.Random(1))
-    desk_at(target).ledger.close()
+    owner_at(target).ledger.close()
     with Client(target) as client:
         client.submit("any", {})
     with pytest.raises(NotPossible, match=r"not empty \(1 in intake\)"):
@@ -413,7 +413,7 @@ def in_small_pages_until_the_test_ends(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(f"wsaios.ledger.{side}.copy.PAGE_ROWS", 7)
 
 
-def _impatient(url: str) -> None:
+def _open_with_short_wait(url: str) -> None:
     ledger = PostgresLedger(url, lock_wait_s=0.1) if is_postgres(url) else SqliteLedger(url, lock_wait_s=0.1)
     try:
         ledger.open(1, "another one")
@@ -442,4 +442,4 @@ def _interrupted(source: str, target: str, place: str, hit: int) -> None:
             raise _StopError
 
     with pytest.raises(_StopError):
-        copied(source, target, Deaf(), failpoint)
+        copied(source, target, NullListener(), failpoint)

@@ -9,8 +9,8 @@ from wsaios.ledger.sqlite import copy as sqlite
 from wsaios.sdk.admin.copy import copy
 
 
-class Deaf:
-    """Hears nothing."""
+class NullListener:
+    """Ignores all progress."""
 
     def phase(self, phase: str, total: int) -> None:
         """Nothing."""
@@ -36,7 +36,7 @@ def main() -> None:
             os.kill(os.getpid(), signal.SIGKILL)
 
     in_small_pages()
-    copy(source, target, Deaf(), failpoint)
+    copy(source, target, NullListener(), failpoint)
 
 
 ONCE = ("open.migrating", "copy.owned", "copy.entered", "copy.marked")

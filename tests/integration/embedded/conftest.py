@@ -68,12 +68,12 @@ class Long:
 
 async def until(true: Callable[[], bool]) -> None:
     async with asyncio.timeout(20):
-        while not true():  # noqa: ASYNC110  # a call in a lane tells nobody how far it is
+        while not true():  # noqa: ASYNC110  # no event to await
             await asyncio.sleep(0.005)
 
 
 @contextmanager
-def time_stands_still() -> Iterator[datetime]:
+def frozen_time() -> Iterator[datetime]:
     """Nothing comes due for any scheduler meanwhile, however long commits take."""
     now_us = SystemClock().now_us()
     with pytest.MonkeyPatch.context() as patch:

@@ -13,7 +13,7 @@ from wsaios.kernel.task import Delivery
 
 
 class Faults:
-    """Stands before the commit of a scheduler's ledger and breaks it when told."""
+    """Intercepts the commits of a scheduler's ledger and fails them on request."""
 
     def __init__(self, scheduler: Scheduler) -> None:
         self._ledger = scheduler._wiring.ledger  # noqa: SLF001  # the fault is put where only the driver calls
@@ -184,7 +184,7 @@ async def test_a_cancel_whose_commit_failed_ends_what_runs_if_it_was_written_aft
         await scheduler.flush()
         if applied:
             async with asyncio.timeout(10):
-                while not ended:  # noqa: ASYNC110  # a cancelled call tells nobody
+                while not ended:  # noqa: ASYNC110  # no event to await
                     await asyncio.sleep(0.005)
         go.set()
         await asyncio.wait([asyncio.ensure_future(task.result(timeout_s=10))])
@@ -222,7 +222,7 @@ async def test_a_suspended_call_keeps_its_position_when_the_core_is_rebuilt(url:
         gate.open()
         await asyncio.gather(urgent.result(timeout_s=10), later.result(timeout_s=10))
         async with asyncio.timeout(10):
-            while len(pieces) <= before + 1:  # noqa: ASYNC110  # a call in a lane tells nobody how far it is
+            while len(pieces) <= before + 1:  # noqa: ASYNC110  # no event to await
                 await asyncio.sleep(0.005)
         over.set()
         assert await bulk.result(timeout_s=10) == len(pieces)

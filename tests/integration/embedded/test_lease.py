@@ -49,7 +49,7 @@ async def test_an_idle_owner_prolongs_its_lease(scheduler: Scheduler) -> None:
     async with scheduler:
         await asyncio.wait_for(lease.asked.wait(), 10)
         assert lease.renewed > 0
-        assert scheduler._wiring.loop.running()  # noqa: SLF001  # it goes on, and nobody asked anything of it
+        assert scheduler._wiring.loop.running()  # noqa: SLF001  # it keeps running without any request
 
 
 @pytest.mark.slow
@@ -73,7 +73,7 @@ async def test_an_idle_owner_that_lost_the_ledger_steps_down(scheduler: Schedule
     lease = Lease(scheduler)
     async with scheduler:
         lease.errors = [errors.Fenced("the ledger", 1)]
-        loop = scheduler._wiring.loop  # noqa: SLF001  # what nobody outside may see before it asks
+        loop = scheduler._wiring.loop  # noqa: SLF001  # not visible through the public API
         assert loop._driver is not None  # noqa: SLF001
         await asyncio.wait_for(loop._driver, 10)  # noqa: SLF001
         assert isinstance(loop.ended, errors.Fenced)
@@ -162,7 +162,7 @@ async def test_an_owner_that_may_have_lost_the_ledger_starts_no_prefetched_call(
         assert await asyncio.to_thread(begun.wait, 10)
         behind = await scheduler.submit_many("short", ({"number": 1} for _ in range(10)))
         async with asyncio.timeout(10):
-            while (await behind[9].status()).state != "running":  # noqa: ASYNC110  # nobody tells
+            while (await behind[9].status()).state != "running":  # noqa: ASYNC110  # no event to await
                 await asyncio.sleep(0.001)
         lease.ledger.holds = doubts  # type: ignore[method-assign]  # a stand-in
         await asyncio.wait_for(doubted.wait(), 10)

@@ -1,4 +1,4 @@
-"""What people do to a scheduler that nobody meant."""
+"""Unintended and unusual uses of a scheduler."""
 
 import asyncio
 import dataclasses
@@ -86,7 +86,7 @@ async def test_retry_after_with_odd_text_is_honoured(scheduler: Scheduler) -> No
 
 async def test_a_retry_delay_too_large_for_the_ledger_affects_no_other_task(scheduler: Scheduler) -> None:
     class Later(RetryAfter):
-        """One that an engine is told of although nobody may say it."""
+        """One that reaches an engine although validation would refuse it."""
 
         def __init__(self) -> None:
             super().__init__(0)
@@ -347,7 +347,7 @@ def test_a_start_that_failed_may_be_tried_again_on_another_loop(tmp_path: Path) 
     url = f"sqlite:///{tmp_path / 'work.db'}"
     scheduler = Scheduler(url)
 
-    async def while_another_lives() -> None:
+    async def while_another_runs() -> None:
         async with Scheduler(url):
             with pytest.raises(errors.LedgerOwned):
                 await scheduler.start()
@@ -356,7 +356,7 @@ def test_a_start_that_failed_may_be_tried_again_on_another_loop(tmp_path: Path) 
         async with scheduler:
             await scheduler.flush()
 
-    asyncio.run(while_another_lives())
+    asyncio.run(while_another_runs())
     asyncio.run(alone())
 
 

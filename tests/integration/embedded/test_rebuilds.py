@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.embedded.conftest import Gate, time_stands_still
+from tests.integration.embedded.conftest import Gate, frozen_time
 from tests.integration.embedded.test_faults import Faults
 from wsaios import Context, Limit, Rate, Scheduler, errors
 from wsaios.kernel.errors import NotRunning
@@ -17,8 +17,8 @@ from wsaios.kernel.states import State
 from wsaios.scheduler.runtime.loop import Loop
 
 
-class Away:
-    """A ledger that is away: nothing can be committed, opened again or read until it is back."""
+class LedgerOutage:
+    """An outage of the ledger: nothing can be committed, reopened or read until it ends."""
 
     def __init__(self, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
         self._ledger = scheduler._wiring.ledger  # noqa: SLF001  # the fault is put where only the driver calls
@@ -82,7 +82,7 @@ async def test_what_never_ran_is_not_lost_when_two_commits_in_a_row_fail(schedul
         answers = await asyncio.gather(*(scheduler.submit("work", {"n": n}) for n in (1, 2, 3)), return_exceptions=True)
         assert {type(answer) for answer in answers} == {errors.Unacknowledged}
         async with asyncio.timeout(10):
-            while sum((await scheduler._wiring.service.totals()).ended.values()) < 4:  # noqa: ASYNC110, SLF001  # nobody has their ids
+            while sum((await scheduler._wiring.service.totals()).ended.values()) < 4:  # noqa: ASYNC110, SLF001  # their ids are unknown
                 await asyncio.sleep(0.01)
         totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
     assert totals.ended == {State.SUCCEEDED: 4}
@@ -141,11 +141,11 @@ async def test_waiters_keep_waiting_through_an_outage(scheduler: Scheduler, monk
 
     async def gone() -> None:
         await away.seen.wait()
-        while scheduler._wiring.loop.core is not None:  # noqa: ASYNC110, SLF001  # nobody is told of that
+        while scheduler._wiring.loop.core is not None:  # noqa: ASYNC110, SLF001  # no event to await
             await asyncio.sleep(0.001)
 
     async with scheduler:
-        away = Away(scheduler, monkeypatch)
+        away = LedgerOutage(scheduler, monkeypatch)
         task = await scheduler.submit("parent", max_attempts=1)
         await gone()
         waiting = asyncio.ensure_future(task.result(timeout_s=20))
@@ -167,7 +167,7 @@ async def test_a_stop_does_not_wait_for_a_ledger_that_is_away(url: str, monkeypa
     await scheduler.start()
     task = await scheduler.submit("gate", {"name": 1})
     await gate.seen(1)
-    away = Away(scheduler, monkeypatch)
+    away = LedgerOutage(scheduler, monkeypatch)
     away.goes()
     scheduler.state.set("x", 1)
     await away.seen.wait()
@@ -312,7 +312,7 @@ def test_a_scheduler_that_was_interrupted_in_the_middle_of_a_step_says_so(
 
     take, cells, first = Loop._take, asyncio.new_event_loop(), made()  # noqa: SLF001  # where a step is decided
     cells.run_until_complete(first.start())
-    with time_stands_still():
+    with frozen_time():
         task = cells.run_until_complete(first.submit("echo", {"value": 1}, delay_s=0.1))
         waiting = cells.create_task(task.result())
         monkeypatch.setattr(Loop, "_take", interrupted)

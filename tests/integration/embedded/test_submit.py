@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.embedded.conftest import Gate, time_stands_still
+from tests.integration.embedded.conftest import Gate, frozen_time
 from wsaios import Context, GiveUp, LaneSpec, Limits, RetryAfter, Scheduler, errors
 
 
@@ -176,7 +176,7 @@ async def test_larger_priority_starts_first_and_equal_ones_in_order_of_age(sched
 async def test_a_delayed_task_starts_not_before_its_time(scheduler: Scheduler) -> None:
     scheduler.add_handler("now", lambda: 1)
     async with scheduler:
-        with time_stands_still() as now:
+        with frozen_time() as now:
             at = now + timedelta(seconds=0.2)
             by_time = await scheduler.submit("now", run_at=at)
             by_delay = await scheduler.submit("now", delay_s=0.2)
@@ -434,6 +434,6 @@ async def test_short_functions_are_prefetched_to_threads_and_each_runs_once(url:
         await (await scheduler.submit("note", {"i": 0})).result(timeout_s=20)
         batch = await scheduler.submit_many("note", ({"i": i} for i in range(1, 2_001)))
         assert (await batch.wait(timeout_s=30)).ended == {"succeeded": 2_000}
-        # Where the machine stands still, what waited at hand is given back and may come after what was on its way.
+        # If the machine stalls, prefetched calls are returned and may run after calls that were in flight.
         assert sorted(ran) == list(range(2_001))
         assert len([entry for entry in await batch[1_999].history() if entry.to_state == "running"]) == 1

@@ -83,7 +83,7 @@ async def test_what_a_trigger_names_as_a_function_of_a_module_is_imported(
     (tmp_path / "night_shift.py").write_text("def tidy(what):\n    return f'{what} is tidy'\n", encoding="utf-8")
     monkeypatch.chdir(tmp_path)
     async with AsyncClient(url) as client:
-        # Nobody lives who could look for it.
+        # No scheduler is running that could look for it.
         await client.triggers.on_event("dusk", "night_shift:tidy", name="before")
         async with Scheduler(url) as scheduler:
             await scheduler.triggers.on_event("dusk", "night_shift:tidy", {"what": "the attic"}, name="live")

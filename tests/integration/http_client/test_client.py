@@ -13,7 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.integration.service.helpers import unique
-from tests.integration.transport import test_verbs as local
+from tests.integration.transport import test_operations as local
 from tests.servers.certificates import server_context
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import AsyncClient, Client, Limit, Rate, Scheduler

@@ -169,9 +169,9 @@ async def test_of_facts_that_both_have_changed_the_later_one_holds(url: str) -> 
         first.goals.finish(goal)
         await first.flush()
         async with asyncio.timeout(20):
-            while scheduler.state.get("count") != 200:  # noqa: ASYNC110  # nobody tells
+            while scheduler.state.get("count") != 200:  # noqa: ASYNC110  # no event to await
                 await asyncio.sleep(0.01)
-        assert len(scheduler._wiring.changes._fresh) < 10  # noqa: SLF001  # nobody outside sees what it keeps for later
+        assert len(scheduler._wiring.changes._fresh) < 10  # noqa: SLF001  # the buffer is private
         first.state.set("last", 1)
         await first.stop()
         await taken(scheduler)

@@ -18,16 +18,16 @@ from wsaios.sdk.transport.postgres import intake_reader, server
 from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
 
 
-class Door:
-    """Nothing is taken in until it `opens`; `emptied`: all was, and the scheduler has gone on from there."""
+class IntakeGate:
+    """Blocks admission until `opens` is set; `emptied` is set once the intake is empty."""
 
     def __init__(self) -> None:
         self.opens, self.emptied = asyncio.Event(), asyncio.Event()
 
 
 @pytest.fixture
-def door(monkeypatch: pytest.MonkeyPatch) -> Door:
-    made, some = Door(), IntakeReader.admit_round
+def intake_gate(monkeypatch: pytest.MonkeyPatch) -> IntakeGate:
+    made, some = IntakeGate(), IntakeReader.admit_round
 
     async def late(self: IntakeReader) -> bool:
         await made.opens.wait()
@@ -60,7 +60,7 @@ async def backlog(url: str) -> Task:
 
 @pytest.mark.parametrize("rows", [0, 3000])
 async def test_work_submitted_while_no_scheduler_ran_is_not_overtaken_by_lower_priority_work(
-    url: str, client: AsyncClient, door: Door, monkeypatch: pytest.MonkeyPatch, rows: int
+    url: str, client: AsyncClient, intake_gate: IntakeGate, monkeypatch: pytest.MonkeyPatch, rows: int
 ) -> None:
     monkeypatch.setattr(intake_reader, "_TASKS", 100)
     old, order = await backlog(url), list[str]()
@@ -69,13 +69,13 @@ async def test_work_submitted_while_no_scheduler_ran_is_not_overtaken_by_lower_p
     await client.submit("note", {"name": "urgent"}, priority=10)
     async with noting(url, order) as scheduler:
         await scheduler.flush()
-        door.opens.set()
+        intake_gate.opens.set()
         await scheduler.result(old.id, timeout_s=60)
     assert order == ["urgent", "backlog"]
 
 
 async def test_a_core_that_is_rebuilt_meanwhile_waits_for_the_intake_as_well(
-    url: str, client: AsyncClient, door: Door, monkeypatch: pytest.MonkeyPatch
+    url: str, client: AsyncClient, intake_gate: IntakeGate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fails(_: Admission, event: Submit) -> None:
         raise RuntimeError(event)
@@ -87,19 +87,19 @@ async def test_a_core_that_is_rebuilt_meanwhile_waits_for_the_intake_as_well(
         with pytest.raises(Unacknowledged):
             await scheduler.submit("note")
         await scheduler.flush()
-        door.opens.set()
+        intake_gate.opens.set()
         await scheduler.result(old.id, timeout_s=60)
     assert order == ["urgent", "backlog"]
 
 
 async def test_a_scheduler_that_was_drained_meanwhile_starts_nothing_afterwards(
-    postgres: PostgresServer, url: str, door: Door
+    postgres: PostgresServer, url: str, intake_gate: IntakeGate
 ) -> None:
     old, order = await backlog(url), list[str]()
     async with noting(url, order) as scheduler:
         await scheduler.drain()
-        door.opens.set()
-        await asyncio.wait_for(door.emptied.wait(), 60)
+        intake_gate.opens.set()
+        await asyncio.wait_for(intake_gate.emptied.wait(), 60)
         await scheduler.flush()
         assert (await scheduler.status(old.id)).state == "ready"
     assert order == []

@@ -311,7 +311,7 @@ async def test_a_submission_that_is_cancelled_at_any_moment_blocks_nothing(
         asking = asyncio.create_task(connection.execute(endless))
         # The server forgets a cancel that comes before the statement, which would then never end.
         async with asyncio.timeout(30):
-            while not await watching.fetchval(begun, connection.get_server_pid()):  # noqa: ASYNC110  # it tells nobody
+            while not await watching.fetchval(begun, connection.get_server_pid()):  # noqa: ASYNC110  # no event to await
                 await asyncio.sleep(0.001)
         # Long enough to be in the middle of it, at another place each time.
         await asyncio.sleep(0.01 + place / 10_000)
@@ -360,7 +360,7 @@ async def test_clients_together_notify_no_more_than_one_does(
         begun = await connection.fetchval("SELECT clock_timestamp()")
         await asyncio.gather(*(submit_some() for _ in range(8)))
         took = await connection.fetchval("SELECT clock_timestamp()") - begun
-    # Those who look at the same instant both ring.
+    # Clients that check at the same instant both send NOTIFY.
     assert 0 < len(heard) <= 2 * 20 * took.total_seconds()
 
 

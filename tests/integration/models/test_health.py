@@ -20,8 +20,8 @@ from wsaios.engines.provider.classify import cause_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Cause
 
-PATIENT = {"timeout_ms": 60_000}
-QUICK = {"interval_s": 0.01, "failures": 1, **PATIENT}
+LONG_TIMEOUT = {"timeout_ms": 60_000}
+QUICK = {"interval_s": 0.01, "failures": 1, **LONG_TIMEOUT}
 
 
 async def until_health(model, *expected):
@@ -91,7 +91,7 @@ async def test_a_single_endpoint_is_not_checked_by_default(service, count, check
 
 async def test_only_failures_in_a_row_count_and_a_removed_server_is_forgotten(service):
     targets, seen = {"a": Target(service.url)}, []
-    checker = Checker(HealthConfig(**PATIENT), lambda: targets, lambda *_: None)
+    checker = Checker(HealthConfig(**LONG_TIMEOUT), lambda: targets, lambda *_: None)
     for service.status in (500, 500, 200, 500, 500, 500, 200):
         await checker.check()
         seen.append(checker.verdicts.get("a"))
@@ -107,14 +107,16 @@ async def test_only_failures_in_a_row_count_and_a_removed_server_is_forgotten(se
 )
 async def test_what_an_answer_means(service, status, settings, problem):
     service.status = status
-    assert await problem_of(Target(service.url), HealthConfig(**settings, **PATIENT)) == problem
+    assert await problem_of(Target(service.url), HealthConfig(**settings, **LONG_TIMEOUT)) == problem
     assert [path for path, _ in service.checks] == ([] if "check" in settings else [settings.get("path", "/v1")])
 
 
 @pytest.mark.parametrize("check", ["http", "tcp"])
 async def test_a_refused_connection_fails(check):
     with refusing_url() as url:
-        assert await problem_of(Target(url), HealthConfig(check, **PATIENT)) == "cannot connect (Connection refused)"
+        assert (
+            await problem_of(Target(url), HealthConfig(check, **LONG_TIMEOUT)) == "cannot connect (Connection refused)"
+        )
 
 
 async def test_a_silent_server_fails():

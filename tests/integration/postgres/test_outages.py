@@ -1,4 +1,4 @@
-"""A lease that ran out while nobody could renew it does not cost its owner the ledger."""
+"""A lease that expired during an outage does not cost its owner the ledger."""
 
 import asyncio
 import os
@@ -12,7 +12,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from tests.conformance.ledger.desk import Desk, shard
+from tests.conformance.ledger.ledger_owner import LedgerOwner, shard
 from tests.integration.embedded.conftest import Gate
 from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.postgres import PostgresServer
@@ -44,13 +44,13 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 async def until(holds: Callable[[], object]) -> None:
     async with asyncio.timeout(LIMIT_S):
-        while not holds():  # noqa: ASYNC110  # other threads and processes tell nobody
+        while not holds():  # noqa: ASYNC110  # no event to await
             await asyncio.sleep(0.02)
 
 
-def owning(ledger: PostgresLedger) -> Desk:
+def owning(ledger: PostgresLedger) -> LedgerOwner:
     """An owner that begins now, which is later than the start of its server."""
-    return Desk(ledger, ledger.open(time.time_ns() // 1000, "first"))
+    return LedgerOwner(ledger, ledger.open(time.time_ns() // 1000, "first"))
 
 
 def lease_ended(server: PostgresServer, url: str) -> bool:
@@ -86,16 +86,16 @@ async def test_an_owner_has_one_lease_period_to_reconnect_after_an_outage(
 ) -> None:
     url = durable_postgres.fresh()
     with closing(PostgresLedger(url)) as first, closing(PostgresLedger(url, lease_s=LIMIT_S)) as second:
-        desk = owning(first)
-        desk.write(shards=[shard(1)])
+        ledger_owner = owning(first)
+        ledger_owner.write(shards=[shard(1)])
         await restarted(durable_postgres, how)
         await until(lambda: lease_ended(durable_postgres, url))
         with pytest.raises(LedgerUnavailable):
-            desk.write(shards=[shard(2)])
+            ledger_owner.write(shards=[shard(2)])
         asked.clear()
         taking = asyncio.ensure_future(asyncio.to_thread(second.open, 1, "second"))
         await until(lambda: taking.done() or asked.count("lock_take") > 3)
-        assert desk.reopen().epoch == 2
+        assert ledger_owner.reopen().epoch == 2
         with pytest.raises(LedgerOwned):
             await taking
 
@@ -213,7 +213,7 @@ async def test_a_standby_and_the_lock_do_not_both_wait_for_an_owner(
 ) -> None:
     url = durable_postgres.fresh()
     with closing(PostgresLedger(url, lease_s=LIMIT_S)) as first:
-        desk = owning(first)
+        ledger_owner = owning(first)
         async with Scheduler(url, settings=Settings(lease_s=2 * LIMIT_S)):
             await restarted(durable_postgres, "restart")
             time.sleep(GAP_S)  # the standby must not look meanwhile
@@ -221,8 +221,8 @@ async def test_a_standby_and_the_lock_do_not_both_wait_for_an_owner(
             asked.clear()
             await until(lambda: "lock_take" in asked)
             with pytest.raises(LedgerUnavailable):
-                desk.write(shards=[shard(1)])
-            desk.reopen()
+                ledger_owner.write(shards=[shard(1)])
+            ledger_owner.reopen()
 
 
 def test_an_owner_whose_lease_expired_while_the_server_was_up_is_not_waited_for(

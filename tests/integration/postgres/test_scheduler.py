@@ -10,8 +10,8 @@ import asyncpg
 import psycopg
 import pytest
 
-from tests.conformance.ledger.desk import Desk
-from tests.integration.copying.victim import Deaf
+from tests.conformance.ledger.ledger_owner import LedgerOwner
+from tests.integration.copying.victim import NullListener
 from tests.integration.embedded.conftest import Gate
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, Scheduler
@@ -187,7 +187,7 @@ async def test_doctor_names_work_that_a_live_scheduler_on_a_server_will_not_do(p
     async with _scheduler(url) as scheduler, AsyncClient(url) as client:
         stranger = await client.submit("nobody")
         await client.pause("lane:thread")
-        while "no handler 'nobody'" not in (await stranger.why()).detail:  # noqa: ASYNC110  # nobody tells when it is taken in
+        while "no handler 'nobody'" not in (await stranger.why()).detail:  # noqa: ASYNC110  # no event to await
             await asyncio.sleep(0.01)
         health = await asyncio.to_thread(examine, url)
         assert [trouble.what for trouble in health.wrong] == [
@@ -205,7 +205,7 @@ def test_doctor_explains_an_unreachable_server() -> None:
     assert "secret" not in f"{trouble}"
 
 
-@pytest.mark.parametrize("uses", [Scheduler, AsyncClient, lambda url: copy(url, "work.db", Deaf())])
+@pytest.mark.parametrize("uses", [Scheduler, AsyncClient, lambda url: copy(url, "work.db", NullListener())])
 def test_without_its_extra_it_says_what_to_install(
     uses: Callable[[str], object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -247,7 +247,7 @@ async def test_a_standby_says_nothing_of_an_owner_that_is_about_to_write_the_sam
 ) -> None:
     url = postgres.fresh()
     with contextlib.closing(PostgresLedger(url, lease_s=60)) as owner:
-        Desk(owner)
+        LedgerOwner(owner)
         async with Scheduler(url, settings=Settings(retention_s=1e7)):
             assert capsys.readouterr().err == ""
 

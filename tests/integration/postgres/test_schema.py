@@ -11,7 +11,7 @@ import asyncpg
 import pytest
 from typer.testing import CliRunner
 
-from tests.conformance.ledger.desk import NOW_US, Desk, outcome, shard, task
+from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, outcome, shard, task
 from tests.servers.postgres import PostgresServer
 from wsaios import Scheduler
 from wsaios.cli.root import app
@@ -161,20 +161,20 @@ async def test_facts_of_an_older_ledger_are_kept_and_continue_counting(
 
 
 async def test_no_one_changes_an_outcome(postgres: PostgresServer) -> None:
-    desk = Desk(PostgresLedger(postgres.fresh()))
-    desk.write(shards=[shard(1)])
-    desk.end(outcome(desk.add(task(7))[0]))
+    owner = LedgerOwner(PostgresLedger(postgres.fresh()))
+    owner.write(shards=[shard(1)])
+    owner.end(outcome(owner.add(task(7))[0]))
     with pytest.raises(asyncpg.IntegrityConstraintViolationError, match="written once"):
-        await _sql(desk.ledger, "UPDATE outcome SET state = 7")  # type: ignore[arg-type]  # a desk knows the port only
-    desk.ledger.close()
+        await _sql(owner.ledger, "UPDATE outcome SET state = 7")  # type: ignore[arg-type]  # typed as the port
+    owner.ledger.close()
 
 
 async def test_contradictions_are_reported_with_their_counts(postgres: PostgresServer) -> None:
     ledger = PostgresLedger(postgres.fresh())
-    desk = Desk(ledger)
-    desk.write(shards=[shard(1)])
-    desk.add(task(1), task(2))
-    desk.ledger.close()
+    owner = LedgerOwner(ledger)
+    owner.write(shards=[shard(1)])
+    owner.add(task(1), task(2))
+    owner.ledger.close()
     await _sql(ledger, "DELETE FROM payload WHERE id = 2")
     await _sql(ledger, "INSERT INTO release VALUES (1)")
     await _sql(ledger, "UPDATE shard SET tasks = tasks + 1")
@@ -240,6 +240,6 @@ async def test_a_standby_of_a_newer_version_takes_over_when_the_older_owner_stop
                 await newer.submit("one")
             older.close()
             async with asyncio.timeout(30):
-                while newer.on_standby:  # noqa: ASYNC110  # nobody tells
+                while newer.on_standby:  # noqa: ASYNC110  # no event to await
                     await asyncio.sleep(0.01)
             assert await (await newer.submit("one")).result(timeout_s=30) == 1

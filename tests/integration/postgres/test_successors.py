@@ -1,4 +1,4 @@
-"""Who is at work on a ledger is not taken for one that stands still."""
+"""An owner that is busy with a ledger is not mistaken for a frozen one."""
 
 import asyncio
 from collections.abc import Sequence
@@ -7,7 +7,7 @@ from contextlib import closing
 import psycopg
 import pytest
 
-from tests.conformance.ledger.desk import Desk
+from tests.conformance.ledger.ledger_owner import LedgerOwner
 from tests.servers.postgres import PostgresServer
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.ledger.postgres.driver.address import address_of
@@ -22,7 +22,7 @@ def test_a_successor_that_has_not_written_its_name_yet_is_left_alone(
     url, value, looks = postgres.fresh(), Session.value, list[str]()
     schema = address_of(url).schema
     with closing(PostgresLedger(url)) as dead:
-        Desk(dead)
+        LedgerOwner(dead)
     with (
         psycopg.connect(postgres.url(), autocommit=True) as first,
         closing(PostgresLedger(url, lock_wait_s=60)) as second,
@@ -37,7 +37,7 @@ def test_a_successor_that_has_not_written_its_name_yet_is_left_alone(
             return await value(self, name, **given)
 
         monkeypatch.setattr(Session, "value", beside)
-        Desk(second)
+        LedgerOwner(second)
         assert "lock_break" not in looks
 
 
@@ -45,13 +45,13 @@ def test_a_successor_that_has_not_written_its_name_yet_is_left_alone(
 def test_a_successor_that_freezes_before_it_has_written_its_name_is_replaced(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     with closing(PostgresLedger(url)) as stopped:
-        Desk(stopped)
+        LedgerOwner(stopped)
     with (
         psycopg.connect(postgres.url(), autocommit=True) as frozen,
         closing(PostgresLedger(url, lock_wait_s=2)) as second,
     ):
         frozen.execute("SELECT pg_advisory_lock(1465073993, hashtext(%s))", [address_of(url).schema])
-        Desk(second)
+        LedgerOwner(second)
         with pytest.raises(psycopg.OperationalError):
             frozen.execute("SELECT 1")
 
@@ -87,5 +87,5 @@ def test_an_owner_keeps_its_lease_while_it_reads_arguments(
             return {each: Payload(each, 0, name.encode()) for each in ids}
 
         monkeypatch.setattr(PostgresLookups, "payloads", slow)
-        assert len(Desk(ledger).write(fetch=list(range(1000))).payloads) == 1000
+        assert len(LedgerOwner(ledger).write(fetch=list(range(1000))).payloads) == 1000
     assert len(leases) == 4

@@ -86,7 +86,7 @@ async def test_a_worker_that_stayed_while_another_imported_ends_when_that_is_ove
         await appeared(tmp_path / "imported")
         idle = await served.value("pid")
         async with asyncio.timeout(LIMIT_S):
-            while lane(served)._idle is not None:  # noqa: ASYNC110, SLF001  # nobody tells when it has looked
+            while lane(served)._idle is not None:  # noqa: ASYNC110, SLF001  # no event to await
                 await asyncio.sleep(0.005)
         assert not ended(idle)
         (tmp_path / "go").touch()

@@ -20,7 +20,7 @@ from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Prefetch, Returned, Verdict, WorkerLost
 from wsaios.kernel.task import Failure, LaneSpec, Processes
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 LOOK_S = 0.005
 SINGLE = [
     *("pid", "imported", "double", "die", "hold", "heed", "born", "talk", "flood", "remember", "steps", "grow"),
@@ -40,7 +40,7 @@ async def workers(slots: int = 2, grace_s: float = 0.2, **options: Any) -> Async
 
 
 def lane(served: Running) -> ProcessLane:
-    found = served.engine._lanes["pool"]  # noqa: SLF001  # which processes there are is nobody's business but a test's
+    found = served.engine._lanes["pool"]  # noqa: SLF001  # the worker processes are private
     assert isinstance(found, ProcessLane)
     return found
 
@@ -51,20 +51,20 @@ def lost(served: Running) -> list[WorkerLost]:
 
 async def left(served: Running, count: int) -> None:
     """Wait until there are so many workers."""
-    async with asyncio.timeout(PATIENCE_S):
-        while len(lane(served).pids) != count:  # noqa: ASYNC110  # nobody tells how many there are
+    async with asyncio.timeout(TIMEOUT_S):
+        while len(lane(served).pids) != count:  # noqa: ASYNC110  # no event to await
             await asyncio.sleep(LOOK_S)
 
 
 async def appeared(path: Path) -> str:
-    async with asyncio.timeout(PATIENCE_S):
-        while not path.exists():  # noqa: ASYNC110  # a file of another process tells nobody
+    async with asyncio.timeout(TIMEOUT_S):
+        while not path.exists():  # noqa: ASYNC110  # no event to await
             await asyncio.sleep(LOOK_S)
     return path.read_text("ascii")
 
 
 async def gone(pid: int) -> None:
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while not ended(pid):  # noqa: ASYNC110  # the same
             await asyncio.sleep(LOOK_S)
 
@@ -144,7 +144,7 @@ async def test_a_pool_grows_by_wait_or_by_queue_length(tmp_path: Path, load: dic
 
 
 async def test_a_worker_that_is_hardly_used_ends_although_it_is_never_idle_for_long() -> None:
-    async with workers(slots=1, least=0, idle_s=0.5, utilisation=0.9) as served, asyncio.timeout(PATIENCE_S):
+    async with workers(slots=1, least=0, idle_s=0.5, utilisation=0.9) as served, asyncio.timeout(TIMEOUT_S):
         first = await served.value("pid")
         while await served.value("pid") == first:  # noqa: ASYNC110  # this is the light load
             await asyncio.sleep(LOOK_S)
@@ -263,7 +263,7 @@ async def test_a_worker_killed_while_idle_loses_nothing() -> None:
     async with workers(slots=1) as served:
         before = await served.value("pid")
         os.kill(before, signal.SIGKILL)
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while lane(served).pids:  # noqa: ASYNC110  # nothing is reported
                 await asyncio.sleep(LOOK_S)
         assert await served.value("pid") != before
@@ -293,7 +293,7 @@ async def test_a_call_that_times_out_is_killed_with_what_it_started_and_its_work
 
 
 async def test_a_call_that_times_out_may_end_by_itself_first(tmp_path: Path) -> None:
-    async with workers(slots=1, grace_s=PATIENCE_S) as served:
+    async with workers(slots=1, grace_s=TIMEOUT_S) as served:
         before = await served.value("pid")
         (end,) = await served.ends(served.work("heed", {"mark": str(tmp_path / "begun")}, timeout_s=0.02))
         assert end.verdict == Verdict.TIMED_OUT
@@ -310,7 +310,7 @@ async def test_the_time_of_a_call_runs_from_its_beginning() -> None:
 
 
 async def test_a_cancelled_call_is_notified_and_may_return_a_result(tmp_path: Path) -> None:
-    async with workers(slots=1, grace_s=PATIENCE_S) as served:
+    async with workers(slots=1, grace_s=TIMEOUT_S) as served:
         refs = await served.submit(served.work("heed", {"mark": str(tmp_path / "begun")}))
         await appeared(tmp_path / "begun")
         served.engine.cancel(refs)
@@ -359,7 +359,7 @@ async def test_a_worker_is_replaced_when_it_has_too_much_memory() -> None:
 
 @pytest.mark.parametrize("why", [{"max_tasks": 1}, {"max_mib": 1}, {"idle_s": 0.01, "least": 0}])
 async def test_a_retired_worker_exits_by_itself_and_blocks_no_other(tmp_path: Path, why: dict[str, Any]) -> None:
-    async with workers(grace_s=PATIENCE_S, **why) as served:
+    async with workers(grace_s=TIMEOUT_S, **why) as served:
         pid = await served.value("linger", folder=str(tmp_path))
         await appeared(tmp_path / "leaving")
         await served.submit(served.work("die", {"how": "exit"}))
@@ -504,7 +504,7 @@ async def test_stopping_ends_idle_and_busy_workers(tmp_path: Path) -> None:
         pids = lane(served).pids
         begun_s = time.monotonic()
         await served.engine.stop()
-        assert time.monotonic() - begun_s < PATIENCE_S
+        assert time.monotonic() - begun_s < TIMEOUT_S
         assert all(not Path(f"/proc/{pid}").exists() for pid in pids)
 
 
@@ -519,7 +519,7 @@ async def test_a_call_for_which_no_process_can_be_started_fails_alone(
             raise trouble
 
         monkeypatch.setattr(what, refuse)
-        (end,) = await served.ends(served.work("pid", timeout_s=PATIENCE_S))
+        (end,) = await served.ends(served.work("pid", timeout_s=TIMEOUT_S))
         assert (end.verdict, end.failure) == (
             Verdict.FAILED,
             Failure("NoWorker", "no worker process could be started: no more of them"),

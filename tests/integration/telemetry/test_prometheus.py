@@ -12,7 +12,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.integration.cluster.helpers import PATIENCE_S, Cluster
+from tests.integration.cluster.helpers import TIMEOUT_S, Cluster
 from tests.integration.service.helpers import finished, submit
 from tests.integration.telemetry.scraping import parse
 from tests.servers.postgres import free_port, lacking, tied
@@ -77,7 +77,7 @@ def test_promtool_accepts_the_metrics_and_rules_and_every_panel_has_data(tmp_pat
         worker = cluster.worker("--slots", 3, "--metrics-port", 0)
         server = cluster.enter_context(Served(tmp_path, "--handler", PAID))
         http = cluster.enter_context(prometheus(tmp_path / "prometheus", server.url.removeprefix("http://")))
-        until_s = time.monotonic() + PATIENCE_S
+        until_s = time.monotonic() + TIMEOUT_S
         while queries := [each for each in queries if not has_data(http, each)]:
             assert time.monotonic() < until_s, queries
             finished(server.http, f"/tasks/{submit(server.http, PAID, max_attempts=1)}")

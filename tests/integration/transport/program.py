@@ -49,4 +49,4 @@ async def main(ledger: str, serves: bool) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(main(sys.argv[1], "--no-door" not in sys.argv))
+    asyncio.run(main(sys.argv[1], "--no-serve" not in sys.argv))

@@ -40,7 +40,7 @@ class Proxy:
         self._drop_after, self._forwards, self._then = drop_after, forwards, then
 
     def hang_up(self) -> None:
-        """Let nobody connect any more."""
+        """Refuse new connections."""
         if self._server is not None:
             self._server.close()
             self._server = None

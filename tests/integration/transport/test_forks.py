@@ -15,7 +15,7 @@ from wsaios import AsyncClient, Client, Scheduler
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NoOwner, NotPossible
 
 CALLS = 50
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
 def fork(work: Callable[[], None]) -> int:
@@ -28,7 +28,7 @@ def fork(work: Callable[[], None]) -> int:
         return child
     status = 1
     try:
-        signal.alarm(PATIENCE_S)
+        signal.alarm(TIMEOUT_S)
         work()
         status = 0
     except BaseException:  # noqa: BLE001  # the parent hears of it by the status
@@ -47,7 +47,7 @@ def test_forked_processes_share_a_client_and_each_gets_its_own_answers(owner: Ow
     def work() -> None:
         me = os.getpid()
         tasks = [client.submit("echo", {"value": [me, n]}) for n in range(CALLS)]
-        assert [task.result(timeout_s=PATIENCE_S) for task in tasks] == [[me, n] for n in range(CALLS)]
+        assert [task.result(timeout_s=TIMEOUT_S) for task in tasks] == [[me, n] for n in range(CALLS)]
         client.close()
 
     with Client(url) as client:
@@ -55,7 +55,7 @@ def test_forked_processes_share_a_client_and_each_gets_its_own_answers(owner: Ow
         children = [fork(work) for _ in range(2)]
         assert [ended_well(child) for child in children] == [True, True]
         assert len(client.tasks(limit=1000)) == 2 * CALLS + used
-        assert before is None or before.result(timeout_s=PATIENCE_S) == "before"
+        assert before is None or before.result(timeout_s=TIMEOUT_S) == "before"
 
 
 def test_a_forked_process_submits_without_an_owner(url: str) -> None:
@@ -94,7 +94,7 @@ async def test_a_forked_process_uses_an_asynchronous_client_and_no_scheduler(url
             await scheduler.submit("echo")
         with pytest.raises(NotPossible, match="in the process that forked this one"):
             _ = [task async for task in scheduler.as_completed([])]
-        assert await (await client.submit("echo")).result(timeout_s=PATIENCE_S) == "echo"
+        assert await (await client.submit("echo")).result(timeout_s=TIMEOUT_S) == "echo"
         await client.aclose()
 
     scheduler = Scheduler(url)
@@ -104,7 +104,7 @@ async def test_a_forked_process_uses_an_asynchronous_client_and_no_scheduler(url
         return "echo"
 
     async with scheduler, AsyncClient(url) as client:
-        await (await client.submit("echo")).result(timeout_s=PATIENCE_S)
+        await (await client.submit("echo")).result(timeout_s=TIMEOUT_S)
         assert await asyncio.to_thread(ended_well, fork(lambda: asyncio.run(there())))
         assert len(await client.tasks()) == 2
 
@@ -116,7 +116,7 @@ async def test_a_process_that_was_forked_beside_a_live_scheduler_never_opens_its
 
     def work() -> None:
         with Client(url) as client:
-            assert client.submit("echo").result(timeout_s=PATIENCE_S) == "echo"
+            assert client.submit("echo").result(timeout_s=TIMEOUT_S) == "echo"
             os.write(answer, b".")
             os.read(told, 1)
             with pytest.raises(NoOwner, match="forked while the file was open"):
@@ -130,7 +130,7 @@ async def test_a_process_that_was_forked_beside_a_live_scheduler_never_opens_its
                 asyncio.run(Scheduler(url).start())
             os.write(answer, b".")
             os.read(told, 1)
-            assert client.submit("echo", {"value": 2}).result(timeout_s=PATIENCE_S) == 2
+            assert client.submit("echo", {"value": 2}).result(timeout_s=TIMEOUT_S) == 2
 
     scheduler = Scheduler(url)
 

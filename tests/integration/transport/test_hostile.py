@@ -1,4 +1,4 @@
-"""Whatever comes in through the door, the scheduler and its other clients do not notice."""
+"""Malformed input on the socket affects neither the scheduler nor its other clients."""
 
 import asyncio
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.integration.transport.owners import Owner
-from tests.integration.transport.strangers import Stranger, hello
+from tests.integration.transport.raw_client import RawClient, hello
 from wsaios import AsyncClient, Client, Scheduler
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
 from wsaios.kernel.version import __version__
@@ -49,9 +49,9 @@ def served(place: Path) -> Iterator[Client]:
 @settings(max_examples=200)
 @given(data=st.binary(max_size=300))
 def test_any_bytes_are_answered_with_a_reason_or_the_end(place: Path, served: Client, data: bytes) -> None:
-    with Stranger(place) as stranger:
-        stranger.send(data)
-        heard = stranger.finish()
+    with RawClient(place) as raw_client:
+        raw_client.send(data)
+        heard = raw_client.finish()
     assert [message[0] for message in heard] in ([], [CLOSING])
     assert served.overview().owned
 
@@ -60,10 +60,10 @@ def test_any_bytes_are_answered_with_a_reason_or_the_end(place: Path, served: Cl
 @settings(max_examples=100)
 @given(body=st.binary(max_size=100))
 def test_any_frame_after_the_hello_ends_only_its_connection(place: Path, served: Client, body: bytes) -> None:
-    with Stranger(place) as stranger:
-        stranger.say(hello(place, session="any frame"))
-        stranger.send(framed(body))
-        heard = stranger.finish()
+    with RawClient(place) as raw_client:
+        raw_client.say(hello(place, session="any frame"))
+        raw_client.send(framed(body))
+        heard = raw_client.finish()
     assert heard[0][0] == WELCOME
     assert all(message[0] in {CLOSING, DONE, FAILED} for message in heard[1:])
     assert served.overview().owned
@@ -98,60 +98,60 @@ likely = st.sampled_from([*scopes, *words, *shapes, True, False, 0, 1, 2])
 def test_any_question_is_answered_or_ends_only_its_connection(
     place: Path, served: Client, calls: list[tuple[int, str, list[Any]]]
 ) -> None:
-    with Stranger(place) as stranger:
-        stranger.say(hello(place, session="any question"))
+    with RawClient(place) as raw_client:
+        raw_client.say(hello(place, session="any question"))
         for number, tag, fields in calls:
-            stranger.say([1, number, [tag, *fields]])
-        heard = stranger.finish()
+            raw_client.say([1, number, [tag, *fields]])
+        heard = raw_client.finish()
     assert heard[0][0] == WELCOME
     served.resume("all")
     assert served.overview().owned
 
 
 def test_a_frame_that_announces_too_much_is_refused_before_it_comes(place: Path, served: Client) -> None:
-    with Stranger(place) as stranger:
-        stranger.say(hello(place))
-        assert stranger.hear()[0] == WELCOME
-        stranger.send((MAX_FRAME_BYTES + 1).to_bytes(4, "big"))
-        kind, reason = stranger.hear()
+    with RawClient(place) as raw_client:
+        raw_client.say(hello(place))
+        assert raw_client.hear()[0] == WELCOME
+        raw_client.send((MAX_FRAME_BYTES + 1).to_bytes(4, "big"))
+        kind, reason = raw_client.hear()
     assert kind == CLOSING
     assert f"a frame of {MAX_FRAME_BYTES + 1} bytes exceeds the limit of {MAX_FRAME_BYTES}" in reason
 
 
 def test_half_a_frame_and_nothing_more_is_the_end(place: Path, served: Client) -> None:
-    with Stranger(place) as stranger:
-        stranger.say(hello(place))
-        stranger.send(framed(b"x" * 100)[:50])
-        assert [message[0] for message in stranger.finish()] == [WELCOME]
+    with RawClient(place) as raw_client:
+        raw_client.say(hello(place))
+        raw_client.send(framed(b"x" * 100)[:50])
+        assert [message[0] for message in raw_client.finish()] == [WELCOME]
 
 
 def test_a_request_number_in_use_twice_is_a_protocol_error(place: Path, served: Client) -> None:
-    with Stranger(place) as stranger:
-        stranger.say(hello(place))
-        stranger.hear()
+    with RawClient(place) as raw_client:
+        raw_client.say(hello(place))
+        raw_client.hear()
         task = served.submit("nobody", {}).number
-        stranger.say([1, 7, ["result", task]])
-        stranger.say([1, 7, ["result", task]])
-        kind, reason = stranger.hear()
+        raw_client.say([1, 7, ["result", task]])
+        raw_client.say([1, 7, ["result", task]])
+        kind, reason = raw_client.hear()
     assert kind == CLOSING
     assert "request id 7 is still in use" in reason
 
 
 def test_a_token_sent_as_new_twice_makes_two_tasks_and_does_no_harm(place: Path, served: Client) -> None:
-    with Stranger(place) as stranger:
-        stranger.say(hello(place))
-        stranger.hear()
+    with RawClient(place) as raw_client:
+        raw_client.say(hello(place))
+        raw_client.hear()
         for number in range(4):
-            stranger.say([1, number, ["submit", "nobody", b"{}", {}, "the same name"]])
-        stranger.say([1, 9, ["submit", "nobody", b"{}", {}, "the same name", True]])
-        answers = {number: task for kind, number, task in (stranger.hear() for _ in range(5)) if kind == DONE}
+            raw_client.say([1, number, ["submit", "nobody", b"{}", {}, "the same name"]])
+        raw_client.say([1, 9, ["submit", "nobody", b"{}", {}, "the same name", True]])
+        answers = {number: task for kind, number, task in (raw_client.hear() for _ in range(5)) if kind == DONE}
     assert len(answers) == 5
     assert len(set(answers.values())) == 4
     assert answers[9] == answers[3]
 
 
 def test_a_client_that_comes_back_ends_its_old_connection(place: Path, served: Client) -> None:
-    with Stranger(place) as old, Stranger(place) as new:
+    with RawClient(place) as old, RawClient(place) as new:
         old.say(hello(place, session="the same"))
         assert old.hear()[0] == WELCOME
         new.say(hello(place, session="the same"))
@@ -163,10 +163,10 @@ def test_a_client_that_comes_back_ends_its_old_connection(place: Path, served: C
 
 @pytest.mark.parametrize("protocol, version", [(PROTOCOL + 1, "0.1.0"), (PROTOCOL, "0.2.0"), (0, "0.0.9"), (99, "9.0")])
 def test_another_version_is_refused_with_both_named(place: Path, served: Client, protocol: int, version: str) -> None:
-    with Stranger(place) as stranger:
-        stranger.say(hello(place, protocol=protocol, version=version))
-        kind, (name, (message,), _) = stranger.hear()
-        assert stranger.hear() is None
+    with RawClient(place) as raw_client:
+        raw_client.say(hello(place, protocol=protocol, version=version))
+        kind, (name, (message,), _) = raw_client.hear()
+        assert raw_client.hear() is None
     assert (kind, name) == (REFUSED, "WrongVersion")
     assert f"the scheduler runs wsaios {__version__}," in message
     assert f"this client is wsaios {version}" in message
@@ -209,15 +209,15 @@ async def test_a_ledger_that_was_replaced_under_its_owner_is_noticed(
 
 
 class Served:
-    """A scheduler in this process whose door has rules of a test's own."""
+    """A scheduler in this process whose socket server has limits set by the test."""
 
     def __init__(self, ledger: Path, rules: SessionLimits) -> None:
         self.scheduler = Scheduler(f"sqlite:///{ledger}")
         self.scheduler.add_handler("echo", _echo)
-        # The door is a part that the scheduler makes for itself; only its bounds are others here.
+        # The scheduler builds its own socket server; this one differs only in its limits.
         parts = self.scheduler._wiring  # noqa: SLF001
         self.service = parts.service
-        self.door = self.scheduler._ownership._server = SocketServer(ledger, parts.service, parts.log, rules)  # noqa: SLF001
+        self.socket_server = self.scheduler._ownership._server = SocketServer(ledger, parts.service, parts.log, rules)  # noqa: SLF001
 
     async def __aenter__(self) -> None:
         await self.scheduler.start()
@@ -242,8 +242,8 @@ async def test_clients_beyond_the_limit_are_refused_and_connected_ones_continue(
 
 async def test_a_silent_client_is_disconnected(ledger: Path) -> None:
     async with Served(ledger, SessionLimits(hello_s=0.05)):
-        with Stranger(ledger) as stranger:
-            kind, reason = await asyncio.to_thread(stranger.hear)
+        with RawClient(ledger) as raw_client:
+            kind, reason = await asyncio.to_thread(raw_client.hear)
     assert (kind, reason) == (CLOSING, "the handshake timed out")
 
 
@@ -251,12 +251,12 @@ async def test_a_client_that_does_not_read_is_disconnected_and_affects_no_other(
     async with Served(ledger, SessionLimits(stalled_s=0.2)), AsyncClient(url) as client:
         task = await client.submit("echo", {"value": "x" * 500_000})
         await task.result(timeout_s=20)
-        with Stranger(ledger) as stranger:
-            stranger.say(hello(ledger))
+        with RawClient(ledger) as raw_client:
+            raw_client.say(hello(ledger))
             asked = [framed(msgspec.msgpack.encode([1, number, ["result", task.number]])) for number in range(200)]
-            await asyncio.to_thread(stranger.send, b"".join(asked))
-            await asyncio.to_thread(stranger.await_end)
-            assert len(stranger.finish()) < 200
+            await asyncio.to_thread(raw_client.send, b"".join(asked))
+            await asyncio.to_thread(raw_client.await_end)
+            assert len(raw_client.finish()) < 200
         assert await task.result(timeout_s=20) == "x" * 500_000
 
 
@@ -276,7 +276,7 @@ class Gate:
         await self.opened.wait()
 
 
-class GatedDesk(Dispatcher):
+class GatedDispatcher(Dispatcher):
     def __init__(self, service: Service, gate: Gate) -> None:
         super().__init__(service)
         self._gate = gate
@@ -291,14 +291,14 @@ async def test_an_answer_may_be_late_while_the_scheduler_greets_others(
 ) -> None:
     monkeypatch.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.01)
     served, gate, greeted = Served(ledger, SessionLimits()), Gate(1), asyncio.Semaphore(0)
-    admit = served.door._host.admit  # noqa: SLF001  # as below
+    admit = served.socket_server._host.admit  # noqa: SLF001  # as below
 
     def admitted(hello: Hello) -> Welcome:
         greeted.release()
         return admit(hello)
 
-    served.door._host.dispatcher = lambda: GatedDesk(served.service, gate)  # noqa: SLF001
-    served.door._host.admit = admitted  # noqa: SLF001
+    served.socket_server._host.dispatcher = lambda: GatedDispatcher(served.service, gate)  # noqa: SLF001
+    served.socket_server._host.admit = admitted  # noqa: SLF001
     async with served, AsyncClient(url) as client:
         asked = asyncio.create_task(client.flush())
         for _ in range(4):
@@ -311,17 +311,17 @@ async def test_an_answer_may_be_late_while_the_scheduler_greets_others(
 async def test_no_more_calls_are_taken_at_once_than_the_rules_say(ledger: Path) -> None:
     served, gate = Served(ledger, SessionLimits(requests=3)), Gate(3)
     # A scheduler that is slow to answer cannot be had on demand.
-    served.door._host.dispatcher = lambda: GatedDesk(served.service, gate)  # noqa: SLF001
+    served.socket_server._host.dispatcher = lambda: GatedDispatcher(served.service, gate)  # noqa: SLF001
     async with served:
-        with Stranger(ledger) as stranger, Stranger(ledger) as other:
-            stranger.say(hello(ledger))
-            stranger.send(b"".join(framed(msgspec.msgpack.encode([1, number, ["flush"]])) for number in range(50)))
+        with RawClient(ledger) as raw_client, RawClient(ledger) as other:
+            raw_client.say(hello(ledger))
+            raw_client.send(b"".join(framed(msgspec.msgpack.encode([1, number, ["flush"]])) for number in range(50)))
             await gate.reached.wait()
             other.say(hello(ledger, session="other"))
             assert (await asyncio.to_thread(other.hear))[0] == WELCOME
             assert gate.asked == 3
             gate.opened.set()
-            heard = [await asyncio.to_thread(stranger.hear) for _ in range(51)]
+            heard = [await asyncio.to_thread(raw_client.hear) for _ in range(51)]
     assert [message[0] for message in heard] == [WELCOME] + [DONE] * 50
 
 
@@ -329,15 +329,15 @@ async def test_a_wait_that_was_dropped_makes_room_at_once(ledger: Path, url: str
     async with Served(ledger, SessionLimits(waits=1)), AsyncClient(url) as client:
         never = (await client.submit("nobody")).number
         said = [[1, 1, ["result", never]], [1, 2, ["result", never]], [2, 1], [1, 3, ["result", never]]]
-        with Stranger(ledger) as stranger:
-            stranger.say(hello(ledger))
-            stranger.send(b"".join(framed(msgspec.msgpack.encode(each)) for each in said))
-            assert (await asyncio.to_thread(stranger.hear))[0] == WELCOME
-            kind, number, (name, (message,), _) = await asyncio.to_thread(stranger.hear)
+        with RawClient(ledger) as raw_client:
+            raw_client.say(hello(ledger))
+            raw_client.send(b"".join(framed(msgspec.msgpack.encode(each)) for each in said))
+            assert (await asyncio.to_thread(raw_client.hear))[0] == WELCOME
+            kind, number, (name, (message,), _) = await asyncio.to_thread(raw_client.hear)
             assert (kind, number, name) == (FAILED, 2, "InvalidInput")
             assert message == "connection: the limit of 1 concurrent waits is reached"
             await client.cancel("all")
-            kind, number, (name, *_) = await asyncio.to_thread(stranger.hear)
+            kind, number, (name, *_) = await asyncio.to_thread(raw_client.hear)
             assert (kind, number, name) == (FAILED, 3, "TaskFailed")
 
 

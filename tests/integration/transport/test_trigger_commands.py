@@ -1,4 +1,4 @@
-"""``wsaios trigger`` and ``wsaios emit``, on a ledger that nobody owns and beside a live scheduler."""
+"""``wsaios trigger`` and ``wsaios emit``, on a ledger without an owner and beside a live scheduler."""
 
 import json
 from pathlib import Path

@@ -101,7 +101,7 @@ async def test_events_emitted_while_owners_die_are_delivered_once(
         absent.start()
     done.set()
     await asyncio.wait_for(emitting, 60)
-    while await client.tasks(("ready", "running", "pending")):  # noqa: ASYNC110  # the ledger tells nobody
+    while await client.tasks(("ready", "running", "pending")):  # noqa: ASYNC110  # no event to await
         await asyncio.sleep(0.05)
     view = await client.triggers.get("t")
     assert (view.fired, view.skipped) == (len(told), 0)

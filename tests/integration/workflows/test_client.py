@@ -67,7 +67,7 @@ async def test_a_run_without_a_scheduler_waits_for_one(site: Site) -> None:
         again = await client.run_workflow(flow(), idempotency_key="once")
         assert (await run.status()).state == "running"
         assert again == run
-        # Nobody is needed to hold it, or to end it.
+        # Pausing or cancelling it needs no scheduler.
         assert await run.pause() == "paused"
         assert await run.resume() == "running"
         other = await client.run_workflow(flow())

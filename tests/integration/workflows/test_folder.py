@@ -22,7 +22,7 @@ from wsaios.sdk.embedded.folder_watcher import Folder, WatchedFile
 SOON = 20.0
 
 
-class Said:
+class RecordingLog:
     """A log that is kept."""
 
     def __init__(self) -> None:
@@ -61,7 +61,7 @@ async def numbers(scheduler: Scheduler, name: str = "one") -> tuple[int, dict[in
 
 
 async def test_a_folder_is_published_and_again_whenever_a_file_changes(site: Site, tmp_path: Path) -> None:
-    folder, said = tmp_path / "flows", Said()
+    folder, said = tmp_path / "flows", RecordingLog()
     folder.mkdir()
     scheduler = await site.open()
     scheduler._folders._log = said  # noqa: SLF001  # it says on standard error what others could only guess
@@ -72,7 +72,7 @@ async def test_a_folder_is_published_and_again_whenever_a_file_changes(site: Sit
 
     async with asyncio.timeout(SOON):
         write(folder, 2)
-        while await numbers(scheduler) != (2, {2: 100}):  # noqa: ASYNC110  # nobody is told of a publication
+        while await numbers(scheduler) != (2, {2: 100}):  # noqa: ASYNC110  # no event to await
             await asyncio.sleep(0.02)
         put(folder / "one.json", '{"name": "one", "steps": [{"id": "only"}]}')
         while not said.lines:  # noqa: ASYNC110  # the same
@@ -220,7 +220,7 @@ def link_dangles(folder: Path) -> None:
 async def test_a_folder_in_the_place_of_the_one_that_was_watched_is_watched(
     tmp_path: Path, replace: Callable[[Path], None]
 ) -> None:
-    folder, said = tmp_path / "site" / "flows", Said()
+    folder, said = tmp_path / "site" / "flows", RecordingLog()
     folder.parent.mkdir()
     release = folder.with_name("release 1") if replace in (link_turned, link_dangles) else folder
     release.mkdir()
@@ -236,7 +236,7 @@ async def test_a_folder_in_the_place_of_the_one_that_was_watched_is_watched(
             if value != 2:
                 write(folder, value)
             async with asyncio.timeout(SOON):
-                while await numbers(scheduler) != (value, {value: 100}):  # noqa: ASYNC110  # nobody is told
+                while await numbers(scheduler) != (value, {value: 100}):  # noqa: ASYNC110  # no event to await
                     await asyncio.sleep(0.02)
     assert [line["reason"] for line in said.lines if "it was removed" in line["reason"]] == []
 

@@ -91,7 +91,7 @@ async def test_an_event_that_arrives_during_a_rebuild_reaches_the_waiting_steps(
         lost = asyncio.ensure_future(scheduler.submit("two"))
         await faults.reached.wait()
         faults.fails.set()
-        while scheduler._wiring.loop.core is not None:  # noqa: ASYNC110, SLF001  # nobody is told of that
+        while scheduler._wiring.loop.core is not None:  # noqa: ASYNC110, SLF001  # no event to await
             await asyncio.sleep(0)
         assert await scheduler.signal("go", {"v": 1}) == 1
         with pytest.raises(errors.Unacknowledged):
@@ -117,7 +117,7 @@ async def test_what_was_set_at_run_time_outlives_a_rebuild(url: str) -> None:
 async def test_an_event_with_an_unknown_commit_outcome_is_delivered_whole_or_not_at_all(
     url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Also what its run calls is imported, although nobody was told that it began."""
+    """Also what its run calls is imported, although its start was never acknowledged."""
     (tmp_path / "rebuilt_work.py").write_text("def shout(text):\n    return text.upper()\n", encoding="utf-8")
     monkeypatch.chdir(tmp_path)
     scheduler = Scheduler(url)

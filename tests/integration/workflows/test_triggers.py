@@ -64,7 +64,7 @@ async def test_what_code_declares_continues_over_a_restart_and_waits_for_its_wor
         assert (await first.triggers.get("greeting")).waiting == 1
     second = await site.open()
     site.gate.set()
-    while (await second.triggers.get("greeting")).fired < 2:  # noqa: ASYNC110  # nobody is told of a firing
+    while (await second.triggers.get("greeting")).fired < 2:  # noqa: ASYNC110  # no event to await
         await asyncio.sleep(0.01)
     assert await (await last(second, "greeting")).result(SOON) == "hello Bob"
     assert [run.state for run in await second.runs()] == ["succeeded"] * 2
@@ -159,7 +159,7 @@ async def test_a_client_declares_and_emits_while_no_scheduler_runs(site: Site) -
         await client.emit("came", "Ann")
     scheduler = await site.open()
     await scheduler.flush()
-    while not (await scheduler.triggers.get("t")).fired:  # noqa: ASYNC110  # nobody is told of a firing
+    while not (await scheduler.triggers.get("t")).fired:  # noqa: ASYNC110  # no event to await
         await asyncio.sleep(0.01)
     assert await (await last(scheduler, "t")).result(SOON) == "hello Ann"
 

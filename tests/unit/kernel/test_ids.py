@@ -29,7 +29,7 @@ def test_ids_of_one_maker_grow_and_never_repeat(slot: int, asked: list[tuple[boo
 def test_a_maker_that_starts_after_another_continues_above_it(one: int, other: int, count: int, now_us: int) -> None:
     high = IdMaker(one).take(count, now_us).last
 
-    # The clock of the next one may stand before what the first had already used up.
+    # The clock of the next one may be behind the times that the first had already used up.
     assert IdMaker(other, high).one(now_us) > high
     assert IdMaker(other, high).take(count, now_us).first > high
 

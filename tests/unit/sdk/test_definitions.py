@@ -18,7 +18,7 @@ from wsaios.sdk.registry import Registry
 from wsaios.sdk.workflows import Workflow
 
 
-class Shelf:
+class FakeCollaborators:
     """Has handlers, the plans of versions and a log; what is not as it should be breaks in its own way."""
 
     def __init__(self) -> None:
@@ -48,15 +48,13 @@ class Shelf:
 
 
 async def test_a_version_that_fails_is_named_and_keeps_no_other_from_being_known() -> None:
-    ready_index = Shelf()
+    fake = FakeCollaborators()
     versions = ["absent", "dump", "loads", "nothing"]
-    failed = await restore_run_handlers(
-        ready_index.register, cast("WorkflowService", ready_index), ready_index, versions
-    )
-    assert (failed, list(ready_index.registry.specs)) == ({"absent", "dump", "nothing"}, ["json:loads"])
-    kinds = [(kind, version) for kind, version, _ in ready_index.told]
+    failed = await restore_run_handlers(fake.register, cast("WorkflowService", fake), fake, versions)
+    assert (failed, list(fake.registry.specs)) == ({"absent", "dump", "nothing"}, ["json:loads"])
+    kinds = [(kind, version) for kind, version, _ in fake.told]
     assert kinds == [("warning", "absent"), ("error", "dump"), ("warning", "nothing")]
-    assert ready_index.told[1][2] == "OSError: no room"
+    assert fake.told[1][2] == "OSError: no room"
 
 
 async def test_what_failed_is_tried_again_with_the_next_run_and_not_with_each(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,7 +73,7 @@ async def test_what_failed_is_tried_again_with_the_next_run_and_not_with_each(mo
     await asyncio.sleep(0)
     assert tried == [{"fine", "late"}]
     good.add("late")
-    while len(tried) < 2:  # noqa: ASYNC110  # nobody is told of a try
+    while len(tried) < 2:  # noqa: ASYNC110  # no event to await
         await asyncio.sleep(0.01)
     resolver.begun(["fine", "late"])
     await resolver.close()

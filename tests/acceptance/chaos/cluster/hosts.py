@@ -19,7 +19,7 @@ from tests.servers import postgres
 from wsaios.config.cluster import ClusterConfig
 from wsaios.sdk.cluster.status import cluster_status
 
-PATIENCE_S = 120
+TIMEOUT_S = 120
 SILENCE_S = 10
 """A worker is lost after this long, which a busy machine must not cause."""
 LEDGER = f"postgresql://{postgres.USER}@{address('postgres')}:5432/postgres"
@@ -95,7 +95,7 @@ class Hosts:
     async def until(self, what, check):
         """Poll `check`, which may be a coroutine function, and return its first true value. Raises `Violation`."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 while True:
                     for host, process in self._processes.items():
                         if process.poll() is not None:
@@ -104,7 +104,7 @@ class Hosts:
                     if found := (await found if inspect.isawaitable(found) else found):
                         return found
                     await asyncio.sleep(0.1)
-        raise Violation(f"waited {PATIENCE_S} s for {what}")
+        raise Violation(f"waited {TIMEOUT_S} s for {what}")
 
     async def _database_answers(self):
         with suppress(OSError, asyncpg.CannotConnectNowError):

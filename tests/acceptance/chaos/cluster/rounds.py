@@ -9,7 +9,7 @@ from itertools import count
 from pathlib import Path
 
 from tests.acceptance.chaos.cluster.faults import FAULTS
-from tests.acceptance.chaos.cluster.hosts import DISCOVERY, LEDGER, PATIENCE_S, Hosts, Violation
+from tests.acceptance.chaos.cluster.hosts import DISCOVERY, LEDGER, TIMEOUT_S, Hosts, Violation
 from tests.acceptance.chaos.cluster.jobs import HANDLER
 from tests.acceptance.chaos.cluster.network import WORKERS, Network
 from tests.acceptance.chaos.cluster.verdict import Evidence, violations
@@ -124,7 +124,7 @@ async def _round(name, hosts, client, results):
 async def run(hosts, names):
     """Print one line for each fault, and return whether all passed. The first that fails ends the run."""
     results = {}
-    async with AsyncClient(DISCOVERY, api_key=hosts.key, retry_s=PATIENCE_S) as client:
+    async with AsyncClient(DISCOVERY, api_key=hosts.key, retry_s=TIMEOUT_S) as client:
         for name in names:
             figures, found = "", []
             try:

@@ -20,7 +20,7 @@ from wsaios.kernel.task import LaneSpec
 
 VARIABLE: contextvars.ContextVar[str] = contextvars.ContextVar("VARIABLE", default="unset")
 ONE = {"one": LaneSpec("one", 1, "thread")}
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
 def threads(lane: str) -> list[threading.Thread]:
@@ -38,7 +38,7 @@ class Gate:
 
     def call(self, name: str) -> str:
         self.begun[name].set()
-        self.open[name].wait(PATIENCE_S)
+        self.open[name].wait(TIMEOUT_S)
         return name
 
     def work(self, served: Running, name: str, timeout_s: float | None = None) -> Any:
@@ -46,13 +46,13 @@ class Gate:
         return served.work("gate", {"name": name}, timeout_s=timeout_s)
 
     async def wait(self, name: str) -> None:
-        assert await asyncio.to_thread(self.begun[name].wait, PATIENCE_S)
+        assert await asyncio.to_thread(self.begun[name].wait, TIMEOUT_S)
 
 
 async def one_left(pool: list[threading.Thread]) -> None:
     """Wait until a thread of the pool is gone, which is the last thing that happens when a stuck one comes back."""
     joins = [asyncio.create_task(asyncio.to_thread(thread.join)) for thread in pool]
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         await asyncio.wait(joins, return_when=asyncio.FIRST_COMPLETED)
 
 
@@ -84,7 +84,7 @@ async def test_threads_leave_when_the_engine_stops() -> None:
         left = threads("leaving")
         assert left
     for thread in left:
-        await asyncio.to_thread(thread.join, PATIENCE_S)
+        await asyncio.to_thread(thread.join, TIMEOUT_S)
         assert not thread.is_alive()
 
 
@@ -245,7 +245,7 @@ async def test_a_micro_batch_that_times_out_is_halved_no_further() -> None:
 
     def work(rows: list[dict[str, Any]]) -> list[Any]:
         calls.append(len(rows))
-        open_.wait(PATIENCE_S)
+        open_.wait(TIMEOUT_S)
         raise ValueError("late")
 
     async with running(lanes=ONE) as served:
@@ -340,8 +340,8 @@ async def test_threads_that_had_nothing_to_do_leave_down_to_one_and_come_back(mo
         gate.open.clear()
 
     async def left(count: int) -> None:
-        async with asyncio.timeout(PATIENCE_S):
-            while len(threads("idle")) != count:  # noqa: ASYNC110  # a thread that leaves tells nobody
+        async with asyncio.timeout(TIMEOUT_S):
+            while len(threads("idle")) != count:  # noqa: ASYNC110  # no event to await
                 await asyncio.sleep(0.01)
 
     async with running(lanes=lanes) as served:

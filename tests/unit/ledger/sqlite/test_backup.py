@@ -8,7 +8,7 @@ from pathlib import Path
 import apsw
 import pytest
 
-from tests.conformance.ledger.desk import Desk, shard, task
+from tests.conformance.ledger.ledger_owner import LedgerOwner, shard, task
 from wsaios.kernel.errors import InvalidInput, LedgerBroken, LedgerUnavailable
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.states import State
@@ -25,30 +25,32 @@ def nothing(done: int, total: int) -> None:
 
 
 @pytest.fixture
-def desk(tmp_path: Path) -> Iterator[Desk]:
+def owner(tmp_path: Path) -> Iterator[LedgerOwner]:
     """A live owner whose ledger takes several steps to copy, a good part of it still in the log."""
-    made = Desk(SqliteLedger(tmp_path / "work.db"))
+    made = LedgerOwner(SqliteLedger(tmp_path / "work.db"))
     made.write(shards=[shard(1)])
     _accept(made, range(1, ROWS + 1))
     yield made
     made.ledger.close()
 
 
-def _accept(desk: Desk, ids: range) -> None:
-    desk.write(accepted=[task(each) for each in ids], payloads=[Payload(each, 0, ARGUMENTS) for each in ids])
+def _accept(owner: LedgerOwner, ids: range) -> None:
+    owner.write(accepted=[task(each) for each in ids], payloads=[Payload(each, 0, ARGUMENTS) for each in ids])
 
 
 def _tasks(path: Path) -> int:
     return len(SqliteLedger(path).reads().task_list((State.READY,), 0, 1000))
 
 
-def test_a_copy_is_the_moment_it_began_however_much_the_owner_commits_meanwhile(desk: Desk, tmp_path: Path) -> None:
+def test_a_copy_is_the_moment_it_began_however_much_the_owner_commits_meanwhile(
+    owner: LedgerOwner, tmp_path: Path
+) -> None:
     copy, steps = tmp_path / "copy.db", []
 
     def advance(done: int, total: int) -> None:
         steps.append((done, total))
         assert len(steps) < 30, "every commit began the copy anew"
-        _accept(desk, range(1000 * len(steps), 1000 * len(steps) + 3))
+        _accept(owner, range(1000 * len(steps), 1000 * len(steps) + 3))
 
     size = backup(locate(tmp_path / "work.db"), str(copy), advance)
     assert len(steps) >= 4
@@ -58,7 +60,7 @@ def test_a_copy_is_the_moment_it_began_however_much_the_owner_commits_meanwhile(
     assert _tasks(tmp_path / "work.db") == ROWS + 3 * len(steps)
 
 
-def test_an_owner_opens_a_copy_and_nothing_else_is_left(desk: Desk, tmp_path: Path) -> None:
+def test_an_owner_opens_a_copy_and_nothing_else_is_left(owner: LedgerOwner, tmp_path: Path) -> None:
     copy = tmp_path / "copies" / "copy.db"
     copy.parent.mkdir()
     (tmp_path / "work.db").chmod(0o640)
@@ -68,17 +70,19 @@ def test_an_owner_opens_a_copy_and_nothing_else_is_left(desk: Desk, tmp_path: Pa
     successor = SqliteLedger(copy)
     opening = successor.open(1, "the next one")
     successor.close()
-    assert opening.epoch == desk.epoch + 1
+    assert opening.epoch == owner.epoch + 1
 
 
-def test_a_copy_takes_the_place_of_what_a_killed_one_left(desk: Desk, tmp_path: Path) -> None:
+def test_a_copy_takes_the_place_of_what_a_killed_one_left(owner: LedgerOwner, tmp_path: Path) -> None:
     (tmp_path / "copy.db.partial").write_bytes(b"half of something" * 10_000)
     backup(locate(tmp_path / "work.db"), str(tmp_path / "copy.db"), nothing)
     assert SqliteLedger(tmp_path / "copy.db").check() == []
     assert not (tmp_path / "copy.db.partial").exists()
 
 
-def test_an_empty_log_left_by_reading_an_earlier_copy_does_not_block_a_new_one(desk: Desk, tmp_path: Path) -> None:
+def test_an_empty_log_left_by_reading_an_earlier_copy_does_not_block_a_new_one(
+    owner: LedgerOwner, tmp_path: Path
+) -> None:
     copy = tmp_path / "copy.db"
     for _ in range(2):
         backup(locate(tmp_path / "work.db"), str(copy), nothing)
@@ -87,19 +91,19 @@ def test_an_empty_log_left_by_reading_an_earlier_copy_does_not_block_a_new_one(d
         copy.unlink()
 
 
-def test_a_finished_copy_that_was_moved_is_not_touched_by_the_next_one(desk: Desk, tmp_path: Path) -> None:
+def test_a_finished_copy_that_was_moved_is_not_touched_by_the_next_one(owner: LedgerOwner, tmp_path: Path) -> None:
     copy, moved = tmp_path / "copy.db", tmp_path / "monday.db"
     backup(locate(tmp_path / "work.db"), str(moved), nothing)
     # As after a kill between the two last steps: the copy has its name and still the one aside.
     (tmp_path / "copy.db.partial").hardlink_to(moved)
     before = moved.read_bytes()
-    _accept(desk, range(6000, 6003))
+    _accept(owner, range(6000, 6003))
     backup(locate(tmp_path / "work.db"), str(copy), nothing)
     assert (moved.read_bytes() == before, copy.read_bytes() == before) == (True, False)
     assert (moved.stat().st_nlink, copy.stat().st_nlink) == (1, 1)
 
 
-def test_two_copies_to_one_file_are_not_made_at_once(desk: Desk, tmp_path: Path) -> None:
+def test_two_copies_to_one_file_are_not_made_at_once(owner: LedgerOwner, tmp_path: Path) -> None:
     with (tmp_path / "copy.db.partial").open("wb") as other:
         fcntl.flock(other, fcntl.LOCK_EX)
         with pytest.raises(InvalidInput, match="another backup is writing"):
@@ -107,7 +111,7 @@ def test_two_copies_to_one_file_are_not_made_at_once(desk: Desk, tmp_path: Path)
         assert (tmp_path / "copy.db.partial").exists()
 
 
-def test_a_file_that_appears_meanwhile_stays_as_it_is(desk: Desk, tmp_path: Path) -> None:
+def test_a_file_that_appears_meanwhile_stays_as_it_is(owner: LedgerOwner, tmp_path: Path) -> None:
     copy = tmp_path / "copy.db"
 
     def advance(done: int, total: int) -> None:
@@ -118,7 +122,7 @@ def test_a_file_that_appears_meanwhile_stays_as_it_is(desk: Desk, tmp_path: Path
     assert (copy.read_text(), (tmp_path / "copy.db.partial").exists()) == ("mine", False)
 
 
-def test_a_copy_that_breaks_off_leaves_nothing(desk: Desk, tmp_path: Path) -> None:
+def test_a_copy_that_breaks_off_leaves_nothing(owner: LedgerOwner, tmp_path: Path) -> None:
     def advance(done: int, total: int) -> None:
         raise KeyboardInterrupt
 
@@ -126,7 +130,7 @@ def test_a_copy_that_breaks_off_leaves_nothing(desk: Desk, tmp_path: Path) -> No
     with pytest.raises(KeyboardInterrupt):
         backup(locate(tmp_path / "work.db"), str(tmp_path / "copy.db"), advance)
     assert {path.name for path in tmp_path.iterdir()} == before
-    _accept(desk, range(5000, 5003))
+    _accept(owner, range(5000, 5003))
 
 
 @pytest.mark.parametrize(
@@ -147,7 +151,7 @@ def test_a_copy_that_breaks_off_leaves_nothing(desk: Desk, tmp_path: Path) -> No
     ],
 )
 def test_what_may_not_be_written_is_refused_and_left_alone(
-    desk: Desk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, file: str, said: str
+    owner: LedgerOwner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, file: str, said: str
 ) -> None:
     monkeypatch.chdir(tmp_path)
     Path("link.db").symlink_to("work.db")
@@ -162,7 +166,7 @@ def test_what_may_not_be_written_is_refused_and_left_alone(
 
 @pytest.mark.parametrize("name", ["copy.db.partial", "copy.db-wal", "copy.db.lock"])
 def test_a_ledger_under_a_name_that_its_copy_needs_is_left_alone(tmp_path: Path, name: str) -> None:
-    Desk(SqliteLedger(tmp_path / name)).ledger.close()
+    LedgerOwner(SqliteLedger(tmp_path / name)).ledger.close()
     with pytest.raises(InvalidInput, match=f"would also use the name '{name}'"):
         backup(locate(tmp_path / name), str(tmp_path / "copy.db"), nothing)
     assert SqliteLedger(tmp_path / name).check() == []
@@ -176,7 +180,7 @@ def test_a_database_of_another_program_is_not_copied(tmp_path: Path) -> None:
         assert [path.name for path in tmp_path.iterdir()] == ["other.db"]
 
 
-def test_a_full_disk_is_reported_for_the_copy_and_leaves_nothing(desk: Desk, tmp_path: Path) -> None:
+def test_a_full_disk_is_reported_for_the_copy_and_leaves_nothing(owner: LedgerOwner, tmp_path: Path) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, hard))
     try:
@@ -187,7 +191,7 @@ def test_a_full_disk_is_reported_for_the_copy_and_leaves_nothing(desk: Desk, tmp
     assert list(tmp_path.glob("copy.db*")) == []
 
 
-def test_a_link_in_the_place_of_the_half_made_copy_is_not_followed(desk: Desk, tmp_path: Path) -> None:
+def test_a_link_in_the_place_of_the_half_made_copy_is_not_followed(owner: LedgerOwner, tmp_path: Path) -> None:
     (tmp_path / "precious").write_text("mine")
     (tmp_path / "copy.db.partial").symlink_to("precious")
     with pytest.raises(InvalidInput, match=r"cannot write .*copy\.db\.partial"):
@@ -195,7 +199,7 @@ def test_a_link_in_the_place_of_the_half_made_copy_is_not_followed(desk: Desk, t
     assert (tmp_path / "precious").read_text() == "mine"
 
 
-def test_a_ledger_with_an_older_schema_is_copied_as_it_is(desk: Desk, tmp_path: Path) -> None:
+def test_a_ledger_with_an_older_schema_is_copied_as_it_is(owner: LedgerOwner, tmp_path: Path) -> None:
     connection = apsw.Connection(str(tmp_path / "work.db"))
     connection.pragma("user_version", 0)
     connection.close()

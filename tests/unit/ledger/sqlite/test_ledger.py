@@ -8,7 +8,7 @@ from typing import Any
 import apsw
 import pytest
 
-from tests.conformance.ledger.desk import NOW_US, Desk, batch, outcome, shard, stored, task
+from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, batch, outcome, shard, stored, task
 from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerOwned, LedgerUnavailable, NotRunning
 from wsaios.kernel.ports.ledger import Commit, LiveAfter, Payload
 from wsaios.kernel.states import State
@@ -38,10 +38,10 @@ def trouble() -> Trouble:
 
 
 @pytest.fixture(params=["file", "memory"])
-def desk(request: pytest.FixtureRequest, tmp_path: Path, trouble: Trouble) -> Iterator[Desk]:
+def owner(request: pytest.FixtureRequest, tmp_path: Path, trouble: Trouble) -> Iterator[LedgerOwner]:
     """An open ledger with shard 1, which fails where `trouble` says."""
     path = tmp_path / "work.db" if request.param == "file" else ":memory:"
-    made = Desk(SqliteLedger(path, failpoint=trouble))
+    made = LedgerOwner(SqliteLedger(path, failpoint=trouble))
     made.write(shards=[shard(1)])
     yield made
     made.ledger.close()
@@ -64,84 +64,84 @@ def _sql(path: Path, text: str) -> list[tuple[Any, ...]]:
 @pytest.mark.parametrize(
     "place, written", [("ledger.accepted", False), ("ledger.before_commit", False), ("ledger.after_commit", True)]
 )
-def test_a_failed_commit_must_be_read_again(desk: Desk, trouble: Trouble, place: str, written: bool) -> None:
+def test_a_failed_commit_must_be_read_again(owner: LedgerOwner, trouble: Trouble, place: str, written: bool) -> None:
     trouble.place = place
     with pytest.raises(LedgerUnavailable, match="the disk is gone") as caught:
-        desk.add(task(1))
+        owner.add(task(1))
     assert isinstance(caught.value.__cause__, apsw.IOError)
-    for call in (lambda: desk.ask(ALL), lambda: desk.ledger.prune(0, 1)):
+    for call in (lambda: owner.ask(ALL), lambda: owner.ledger.prune(0, 1)):
         with pytest.raises(LedgerUnavailable, match="reopen"):
             call()
-    epoch = desk.epoch
-    assert desk.reopen().epoch == epoch + 1
-    assert [row.id for row in desk.ask(ALL).tasks] == ([1] if written else [])
-    desk.write(releases=[1])
+    epoch = owner.epoch
+    assert owner.reopen().epoch == epoch + 1
+    assert [row.id for row in owner.ask(ALL).tasks] == ([1] if written else [])
+    owner.write(releases=[1])
 
 
-def test_a_refused_commit_leaves_the_ledger_usable(desk: Desk) -> None:
+def test_a_refused_commit_leaves_the_ledger_usable(owner: LedgerOwner) -> None:
     with pytest.raises(LedgerBroken):
-        desk.write(accepted=[task(1, shard=9)])
-    desk.add(task(1))
-    assert desk.ask(ALL).tasks == [stored(task(1))]
+        owner.write(accepted=[task(1, shard=9)])
+    owner.add(task(1))
+    assert owner.ask(ALL).tasks == [stored(task(1))]
 
 
-def test_an_error_that_is_not_of_the_database_undoes_the_commit_too(desk: Desk, trouble: Trouble) -> None:
+def test_an_error_that_is_not_of_the_database_undoes_the_commit_too(owner: LedgerOwner, trouble: Trouble) -> None:
     trouble.place, trouble.error = "ledger.before_commit", KeyboardInterrupt()
     with pytest.raises(KeyboardInterrupt):
-        desk.add(task(1))
-    desk.add(task(1))
+        owner.add(task(1))
+    owner.add(task(1))
     with pytest.raises(UnicodeEncodeError):
-        desk.write(facts=[("state", "\ud800", 1)])
-    desk.add(task(2))
+        owner.write(facts=[("state", "\ud800", 1)])
+    owner.add(task(2))
 
 
 def test_an_owner_whose_epoch_was_taken_steps_down(path: Path) -> None:
-    desk = Desk(SqliteLedger(path))
-    desk.write(shards=[shard(1)])
+    owner = LedgerOwner(SqliteLedger(path))
+    owner.write(shards=[shard(1)])
     _sql(path, "UPDATE owner SET epoch = epoch + 1")
     with pytest.raises(Fenced):
-        desk.add(task(1))
+        owner.add(task(1))
     with pytest.raises(Fenced):
-        desk.ledger.prune(0, 1)
-    assert desk.ask(ALL).tasks == []
-    desk.ledger.close()
+        owner.ledger.prune(0, 1)
+    assert owner.ask(ALL).tasks == []
+    owner.ledger.close()
 
 
 def test_a_transaction_of_another_program_is_named(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("wsaios.ledger.sqlite.connection.BUSY_MS", 1)
-    desk = Desk(SqliteLedger(path))
+    owner = LedgerOwner(SqliteLedger(path))
     other = apsw.Connection(str(path))
     other.execute("BEGIN IMMEDIATE")
     with pytest.raises(LedgerUnavailable, match="another program has locked"):
-        desk.write(releases=[1])
+        owner.write(releases=[1])
     other.execute("ROLLBACK")
     other.close()
-    desk.reopen()
-    desk.write(releases=[1])
-    desk.ledger.close()
+    owner.reopen()
+    owner.write(releases=[1])
+    owner.ledger.close()
 
 
 def test_a_failed_reopen_can_be_tried_again(path: Path) -> None:
-    desk = Desk(SqliteLedger(path))
-    desk.write(shards=[shard(1)])
+    owner = LedgerOwner(SqliteLedger(path))
+    owner.write(shards=[shard(1)])
     _sql(path, "PRAGMA user_version = 99")
     for _ in range(2):
         with pytest.raises(Exception, match="schema 99"):
-            desk.reopen()
+            owner.reopen()
         with pytest.raises(LedgerUnavailable, match="not open"):
-            desk.ask(ALL)
+            owner.ask(ALL)
     with pytest.raises(LedgerOwned):
         SqliteLedger(path, lock_wait_s=0).open(1, "another")
     _sql(path, f"PRAGMA user_version = {len(migrations('sqlite'))}")
-    desk.reopen()
-    desk.write(releases=[1])
-    desk.ledger.close()
+    owner.reopen()
+    owner.write(releases=[1])
+    owner.ledger.close()
 
 
 @pytest.mark.parametrize("how", ["removed", "moved", "replaced"])
 def test_a_file_that_is_gone_takes_no_commit_and_is_not_made_anew(path: Path, how: str) -> None:
-    desk, old = Desk(SqliteLedger(path)), path.with_name("old.db")
-    desk.write(shards=[shard(1)])
+    owner, old = LedgerOwner(SqliteLedger(path)), path.with_name("old.db")
+    owner.write(shards=[shard(1)])
     if how == "removed":
         for each in path.parent.glob("work.db*"):
             each.unlink()
@@ -150,31 +150,31 @@ def test_a_file_that_is_gone_takes_no_commit_and_is_not_made_anew(path: Path, ho
     if how == "replaced":
         path.touch()
     there = sorted(path.parent.iterdir())
-    for call in (lambda: desk.add(task(1)), desk.reopen, desk.reopen):
+    for call in (lambda: owner.add(task(1)), owner.reopen, owner.reopen):
         with pytest.raises(LedgerBroken, match=r"work\.db: the file was removed, moved or replaced"):
             call()
     assert sorted(path.parent.iterdir()) == there
-    desk.ledger.close()
+    owner.ledger.close()
     if how == "moved":
         # Nothing is left in the log, which has another name than the file now.
         assert _sql(old, "SELECT id FROM live") == [(1,)]
-    # Whoever starts again gets what is there now.
-    desk = Desk(desk.ledger)
-    desk.write(shards=[shard(1)])
-    desk.ledger.close()
+    # A new owner gets what is there now.
+    owner = LedgerOwner(owner.ledger)
+    owner.write(shards=[shard(1)])
+    owner.ledger.close()
 
 
 def test_a_file_that_is_put_back_is_gone_on_with(path: Path) -> None:
-    desk, away = Desk(SqliteLedger(path)), path.with_name("away.db")
-    desk.write(shards=[shard(1)])
+    owner, away = LedgerOwner(SqliteLedger(path)), path.with_name("away.db")
+    owner.write(shards=[shard(1)])
     path.rename(away)
     with pytest.raises(LedgerBroken):
-        desk.add(task(1))
+        owner.add(task(1))
     away.rename(path)
-    desk.reopen()
-    desk.add(task(2))
-    assert [row.id for row in desk.ask(ALL).tasks] == [1, 2]
-    desk.ledger.close()
+    owner.reopen()
+    owner.add(task(2))
+    assert [row.id for row in owner.ask(ALL).tasks] == [1, 2]
+    owner.ledger.close()
 
 
 def test_a_file_is_found_by_a_relative_path_and_a_link_from_any_folder(
@@ -183,12 +183,12 @@ def test_a_file_is_found_by_a_relative_path_and_a_link_from_any_folder(
     (tmp_path / "link.db").symlink_to(path)
     (tmp_path / "elsewhere").mkdir()
     monkeypatch.chdir(tmp_path)
-    desk = Desk(SqliteLedger("link.db"))
+    owner = LedgerOwner(SqliteLedger("link.db"))
     monkeypatch.chdir(tmp_path / "elsewhere")
-    desk.reopen()
-    desk.write(shards=[shard(1)])
-    desk.add(task(1))
-    desk.ledger.close()
+    owner.reopen()
+    owner.write(shards=[shard(1)])
+    owner.add(task(1))
+    owner.ledger.close()
     assert _sql(path, "SELECT count(*) FROM live") == [(1,)]
 
 
@@ -220,25 +220,25 @@ def test_closing_records_a_clean_shutdown(path: Path) -> None:
 
 
 def test_closing_moves_the_log_into_the_file(path: Path) -> None:
-    desk = Desk(SqliteLedger(path))
-    desk.write(shards=[shard(1)])
-    desk.add(*(task(number) for number in range(1, 500)))
-    reads = desk.ledger.reads()
+    owner = LedgerOwner(SqliteLedger(path))
+    owner.write(shards=[shard(1)])
+    owner.add(*(task(number) for number in range(1, 500)))
+    reads = owner.ledger.reads()
     assert reads.totals().size_bytes > path.stat().st_size
-    desk.ledger.close()
+    owner.ledger.close()
     assert sorted(each.name for each in path.parent.iterdir()) == ["work.db", "work.db.lock"]
 
 
 def test_the_log_is_written_over_and_does_not_grow_without_end(path: Path) -> None:
-    desk = Desk(SqliteLedger(path, synchronous="OFF"))
-    desk.write(shards=[shard(1)])
+    owner = LedgerOwner(SqliteLedger(path, synchronous="OFF"))
+    owner.write(shards=[shard(1)])
     log = path.with_name("work.db-wal")
     for round_ in range(40):
         first = 1 + round_ * 200
-        tasks = desk.add(*(task(number) for number in range(first, first + 200)))
-        desk.end(*(outcome(row) for row in tasks), results=[Payload(row.id, 2, bytes(4000)) for row in tasks])
+        tasks = owner.add(*(task(number) for number in range(first, first + 200)))
+        owner.end(*(outcome(row) for row in tasks), results=[Payload(row.id, 2, bytes(4000)) for row in tasks])
     assert log.stat().st_size < 3 * CHECKPOINT_PAGES * 4096
-    desk.ledger.close()
+    owner.ledger.close()
 
 
 def test_everyone_waits_for_the_sync(path: Path) -> None:
@@ -270,13 +270,13 @@ def test_only_the_writer_can_write(path: Path) -> None:
 
 
 def test_reads_need_no_owner(path: Path) -> None:
-    desk = Desk(SqliteLedger(path))
-    desk.write(shards=[shard(1)])
-    desk.add(task(1))
+    owner = LedgerOwner(SqliteLedger(path))
+    owner.write(shards=[shard(1)])
+    owner.add(task(1))
     beside = SqliteLedger(path).reads()
-    desk.add(task(2))
+    owner.add(task(2))
     assert beside.totals().live == {2: 2}
-    desk.ledger.close()
+    owner.ledger.close()
     alone = SqliteLedger(path)
     assert alone.reads().totals().live == {2: 2}
     assert alone.check() == []
@@ -291,8 +291,8 @@ def test_reads_of_a_ledger_that_does_not_exist_say_so(path: Path) -> None:
     assert not path.exists()
 
 
-def test_reads_and_commits_continue_beside_each_other(desk: Desk) -> None:
-    reads = desk.ledger.reads()
+def test_reads_and_commits_continue_beside_each_other(owner: LedgerOwner) -> None:
+    reads = owner.ledger.reads()
     seen: list[int] = []
     done = threading.Event()
 
@@ -303,7 +303,7 @@ def test_reads_and_commits_continue_beside_each_other(desk: Desk) -> None:
     reader = threading.Thread(target=look)
     reader.start()
     for number in range(1, 101):
-        desk.add(task(2 * number), task(2 * number + 1))
+        owner.add(task(2 * number), task(2 * number + 1))
     done.set()
     reader.join()
     assert all(count % 2 == 0 for count in seen)
@@ -311,22 +311,22 @@ def test_reads_and_commits_continue_beside_each_other(desk: Desk) -> None:
 
 
 def test_an_outcome_cannot_be_changed_even_with_plain_sql(path: Path) -> None:
-    desk = Desk(SqliteLedger(path))
-    desk.write(shards=[shard(1)])
-    desk.end(outcome(desk.add(task(1))[0], State.FAILED))
+    owner = LedgerOwner(SqliteLedger(path))
+    owner.write(shards=[shard(1)])
+    owner.end(outcome(owner.add(task(1))[0], State.FAILED))
     with pytest.raises(apsw.ConstraintError, match="written once"):
         _sql(path, "UPDATE outcome SET state = 6")
     with pytest.raises(apsw.ConstraintError, match="UNIQUE"):
         _sql(path, "INSERT INTO outcome SELECT * FROM outcome")
-    desk.ledger.close()
+    owner.ledger.close()
 
 
 def test_opening_ten_times_more_shards_and_batches_is_complete(path: Path) -> None:
-    desk = Desk(SqliteLedger(path))
-    desk.write(shards=[shard(number) for number in range(1, 301)])
-    desk.write(batches=[batch(number, rows=number % 2) for number in range(1, 301)])
-    desk.add(*(task(number, shard=number, state=2 + number % 2) for number in range(1, 301)))
-    desk.ledger.close()
+    owner = LedgerOwner(SqliteLedger(path))
+    owner.write(shards=[shard(number) for number in range(1, 301)])
+    owner.write(batches=[batch(number, rows=number % 2) for number in range(1, 301)])
+    owner.add(*(task(number, shard=number, state=2 + number % 2) for number in range(1, 301)))
+    owner.ledger.close()
     ledger = SqliteLedger(path)
     opening = ledger.open(NOW_US, "next")
     assert opening.ready_shards == list(range(2, 301, 2))
@@ -337,7 +337,7 @@ def test_opening_ten_times_more_shards_and_batches_is_complete(path: Path) -> No
 
 
 def test_two_ledgers_in_memory_are_two(trouble: Trouble) -> None:
-    first, second = Desk(SqliteLedger(":memory:")), Desk(SqliteLedger("sqlite:///:memory:"))
+    first, second = LedgerOwner(SqliteLedger(":memory:")), LedgerOwner(SqliteLedger("sqlite:///:memory:"))
     first.write(shards=[shard(1)])
     first.add(task(1))
     assert second.ask(ALL).tasks == []

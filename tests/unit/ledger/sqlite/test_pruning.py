@@ -5,7 +5,7 @@ from pathlib import Path
 import apsw
 import pytest
 
-from tests.conformance.ledger.desk import NOW_US, Desk, batch, outcome, shard, task
+from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, batch, outcome, shard, task
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.states import State
@@ -16,12 +16,12 @@ from wsaios.ledger.sqlite import SqliteLedger
 def path(tmp_path: Path) -> Path:
     """A ledger with a bit of everything and nothing wrong."""
     made = tmp_path / "work.db"
-    desk = Desk(SqliteLedger(made))
-    desk.write(shards=[shard(1), shard(2, batch=50)], batches=[batch(50, rows=2, ended={6: 1, 7: 1}, keep=True)])
-    rows = desk.add(task(1), task(2, State.RUNNING), task(3, State.PENDING), task(60, shard=2), task(61, shard=2))
-    desk.write(links=[(1, 3)], saved=[Payload(2, 0, b"x")], spilled=[(1, 0, "[]")])
-    desk.end(outcome(rows[3]), outcome(rows[4], State.FAILED), releases=[60])
-    desk.ledger.close()
+    owner = LedgerOwner(SqliteLedger(made))
+    owner.write(shards=[shard(1), shard(2, batch=50)], batches=[batch(50, rows=2, ended={6: 1, 7: 1}, keep=True)])
+    rows = owner.add(task(1), task(2, State.RUNNING), task(3, State.PENDING), task(60, shard=2), task(61, shard=2))
+    owner.write(links=[(1, 3)], saved=[Payload(2, 0, b"x")], spilled=[(1, 0, "[]")])
+    owner.end(outcome(rows[3]), outcome(rows[4], State.FAILED), releases=[60])
+    owner.ledger.close()
     return made
 
 

@@ -16,7 +16,7 @@ BULK, DEFAULT, INTERACTIVE = range(len(GRADES))
 SECOND_US = 1_000_000
 
 
-def hall(slots: int, reserved: dict[str, int] | None = None) -> Rig:
+def lane_rig(slots: int, reserved: dict[str, int] | None = None) -> Rig:
     """Calls of its lane have taken a second."""
     rig = Rig([LaneSpec("default", slots, reserved=reserved or {}), HandlerSpec("echo", "default")])
     rig.submit(NewTask("echo", b"{}"))
@@ -58,7 +58,7 @@ def test_there_is_no_estimate_before_a_call_has_ended() -> None:
 
 
 def test_the_time_of_the_tasks_ahead_is_spread_over_all_slots() -> None:
-    rig = hall(2)
+    rig = lane_rig(2)
     assert guess(rig, 0) == pytest.approx(0.5)
     rig.submit(*[NewTask("echo", b"{}")] * 9)
     assert guess(rig, 0) == pytest.approx(0.5)
@@ -66,7 +66,7 @@ def test_the_time_of_the_tasks_ahead_is_spread_over_all_slots() -> None:
 
 
 def test_calls_that_run_for_longer_than_others_did_are_believed_to_go_on_like_that() -> None:
-    rig = hall(2)
+    rig = lane_rig(2)
     rig.submit(*[NewTask("echo", b"{}")] * 9)
     rig.now_us += SECOND_US // 2
     assert guess(rig, 0) == pytest.approx(0.5)
@@ -76,7 +76,7 @@ def test_calls_that_run_for_longer_than_others_did_are_believed_to_go_on_like_th
 
 
 def test_a_hanging_call_does_not_set_the_estimate_for_the_others() -> None:
-    rig = hall(4)
+    rig = lane_rig(4)
     rig.submit(NewTask("echo", b"{}"))
     rig.now_us += 1000 * SECOND_US
     rig.submit(*[NewTask("echo", b"{}")] * 9)
@@ -84,7 +84,7 @@ def test_a_hanging_call_does_not_set_the_estimate_for_the_others() -> None:
 
 
 def test_a_call_that_released_its_slot_is_not_counted() -> None:
-    rig = hall(1)
+    rig = lane_rig(1)
     rig.submit(NewTask("echo", b"{}"))
     rig.submit(*[NewTask("echo", b"{}", priority=9)] * 2)
     (attempt,) = rig.works[0].attempts
@@ -92,25 +92,25 @@ def test_a_call_that_released_its_slot_is_not_counted() -> None:
     rig.now_us += 7 * SECOND_US
     (better,) = rig.works[1].attempts
     rig.step(Reported(None, [Ended(better.task, better.fence, Verdict.SUCCEEDED, b"1")]))
-    # One that runs since now, in a lane whose calls took a second and seven; another one rests for seven.
+    # One that runs since now, in a lane whose calls took a second and seven; another one is suspended for seven.
     assert len(rig.works) == 3
     assert guess(rig, 0) == pytest.approx(4.0)
 
 
 def test_slots_reserved_for_higher_classes_are_not_counted() -> None:
-    rig = hall(4, {"interactive": 2, "default": 1})
+    rig = lane_rig(4, {"interactive": 2, "default": 1})
     assert guess(rig, 0, INTERACTIVE) == pytest.approx(0.25)
     assert guess(rig, 0, DEFAULT) == pytest.approx(0.5)
     assert guess(rig, 0, BULK) == pytest.approx(1.0)
 
 
 def test_prefetched_calls_do_not_make_the_tasks_behind_them_late() -> None:
-    rig = hall(1)
+    rig = lane_rig(1)
     rig.step(Reported(None, [Prefetch("default", "echo", 9)]))
     rig.submit(*[NewTask("echo", b"{}")] * 20)
     assert rig.core.executor.slots.taken() == 10
     rig.now_us += 5 * SECOND_US
-    # The one at work has been there for five times as long as others; nine are at hand, and nine stand before it.
+    # The one at work has been there for five times as long as others; nine are prefetched, and nine are ahead of it.
     assert guess(rig, 9) == pytest.approx(19 / ((1 / 5 + 9) / 10))
 
 

@@ -20,7 +20,7 @@ SECOND_US = 1_000_000
 SECONDS = {"brief": 1, "long": 4}
 
 
-class Hall:
+class LaneRig:
     """A lane of two slots."""
 
     def __init__(self, weights: dict[str, float] | None = None, *limits: Limit) -> None:
@@ -69,82 +69,82 @@ class Hall:
 
 
 async def test_one_of_a_new_tenant_is_next_however_many_of_others_wait() -> None:
-    hall = Hall()
-    hall.come("many", 200)
-    hall.come("some", 50)
-    hall.go_on(10)
-    new = hall.come("new")
-    assert await hall.said(new) == hall.was(new) == 0
+    lane_rig = LaneRig()
+    lane_rig.come("many", 200)
+    lane_rig.come("some", 50)
+    lane_rig.go_on(10)
+    new = lane_rig.come("new")
+    assert await lane_rig.said(new) == lane_rig.was(new) == 0
 
 
 async def test_a_tenant_that_had_much_waits_until_others_have_had_as_much() -> None:
-    hall = Hall()
-    hall.come("much", 100)
-    hall.come("few")
-    hall.go_on(20)
-    hall.come("many", 100)
-    hall.come("few", 3)
-    last = hall.come("much")
-    assert await hall.said(last) == pytest.approx(hall.was(last), abs=2)
+    lane_rig = LaneRig()
+    lane_rig.come("much", 100)
+    lane_rig.come("few")
+    lane_rig.go_on(20)
+    lane_rig.come("many", 100)
+    lane_rig.come("few", 3)
+    last = lane_rig.come("much")
+    assert await lane_rig.said(last) == pytest.approx(lane_rig.was(last), abs=2)
 
 
 @pytest.mark.parametrize("tenant", ["light", "heavy"])
 async def test_turns_go_by_weight(tenant: str) -> None:
-    hall = Hall({"heavy": 3.0})
-    last = {name: hall.come(name, 30) for name in ("heavy", "light")}
+    lane_rig = LaneRig({"heavy": 3.0})
+    last = {name: lane_rig.come(name, 30) for name in ("heavy", "light")}
     for name in last:
-        hall.come(name, 200)
-    hall.go_on(3)
-    assert await hall.said(last[tenant]) == pytest.approx(hall.was(last[tenant]), abs=2)
+        lane_rig.come(name, 200)
+    lane_rig.go_on(3)
+    assert await lane_rig.said(last[tenant]) == pytest.approx(lane_rig.was(last[tenant]), abs=2)
 
 
 async def test_calls_that_take_longer_use_up_more_of_a_turn() -> None:
-    hall = Hall()
-    hall.come("slow", 60, handler="long")
-    last = hall.come("quick", 60)
-    hall.go_on(12)
-    assert await hall.said(last) == pytest.approx(hall.was(last), abs=2)
+    lane_rig = LaneRig()
+    lane_rig.come("slow", 60, handler="long")
+    last = lane_rig.come("quick", 60)
+    lane_rig.go_on(12)
+    assert await lane_rig.said(last) == pytest.approx(lane_rig.was(last), abs=2)
 
 
 @pytest.mark.parametrize("priority", [-60, 0, 60])
 async def test_between_classes_of_work_the_place_counts_as_well(priority: int) -> None:
-    hall = Hall()
+    lane_rig = LaneRig()
     for each in (-60, 0, 60):
-        hall.come("mixed", 20, each)
-    hall.go_on(5)
-    hall.come("other", 10)
-    new = hall.come("new", 5, priority)
-    assert await hall.said(new) == pytest.approx(hall.was(new), abs=2)
+        lane_rig.come("mixed", 20, each)
+    lane_rig.go_on(5)
+    lane_rig.come("other", 10)
+    new = lane_rig.come("new", 5, priority)
+    assert await lane_rig.said(new) == pytest.approx(lane_rig.was(new), abs=2)
 
 
 async def test_tenants_take_turns_under_a_limit_as_well() -> None:
-    hall = Hall({}, Limit("handler:brief", {"tasks": 1}))
-    hall.come("many", 200)
-    hall.go_on(10)
-    new = hall.come("new", 5)
-    assert await hall.said(new) == pytest.approx(hall.was(new), abs=2)
+    lane_rig = LaneRig({}, Limit("handler:brief", {"tasks": 1}))
+    lane_rig.come("many", 200)
+    lane_rig.go_on(10)
+    new = lane_rig.come("new", 5)
+    assert await lane_rig.said(new) == pytest.approx(lane_rig.was(new), abs=2)
 
 
 async def test_only_what_is_first_counts_whatever_else_these_tenants_wait_for() -> None:
-    hall = Hall()
+    lane_rig = LaneRig()
     for handler in SECONDS:
-        hall.come("before", 2, handler=handler)
-    hall.go_on(6)
-    hall.come("other", 10, handler="long")
-    hall.come("other", 100)
-    last = hall.come("own", 10, handler="long")
-    hall.come("own", 100)
-    assert await hall.said(last) == pytest.approx(hall.was(last), abs=2)
+        lane_rig.come("before", 2, handler=handler)
+    lane_rig.go_on(6)
+    lane_rig.come("other", 10, handler="long")
+    lane_rig.come("other", 100)
+    last = lane_rig.come("own", 10, handler="long")
+    lane_rig.come("own", 100)
+    assert await lane_rig.said(last) == pytest.approx(lane_rig.was(last), abs=2)
 
 
 async def test_what_is_not_in_memory_counts_as_well(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ready_index, "ROOM", 64)
-    hall = Hall()
-    hall.come("much", 300)
-    hall.go_on(100)
-    last = hall.come("much")
-    hall.come("many", 90)
-    assert await hall.said(last) == pytest.approx(hall.was(last), abs=2)
+    lane_rig = LaneRig()
+    lane_rig.come("much", 300)
+    lane_rig.go_on(100)
+    last = lane_rig.come("much")
+    lane_rig.come("many", 90)
+    assert await lane_rig.said(last) == pytest.approx(lane_rig.was(last), abs=2)
 
 
 @pytest.mark.parametrize("others", [0, 60])
@@ -152,36 +152,36 @@ async def test_what_is_not_in_memory_counts_as_well(monkeypatch: pytest.MonkeyPa
     "key, bounds", [("door", {}), ("", {"running": {"tasks": 1}}), ("", {"rates": {"requests": Rate(1, 0.95)}})]
 )
 async def test_the_start_behind_a_limit_or_key_is_foreseen(key: str, bounds: dict[str, Any], others: int) -> None:
-    hall = Hall(None, Limit("handler:brief", **bounds))
-    hall.rig.step(Reorder(None, Ordering()))
-    hall.rig.submit(*[NewTask("brief", b"{}", tenant="early", concurrency_key=key)] * 33)
-    hall.go_on(2)
-    hall.rig.submit(*[NewTask("long", b"{}", priority=-9)] * others)
-    asked_us = hall.rig.now_us
-    (last,) = hall.rig.submit(NewTask("brief", b"{}", concurrency_key=key, deadline_us=asked_us + 9 * SECOND_US))
-    why = await hall.why(last)
-    hall.was(last)
+    lane_rig = LaneRig(None, Limit("handler:brief", **bounds))
+    lane_rig.rig.step(Reorder(None, Ordering()))
+    lane_rig.rig.submit(*[NewTask("brief", b"{}", tenant="early", concurrency_key=key)] * 33)
+    lane_rig.go_on(2)
+    lane_rig.rig.submit(*[NewTask("long", b"{}", priority=-9)] * others)
+    asked_us = lane_rig.rig.now_us
+    (last,) = lane_rig.rig.submit(NewTask("brief", b"{}", concurrency_key=key, deadline_us=asked_us + 9 * SECOND_US))
+    why = await lane_rig.why(last)
+    lane_rig.was(last)
     assert (why.ahead, why.in_time) == (30, False)
-    assert why.starts_in_s == pytest.approx((hall.rig.now_us - asked_us) / SECOND_US, rel=0.1)
+    assert why.starts_in_s == pytest.approx((lane_rig.rig.now_us - asked_us) / SECOND_US, rel=0.1)
 
 
 async def test_rows_that_share_a_call_are_foreseen_as_one() -> None:
-    hall = Hall()
-    hall.rig = rig = Rig([LaneSpec("default", 1), HandlerSpec("embed", "default", 32)])
+    lane_rig = LaneRig()
+    lane_rig.rig = rig = Rig([LaneSpec("default", 1), HandlerSpec("embed", "default", 32)])
     rows = rig.submit(*[NewTask("embed", b"{}")] * (12 * 32 + 1))
     rig.now_us += SECOND_US
     rig.end()
-    said = [await hall.why(row) for row in (rows[64], rows[-1])]
+    said = [await lane_rig.why(row) for row in (rows[64], rows[-1])]
     assert [why.ahead for why in said] == [0, 320]
     assert [why.starts_in_s for why in said] == pytest.approx([1, 11], rel=0.01)
 
 
 @pytest.mark.parametrize("rate", [Rate(1, 10), Rate(1, 10, burst=1)])
 async def test_a_question_that_was_asked_before_the_last_start_frees_nothing_of_a_rate(rate: Rate) -> None:
-    hall = Hall(None, Limit("handler:brief", rates={"requests": rate}))
-    last = hall.come("one", 2)
-    hall.rig.now_us -= 9 * SECOND_US
-    await hall.why(last)
-    hall.rig.now_us += 11 * SECOND_US
-    hall.come("other", priority=9)
-    assert len(hall.rig.works) == 1
+    lane_rig = LaneRig(None, Limit("handler:brief", rates={"requests": rate}))
+    last = lane_rig.come("one", 2)
+    lane_rig.rig.now_us -= 9 * SECOND_US
+    await lane_rig.why(last)
+    lane_rig.rig.now_us += 11 * SECOND_US
+    lane_rig.come("other", priority=9)
+    assert len(lane_rig.rig.works) == 1

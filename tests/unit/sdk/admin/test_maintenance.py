@@ -1,4 +1,4 @@
-"""Pruning a ledger that nobody owns, and copying one on a server, by what the command line calls."""
+"""Pruning a ledger without an owner, and copying one on a server, by what the command line calls."""
 
 import shlex
 import subprocess
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance.ledger.desk import NOW_US, Desk, batch, outcome, shard, task
+from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, batch, outcome, shard, task
 from tests.servers.postgres import PostgresServer, programs
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
@@ -31,36 +31,38 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     return f"sqlite:///{tmp_path}/work.db"
 
 
-def _desk(url: str) -> Desk:
-    return Desk(ledger_of(url, Settings()))  # type: ignore[arg-type]  # both can also be opened by a client
+def _open_as_owner(url: str) -> LedgerOwner:
+    return LedgerOwner(ledger_of(url, Settings()))  # type: ignore[arg-type]  # both can also be opened by a client
 
 
-def _ended(desk: Desk, numbers: range, ended_us: int, of: int = 1) -> None:
-    tasks = desk.add(*(task(number, shard=of) for number in numbers))
+def _ended(ledger_owner: LedgerOwner, numbers: range, ended_us: int, of: int = 1) -> None:
+    tasks = ledger_owner.add(*(task(number, shard=of) for number in numbers))
     rows = [outcome(each) for each in tasks]
     for row in rows:
         row.ended_us = ended_us
-    desk.end(*rows)
+    ledger_owner.end(*rows)
 
 
 def _filled(url: str) -> None:
     """2,500 tasks that ended long ago, 3 of a kept batch, 4 that ended now, and one that waits."""
-    desk = _desk(url)
-    desk.write(shards=[shard(1), shard(2, batch=9_000)], batches=[batch(9_000, keep=True, rows=3, ended={6: 3})])
-    _ended(desk, range(1, 2501), NOW_US)
-    _ended(desk, range(3001, 3004), NOW_US, of=2)
-    _ended(desk, range(4001, 4005), RECENT_US)
-    desk.add(task(5001))
-    desk.ledger.close()
+    ledger_owner = _open_as_owner(url)
+    ledger_owner.write(
+        shards=[shard(1), shard(2, batch=9_000)], batches=[batch(9_000, keep=True, rows=3, ended={6: 3})]
+    )
+    _ended(ledger_owner, range(1, 2501), NOW_US)
+    _ended(ledger_owner, range(3001, 3004), NOW_US, of=2)
+    _ended(ledger_owner, range(4001, 4005), RECENT_US)
+    ledger_owner.add(task(5001))
+    ledger_owner.ledger.close()
 
 
 def _left(url: str) -> list[int]:
-    desk = _desk(url)
+    ledger_owner = _open_as_owner(url)
     try:
-        assert [row.id for row in desk.ask(ById((5001,))).tasks] == [5001]
-        return sorted(row.id for row in desk.ask(EVERYTHING).outcomes)
+        assert [row.id for row in ledger_owner.ask(ById((5001,))).tasks] == [5001]
+        return sorted(row.id for row in ledger_owner.ask(EVERYTHING).outcomes)
     finally:
-        desk.ledger.close()
+        ledger_owner.ledger.close()
 
 
 def test_what_ended_long_ago_goes_and_the_rest_stays(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,14 +77,14 @@ def test_what_ended_long_ago_goes_and_the_rest_stays(url: str, monkeypatch: pyte
 
 
 def test_a_live_owner_is_named_and_prunes_by_itself(url: str) -> None:
-    desk = _desk(url)
-    desk.write(shards=[shard(1)])
-    _ended(desk, range(1, 4), NOW_US)
+    ledger_owner = _open_as_owner(url)
+    ledger_owner.write(shards=[shard(1)])
+    _ended(ledger_owner, range(1, 4), NOW_US)
     with pytest.raises(NotPossible, match=r"owned by 'the suite' \(pid .* prunes finished work itself"):
         prune(url, 7)
-    desk.write(shards=[shard(2)])
-    assert len(desk.ask(EVERYTHING).outcomes) == 3
-    desk.ledger.close()
+    ledger_owner.write(shards=[shard(2)])
+    assert len(ledger_owner.ask(EVERYTHING).outcomes) == 3
+    ledger_owner.ledger.close()
 
 
 def test_nothing_is_made_where_no_ledger_is(url: str) -> None:
@@ -120,7 +122,7 @@ def test_an_owner_that_starts_meanwhile_gets_the_ledger(tmp_path: Path, monkeypa
     thread.start()
     while (tmp_path / "work.db.lock").stat().st_size == 0 and thread.is_alive():
         time.sleep(0.001)
-    owner = _desk(url)
+    owner = _open_as_owner(url)
     thread.join(30)
     rows = len(owner.ask(EVERYTHING).outcomes)
     owner.ledger.close()

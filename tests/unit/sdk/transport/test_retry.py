@@ -1,4 +1,4 @@
-"""What a caller in another process is told when nobody answers for long."""
+"""The errors that a client gets when no scheduler answers for a long time."""
 
 from types import SimpleNamespace
 

@@ -95,14 +95,14 @@ class SlotsMachine(RuleBasedStateMachine):
 
     @invariant()
     def everything_is_counted(self) -> None:
-        seated = {
+        occupied = {
             lane: sum(name == lane and bool(left - self.released) for name, _, left in self.calls) for lane in LANES
         }
         for lane, count in self.limits.items():
             assert self.slots.slots(lane) == count
-            assert self.slots.free(lane) == max(0, count - seated[lane])
-            assert self.slots.free(lane, 5) == max(0, count + 5 - seated[lane])
-        assert self.slots.taken() == sum(seated.values())
+            assert self.slots.free(lane) == max(0, count - occupied[lane])
+            assert self.slots.free(lane, 5) == max(0, count + 5 - occupied[lane])
+        assert self.slots.taken() == sum(occupied.values())
         for key in ("a", "b"):
             taken = sum(len(left) for _, name, left in self.calls if name == key)
             limits = [

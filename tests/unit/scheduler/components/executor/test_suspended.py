@@ -11,7 +11,7 @@ TENANTS = ("", "a", "b")
 HAD = {"": 0.0, "a": 5.0, "b": 2.0}
 
 
-class RestingMachine(RuleBasedStateMachine):
+class SuspendedCallsMachine(RuleBasedStateMachine):
     """Calls by number: lane, class, tenant and place."""
 
     def __init__(self) -> None:
@@ -63,7 +63,7 @@ class RestingMachine(RuleBasedStateMachine):
         assert {lane for lane, *_ in self.inside.values()} <= set(self.suspended.lanes())
 
 
-TestResting = RestingMachine.TestCase
+TestSuspendedCalls = SuspendedCallsMachine.TestCase
 
 
 def test_a_lane_without_suspended_calls_has_none_to_resume() -> None:

@@ -1,4 +1,4 @@
-"""Who stops, who goes on next, and who must make room."""
+"""Which call is suspended, which resumes next, and which is preempted."""
 
 import pytest
 
@@ -16,8 +16,8 @@ FENCE = 1
 BULK, DEFAULT, INTERACTIVE = range(len(GRADES))
 
 
-class Hall:
-    """An executor with one lane, in which calls sit and tasks wait."""
+class LaneRig:
+    """An executor with one lane, in which calls run and tasks wait."""
 
     def __init__(self, slots: int, ordering: Ordering | None = None, kind: LaneKind = "async") -> None:
         self.executor = Executor(ordering or Ordering())
@@ -39,7 +39,7 @@ class Hall:
         self.executor.preemption.add("lane", (number, FENCE), key)
         return task
 
-    def rests(self, task: Task, now_us: int = 0, *, used_up: bool = False) -> None:
+    def suspend(self, task: Task, now_us: int = 0, *, used_up: bool = False) -> None:
         shard = next(shard for shard in self.shards.values() if shard.id == task.shard)
         self.yields.suspend((task.id, task.fence), task, shard, now_us, used_up=used_up)
 
@@ -65,179 +65,179 @@ class Hall:
 
 
 def test_a_suspended_call_has_no_slot_and_resumes_from_its_position() -> None:
-    hall = Hall(1)
-    task = hall.sits(1, 10)
-    assert hall.executor.slots.free("lane") == 0
+    lane_rig = LaneRig(1)
+    task = lane_rig.sits(1, 10)
+    assert lane_rig.executor.slots.free("lane") == 0
 
-    hall.rests(task)
-    assert hall.executor.slots.free("lane") == 1
-    hall.waits(2, 20)
-    call = hall.yields.returns("lane")
+    lane_rig.suspend(task)
+    assert lane_rig.executor.slots.free("lane") == 1
+    lane_rig.waits(2, 20)
+    call = lane_rig.yields.returns("lane")
     assert call is not None
     assert (call.ref, call.place) == ((1, FENCE), (10, 1))
-    assert hall.yields.within("lane", Span((20, 2), None)) == Span((10, 1), None)
+    assert lane_rig.yields.within("lane", Span((20, 2), None)) == Span((10, 1), None)
 
-    assert hall.yields.resume(call.ref, 5) is None
-    assert hall.executor.slots.free("lane") == 0
-    assert hall.yields.returns("lane") is None
+    assert lane_rig.yields.resume(call.ref, 5) is None
+    assert lane_rig.executor.slots.free("lane") == 0
+    assert lane_rig.yields.returns("lane") is None
 
 
 def test_a_suspended_call_waits_behind_higher_priority_work() -> None:
-    hall = Hall(1)
-    hall.rests(hall.sits(1, 10))
-    hall.waits(2, 5)
-    assert hall.yields.returns("lane") is None
+    lane_rig = LaneRig(1)
+    lane_rig.suspend(lane_rig.sits(1, 10))
+    lane_rig.waits(2, 5)
+    assert lane_rig.yields.returns("lane") is None
 
 
 def test_a_call_that_used_its_quantum_is_demoted_with_a_longer_one_and_a_preempted_call_is_not() -> None:
-    hall = Hall(1, Ordering(MLFQ))
-    task = hall.sits(1, 10)
-    assert hall.yields.quantum_us() == 4000
-    hall.rests(task, 100)
-    assert hall.yields.resume((1, FENCE), 200) == 4000
+    lane_rig = LaneRig(1, Ordering(MLFQ))
+    task = lane_rig.sits(1, 10)
+    assert lane_rig.yields.quantum_us() == 4000
+    lane_rig.suspend(task, 100)
+    assert lane_rig.yields.resume((1, FENCE), 200) == 4000
 
-    hall.rests(task, 300, used_up=True)
-    call = hall.yields.returns("lane")
+    lane_rig.suspend(task, 300, used_up=True)
+    call = lane_rig.yields.returns("lane")
     assert call is not None
     assert call.key == 1_000_000 + 300
-    assert hall.yields.resume((1, FENCE), 400) == 8000
-    hall.rests(task, 500, used_up=True)
-    assert hall.yields.resume((1, FENCE), 600) == 8000
+    assert lane_rig.yields.resume((1, FENCE), 400) == 8000
+    lane_rig.suspend(task, 500, used_up=True)
+    assert lane_rig.yields.resume((1, FENCE), 600) == 8000
 
 
 def test_a_suspended_call_can_be_repositioned() -> None:
-    hall = Hall(2, Ordering(MLFQ))
-    rests, runs = hall.sits(1, 10), hall.sits(2, 20)
-    hall.rests(rests, used_up=True)
+    lane_rig = LaneRig(2, Ordering(MLFQ))
+    suspend, runs = lane_rig.sits(1, 10), lane_rig.sits(2, 20)
+    lane_rig.suspend(suspend, used_up=True)
 
-    hall.yields.renew((rests.id, rests.fence), 7)
-    hall.yields.renew((runs.id, runs.fence), 3)
-    call = hall.yields.returns("lane")
+    lane_rig.yields.renew((suspend.id, suspend.fence), 7)
+    lane_rig.yields.renew((runs.id, runs.fence), 3)
+    call = lane_rig.yields.returns("lane")
     assert call is not None
     assert call.place == (7, 1)
-    assert hall.yields.resume(call.ref, 0) == 4000
-    hall.rests(runs)
-    call = hall.yields.returns("lane")
+    assert lane_rig.yields.resume(call.ref, 0) == 4000
+    lane_rig.suspend(runs)
+    call = lane_rig.yields.returns("lane")
     assert call is not None
     assert call.place == (3, 2)
 
 
 def test_the_least_served_tenant_resumes_first() -> None:
-    hall = Hall(4, Ordering(MLFQ, FairShare()))
-    many, one = hall.sits(1, 10, tenant="many"), hall.sits(2, 20, tenant="one")
-    hall.rests(one, 1000)
-    hall.rests(many, 9000)
-    call = hall.yields.returns("lane")
+    lane_rig = LaneRig(4, Ordering(MLFQ, FairShare()))
+    many, one = lane_rig.sits(1, 10, tenant="many"), lane_rig.sits(2, 20, tenant="one")
+    lane_rig.suspend(one, 1000)
+    lane_rig.suspend(many, 9000)
+    call = lane_rig.yields.returns("lane")
     assert call is not None
     assert call.ref == (2, FENCE)
     # As many tasks as one would start whose turn it is now: then it may be the other one's.
-    assert hall.yields.within("lane", Span(None, None)) == Span((20, 2), 1)
+    assert lane_rig.yields.within("lane", Span(None, None)) == Span((20, 2), 1)
 
     # What has not begun waits for its tenant's turn too, whatever its place.
-    hall.waits(3, 1, tenant="many")
-    assert hall.yields.returns("lane") == call
-    hall.yields.resume(call.ref, 9000)
-    hall.rests(one, 99_000)
-    assert hall.yields.returns("lane") is None
+    lane_rig.waits(3, 1, tenant="many")
+    assert lane_rig.yields.returns("lane") == call
+    lane_rig.yields.resume(call.ref, 9000)
+    lane_rig.suspend(one, 99_000)
+    assert lane_rig.yields.returns("lane") is None
 
 
 def test_a_tenant_that_comes_later_has_no_credit_for_what_a_call_had_before() -> None:
-    hall = Hall(1, Ordering(MLFQ, FairShare()))
-    task = hall.sits(1, 10, tenant="many")
-    hall.rests(task, 50_000)
-    hall.yields.resume((1, FENCE), 50_000)
-    hall.waits(2, 20, tenant="new")
-    hall.rests(task, 50_000)
-    call = hall.yields.returns("lane")
+    lane_rig = LaneRig(1, Ordering(MLFQ, FairShare()))
+    task = lane_rig.sits(1, 10, tenant="many")
+    lane_rig.suspend(task, 50_000)
+    lane_rig.yields.resume((1, FENCE), 50_000)
+    lane_rig.waits(2, 20, tenant="new")
+    lane_rig.suspend(task, 50_000)
+    call = lane_rig.yields.returns("lane")
     assert call is not None
     assert call.ref == (1, FENCE)
 
 
 def test_a_call_that_also_awaits_has_no_slot_until_both_are_over() -> None:
-    hall = Hall(1)
-    hall.rests(hall.sits(1, 10))
-    slots = hall.executor.slots
+    lane_rig = LaneRig(1)
+    lane_rig.suspend(lane_rig.sits(1, 10))
+    slots = lane_rig.executor.slots
     slots.set_released((1, FENCE), released=True, now_us=1)
-    hall.yields.resume((1, FENCE), 2)
+    lane_rig.yields.resume((1, FENCE), 2)
     assert slots.free("lane") == 1
     slots.set_released((1, FENCE), released=False, now_us=3)
     assert slots.free("lane") == 0
 
 
 def test_the_latest_call_of_the_lowest_class_is_preempted() -> None:
-    hall = Hall(4)
-    hall.sits(1, 50, BULK, at_us=1)
-    hall.sits(2, 50, BULK, at_us=2)
-    hall.sits(3, 50, DEFAULT, at_us=3)
-    hall.sits(4, 50, INTERACTIVE, at_us=4)
-    hall.waits(5, 10, INTERACTIVE)
-    assert hall.asked(0) == [2]
+    lane_rig = LaneRig(4)
+    lane_rig.sits(1, 50, BULK, at_us=1)
+    lane_rig.sits(2, 50, BULK, at_us=2)
+    lane_rig.sits(3, 50, DEFAULT, at_us=3)
+    lane_rig.sits(4, 50, INTERACTIVE, at_us=4)
+    lane_rig.waits(5, 10, INTERACTIVE)
+    assert lane_rig.asked(0) == [2]
     # One waits, and one is on its way.
-    assert hall.asked(1) == []
-    hall.waits(6, 11, INTERACTIVE)
-    hall.waits(7, 12, INTERACTIVE)
-    assert hall.asked(2) == [1, 3]
+    assert lane_rig.asked(1) == []
+    lane_rig.waits(6, 11, INTERACTIVE)
+    lane_rig.waits(7, 12, INTERACTIVE)
+    assert lane_rig.asked(2) == [1, 3]
 
 
 def test_a_call_that_outranks_the_waiting_task_or_has_no_slot_is_not_preempted() -> None:
-    hall = Hall(3)
-    hall.sits(1, 5, BULK)
-    hall.rests(hall.sits(2, 50, BULK))
-    hall.sits(3, 50, BULK)
-    hall.executor.slots.set_released((3, FENCE), released=True, now_us=0)
-    hall.executor.slots.limit("lane", 1, {})
-    hall.waits(4, 10, INTERACTIVE)
-    assert hall.asked(0) == []
+    lane_rig = LaneRig(3)
+    lane_rig.sits(1, 5, BULK)
+    lane_rig.suspend(lane_rig.sits(2, 50, BULK))
+    lane_rig.sits(3, 50, BULK)
+    lane_rig.executor.slots.set_released((3, FENCE), released=True, now_us=0)
+    lane_rig.executor.slots.limit("lane", 1, {})
+    lane_rig.waits(4, 10, INTERACTIVE)
+    assert lane_rig.asked(0) == []
 
 
 def test_nothing_is_preempted_while_a_slot_is_free() -> None:
-    hall = Hall(2)
-    hall.sits(1, 50, BULK)
-    hall.waits(2, 10, INTERACTIVE)
-    assert hall.asked(0) == []
+    lane_rig = LaneRig(2)
+    lane_rig.sits(1, 50, BULK)
+    lane_rig.waits(2, 10, INTERACTIVE)
+    assert lane_rig.asked(0) == []
 
 
 @pytest.mark.parametrize("kind", ["async", "process"])
 def test_a_coroutine_that_does_not_react_keeps_no_other_from_being_asked_and_a_process_ends(kind: LaneKind) -> None:
-    hall = Hall(2, kind=kind)
-    hall.sits(1, 50, BULK, at_us=1)
-    hall.sits(2, 50, BULK, at_us=2)
-    hall.waits(3, 10, INTERACTIVE)
-    assert hall.asked(1000) == [2]
-    assert hall.executor.preemption.next_us() == (1000 + YIELD_TIMEOUT_US if kind == "async" else None)
+    lane_rig = LaneRig(2, kind=kind)
+    lane_rig.sits(1, 50, BULK, at_us=1)
+    lane_rig.sits(2, 50, BULK, at_us=2)
+    lane_rig.waits(3, 10, INTERACTIVE)
+    assert lane_rig.asked(1000) == [2]
+    assert lane_rig.executor.preemption.next_us() == (1000 + YIELD_TIMEOUT_US if kind == "async" else None)
 
-    assert hall.asked(999 + YIELD_TIMEOUT_US) == []
-    assert hall.executor.preemption.next_us() == (1000 + YIELD_TIMEOUT_US if kind == "async" else None)
-    assert hall.asked(1000 + YIELD_TIMEOUT_US) == ([1] if kind == "async" else [])
-    # There is nobody else to ask.
-    assert hall.asked(1001 + YIELD_TIMEOUT_US) == []
-    assert hall.executor.preemption.next_us() is None
+    assert lane_rig.asked(999 + YIELD_TIMEOUT_US) == []
+    assert lane_rig.executor.preemption.next_us() == (1000 + YIELD_TIMEOUT_US if kind == "async" else None)
+    assert lane_rig.asked(1000 + YIELD_TIMEOUT_US) == ([1] if kind == "async" else [])
+    # There is no other call to preempt.
+    assert lane_rig.asked(1001 + YIELD_TIMEOUT_US) == []
+    assert lane_rig.executor.preemption.next_us() is None
 
 
 def test_a_call_that_yielded_may_be_preempted_again() -> None:
-    hall = Hall(1)
-    task = hall.sits(1, 50, BULK)
-    hall.waits(2, 10, INTERACTIVE)
-    assert hall.asked(0) == [1]
-    hall.rests(task, 1)
-    hall.yields.resume((1, FENCE), 2)
-    assert hall.asked(3) == [1]
+    lane_rig = LaneRig(1)
+    task = lane_rig.sits(1, 50, BULK)
+    lane_rig.waits(2, 10, INTERACTIVE)
+    assert lane_rig.asked(0) == [1]
+    lane_rig.suspend(task, 1)
+    lane_rig.yields.resume((1, FENCE), 2)
+    assert lane_rig.asked(3) == [1]
 
 
 def test_calls_that_are_over_are_forgotten() -> None:
-    hall = Hall(1)
+    lane_rig = LaneRig(1)
     for number in range(1, 1000):
-        hall.sits(number, 50, BULK)
-        hall.executor.slots.leave((number, FENCE), 1)
-    assert len(hall.executor.preemption.preemptible["lane"]) < 100
-    hall.waits(1000, 10, INTERACTIVE)
-    assert hall.asked(0) == []
-    assert not hall.executor.preemption.preemptible["lane"]
+        lane_rig.sits(number, 50, BULK)
+        lane_rig.executor.slots.leave((number, FENCE), 1)
+    assert len(lane_rig.executor.preemption.preemptible["lane"]) < 100
+    lane_rig.waits(1000, 10, INTERACTIVE)
+    assert lane_rig.asked(0) == []
+    assert not lane_rig.executor.preemption.preemptible["lane"]
 
 
 def test_another_executor_takes_over_suspended_and_preemptible_calls() -> None:
-    before, after = Hall(2), Hall(2)
-    before.rests(before.sits(1, 50, BULK), 5)
+    before, after = LaneRig(2), LaneRig(2)
+    before.suspend(before.sits(1, 50, BULK), 5)
     before.sits(2, 60, BULK)
     after.executor.slots.inherit(before.executor.slots)
     after.yields.inherit(before.yields)

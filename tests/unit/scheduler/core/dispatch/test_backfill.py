@@ -19,7 +19,7 @@ LONGEST_US = 400_000
 
 
 class Day:
-    """Calls that take as long as the dice say, which need not be what their handler took before."""
+    """Calls that take a random time, which need not be what their handler took before."""
 
     def __init__(self, seed: int, *, honest: bool) -> None:
         self.injector = Random(seed)
@@ -39,7 +39,7 @@ class Day:
         return number
 
     def promised_us(self, number: int) -> int:
-        """By when a task that waits was told that enough will be free; now, if nobody knows."""
+        """By when a task that waits was told that enough will be free; now, if that is unknown."""
         core, limiters = self.rig.core, self.rig.core.executor.slots.limiters
         assert isinstance(limiters, Limiters)
         shard = core.table.shards[core.table.tasks[number].shard]

@@ -14,13 +14,13 @@ HANDLERS = HandlerSpec("long", "default", preemptible=True), ECHO
 BULK = NewTask("long", b"{}", priority=-60)
 
 
-def hall(slots: int, kind: LaneKind = "async") -> Rig:
+def lane_rig(slots: int, kind: LaneKind = "async") -> Rig:
     return Rig([LaneSpec("default", slots, kind), *HANDLERS, HandlerSpec("rows", "default", 10, 0)])
 
 
 def full(slots: int, kind: LaneKind = "async") -> Rig:
     """All slots are taken by calls that make room for interactive work."""
-    rig = hall(slots, kind)
+    rig = lane_rig(slots, kind)
     rig.submit(*[BULK] * slots)
     return rig
 
@@ -44,7 +44,7 @@ def ended(ref: AttemptRef) -> Reported:
 
 @pytest.mark.parametrize("awaits", [False, True])
 def test_a_suspended_call_resumes_in_its_turn_in_a_rebuilt_core(awaits: bool) -> None:
-    rig = hall(1)
+    rig = lane_rig(1)
     rig.submit(NewTask("long", b"{}"))
     rig.submit(NewTask("echo", b"{}", priority=9))
     (long,) = running(rig)
@@ -70,7 +70,7 @@ def test_a_suspended_call_resumes_in_its_turn_in_a_rebuilt_core(awaits: bool) ->
 
 
 def test_the_next_one_is_asked_when_the_first_did_not_react() -> None:
-    rig = hall(2)
+    rig = lane_rig(2)
     rig.submit(NewTask("long", b"{}", priority=-60))
     rig.now_us += 1
     rig.submit(NewTask("long", b"{}", priority=-60))
@@ -90,7 +90,7 @@ def test_the_next_one_is_asked_when_the_first_did_not_react() -> None:
 
 
 def test_only_suspended_calls_resume_in_a_paused_lane() -> None:
-    rig = hall(1)
+    rig = lane_rig(1)
     rig.submit(NewTask("long", b"{}"))
     (long,) = running(rig)
     rig.step(Act(None, "pause", Scope("lane", name="default")))
@@ -101,7 +101,7 @@ def test_only_suspended_calls_resume_in_a_paused_lane() -> None:
 
 
 def test_calls_that_run_learn_of_a_policy_that_limits_their_time() -> None:
-    rig = hall(2)
+    rig = lane_rig(2)
     rig.submit(NewTask("echo", b"{}"))
     (echo,) = running(rig)
     limited = Ordering(Mlfq(quanta_ms=(4.0, 8.0)))
@@ -120,7 +120,7 @@ def test_as_many_calls_are_preempted_as_better_tasks_wait_in_any_tenant(kind: La
 
 @pytest.mark.parametrize("kept_by", ["limit", "key"])
 def test_a_better_task_that_may_not_start_keeps_no_other_from_its_slot(kept_by: str) -> None:
-    rig = hall(2)
+    rig = lane_rig(2)
     rig.step(SetLimits("set", [Limit("handler:rows", {"tasks": 0})]))
     rig.submit(urgent(key="door"), NewTask("long", b"{}", priority=-60))
     best = urgent("rows") if kept_by == "limit" else urgent(key="door")
@@ -142,7 +142,7 @@ def test_no_more_calls_are_preempted_than_limits_let_start_and_a_micro_batch_nee
 @pytest.mark.parametrize("by", ["limit", "key"])
 @pytest.mark.parametrize("first", ["rests", "waits"])
 def test_a_suspended_call_resumes_before_the_best_task_that_waits_for_what_it_holds(by: str, first: str) -> None:
-    rig = hall(1)
+    rig = lane_rig(1)
     rig.step(SetLimits("set", [Limit("tenant:acme", {"tasks": 1 if by == "limit" else 9})]))
     key = "door" if by == "key" else ""
     rig.submit(NewTask("long", b"{}", priority=-60, tenant="acme", concurrency_key=key))
@@ -163,7 +163,7 @@ def test_a_suspended_call_resumes_before_the_best_task_that_waits_for_what_it_ho
 
 
 def test_a_call_with_inherited_priority_yields_again_when_no_task_waits_for_what_it_holds() -> None:
-    rig = hall(1)
+    rig = lane_rig(1)
     rig.step(LaneRegistered(LaneSpec("side", 1)), HandlerRegistered(HandlerSpec("slow", "side")))
     rig.step(SetLimits("all", [Limit("tenant:acme", {"tasks": 2})]))
     rig.submit(NewTask("long", b"{}", tenant="acme", priority=-60))
@@ -186,7 +186,7 @@ def test_a_call_with_inherited_priority_yields_again_when_no_task_waits_for_what
 
 @pytest.mark.parametrize("over", ["cancelled", "timed out"])
 def test_a_call_whose_task_has_ended_is_not_preempted_in_place_of_one_that_can_yield(over: str) -> None:
-    rig = hall(2)
+    rig = lane_rig(2)
     for _ in range(2):
         rig.submit(BULK)
         rig.now_us += 1
@@ -213,7 +213,7 @@ def test_a_suspended_micro_batch_keeps_its_position_when_one_of_its_rows_is_remo
 
 
 def test_a_suspended_call_whose_result_is_no_longer_wanted_runs_to_its_end() -> None:
-    rig = hall(1)
+    rig = lane_rig(1)
     rig.submit(BULK)
     (long,) = running(rig)
     rig.submit(urgent())
@@ -251,7 +251,7 @@ def test_no_process_ends_for_tasks_that_could_not_start_in_its_place() -> None:
 
 
 def test_only_one_of_the_calls_holding_a_resource_resumes_for_a_better_task() -> None:
-    rig = hall(3)
+    rig = lane_rig(3)
     rig.step(SetLimits(None, [Limit("tenant:acme", {"tasks": 3})]))
     rig.submit(*[NewTask("long", b"{}", priority=-60, tenant="acme")] * 3)
     longs = running(rig)
@@ -277,7 +277,7 @@ def test_a_call_that_resumes_for_a_better_task_may_take_a_slot_reserved_for_its_
 
 
 def test_a_rebuilt_core_keeps_the_original_position_of_a_call_with_inherited_priority() -> None:
-    rig = hall(1)
+    rig = lane_rig(1)
     rig.step(SetLimits(None, [Limit("tenant:acme", {"tasks": 1})]))
     rig.submit(NewTask("long", b"{}", priority=-60, tenant="acme"))
     (long,) = running(rig)
@@ -295,7 +295,7 @@ def test_a_rebuilt_core_keeps_the_original_position_of_a_call_with_inherited_pri
 
 @pytest.mark.parametrize("began", ["before", "in the same step"])
 def test_a_call_has_the_place_that_a_new_policy_gives_to_its_task(began: str) -> None:
-    rig = hall(1)
+    rig = lane_rig(1)
     rig.submit(*[NewTask("echo", b"{}")] * (began != "before"), BULK)
     first = running(rig)[0]
     rig.step(Reorder(None, Ordering(Deadline())), *([ended(first)] if began != "before" else []))
@@ -330,7 +330,7 @@ def test_tenants_take_turns_under_a_limit_as_well() -> None:
 
 
 def test_under_fair_share_a_call_resumes_in_the_turn_of_the_task_that_waits_for_what_it_holds() -> None:
-    rig = hall(1)
+    rig = lane_rig(1)
     rig.step(Reorder(None, Ordering(fair=FairShare())))
     rig.submit(NewTask("long", b"{}", priority=-60, tenant="a", concurrency_key="door"))
     (long,) = running(rig)
@@ -349,7 +349,7 @@ def on_gpus(handler: str, gpus: int, priority: int) -> NewTask:
 
 @pytest.mark.parametrize("slots", [3, 9])
 def test_as_many_processes_end_as_hold_what_a_better_task_needs(slots: int) -> None:
-    rig = hall(slots, "process")
+    rig = lane_rig(slots, "process")
     rig.step(SetLimits(None, [Limit("lane:default", {"gpu": 3})]))
     for _ in range(4):
         rig.now_us += 1
@@ -364,7 +364,7 @@ def test_as_many_processes_end_as_hold_what_a_better_task_needs(slots: int) -> N
 
 @pytest.mark.parametrize("vain", ["coroutine", "too few", "rate", "class"])
 def test_nothing_ends_for_a_resource_where_that_would_not_let_a_higher_class_start(vain: str) -> None:
-    rig = hall(9, "async" if vain == "coroutine" else "process")
+    rig = lane_rig(9, "async" if vain == "coroutine" else "process")
     rig.step(SetLimits(None, [Limit("lane:default", {"gpu": 2}, {"requests": Rate(2 if vain == "rate" else 9)})]))
     rig.submit(on_gpus("long", 1, -60), on_gpus("echo", 1, -60))
     rig.submit(on_gpus("echo", 2 if vain == "too few" else 1, -55 if vain == "class" else 80))

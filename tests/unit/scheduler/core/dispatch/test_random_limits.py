@@ -42,7 +42,7 @@ class Call(msgspec.Struct, eq=False):
     work: Work
     ends_us: int
     stops_us: int | None = None
-    rests: bool = False
+    suspended: bool = False
     cancelled: set[AttemptRef] = msgspec.field(default_factory=set)
 
     @property
@@ -85,7 +85,7 @@ class Day:
         """What happens next, and when; None: nothing ever."""
         wake_us, times = self.rig.core.wake_us(), list[tuple[int, Callable[[], object]]]()
         for call in self.calls.values():
-            if not call.rests:
+            if not call.suspended:
                 times.append((min(call.ends_us, call.stops_us or call.ends_us), partial(self.report, call)))
         if self.left:
             times.append((self.rig.now_us + self.injector.choice([0, 1000, 100_000, 600_000]), self.submit))
@@ -112,7 +112,7 @@ class Day:
 
     def report(self, call: Call) -> None:
         if call.stops_us is not None and call.stops_us < call.ends_us:
-            call.stops_us, call.rests = None, True
+            call.stops_us, call.suspended = None, True
             self.rig.step(Reported(None, [Yielded(*call.refs[0])]))
             return
         verdict, reports = self.injector.choice(ENDS), list[Report]()
@@ -140,7 +140,7 @@ class Day:
                 self.calls[ref].stops_us = now_us + self.injector.choice([100, 20_000, 300_000])
         for resumed in rig.resumes:
             if resumed.ref in self.calls:
-                self.calls[resumed.ref].rests = False
+                self.calls[resumed.ref].suspended = False
         for said in (rig.works, rig.cancels, rig.preempts, rig.resumes):
             said.clear()
 

@@ -153,7 +153,7 @@ def test_time_wakes_those_who_leave_a_part_of_a_rate_to_one_that_waits_for_a_slo
     specs = (*SPECS, LaneSpec("other", 1), HandlerSpec("next", "other"))
     made = rig(given("tenant:default", [], [rate], None), specs=specs)
 
-    def until_it_rests() -> None:
+    def until_idle() -> None:
         wake_us = made.step().wake_us
         for _ in range(200):
             if wake_us is None:
@@ -166,10 +166,10 @@ def test_time_wakes_those_who_leave_a_part_of_a_rate_to_one_that_waits_for_a_slo
     after(made, 0.001)
     made.end()
     made.submit(task("far"), task("next"))
-    until_it_rests()
+    until_idle()
     before = after(made, 2)
     made.submit(*[task()] * 40)
-    until_it_rests()
+    until_idle()
     assert len(made.works) == before + 40
 
 

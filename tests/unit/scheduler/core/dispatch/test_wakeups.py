@@ -1,4 +1,4 @@
-"""A place under a limit that is free is used by whoever can start, whatever keeps those who would go first."""
+"""Free capacity under a limit goes to a task that can start, whatever blocks the tasks ahead of it."""
 
 from unittest.mock import patch
 
@@ -15,7 +15,7 @@ from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 S = 1_000_000
 
 
-class Hall:
+class LaneRig:
     """One task of the tenant x may run at a time."""
 
     def __init__(self, *lanes: LaneSpec, ordering: Ordering | None = None) -> None:
@@ -42,30 +42,30 @@ class Hall:
 @pytest.mark.parametrize("ordering", [Ordering(), Ordering(fair=FairShare())])
 @pytest.mark.parametrize("lanes", [("one",), ("two", "one")])
 def test_a_task_that_waits_for_its_key_blocks_no_other(lanes: tuple[str, ...], ordering: Ordering) -> None:
-    hall = Hall(*(LaneSpec(name, 1) for name in lanes), ordering=ordering)
-    hall.submit("side", "y", key="k")
-    runs = hall.submit("side")
-    hall.submit("one", priority=60, key="k")
-    waits = hall.submit(lanes[0])
-    others = [hall.submit(name, "z") for name in lanes]
-    hall.end(runs)
-    hall.wait(2 * S)
-    hall.end(*others)
-    assert hall.runs(waits)
+    lane_rig = LaneRig(*(LaneSpec(name, 1) for name in lanes), ordering=ordering)
+    lane_rig.submit("side", "y", key="k")
+    runs = lane_rig.submit("side")
+    lane_rig.submit("one", priority=60, key="k")
+    waits = lane_rig.submit(lanes[0])
+    others = [lane_rig.submit(name, "z") for name in lanes]
+    lane_rig.end(runs)
+    lane_rig.wait(2 * S)
+    lane_rig.end(*others)
+    assert lane_rig.runs(waits)
 
 
 def test_a_reserved_slot_is_used_though_a_task_without_a_slot_is_first_under_the_limit() -> None:
-    hall = Hall(LaneSpec("one", 2, reserved={"interactive": 1}), ordering=Ordering(Fcfs()))
-    known = hall.submit("one", "z")
-    hall.wait(S // 100)
-    hall.end(known)
-    runs = hall.submit("side")
-    hall.submit("one")
-    urgent = hall.submit("one", priority=60)
-    hall.submit("one", "z")
-    hall.wait(S // 10)
-    hall.end(runs)
-    assert hall.runs(urgent)
+    lane_rig = LaneRig(LaneSpec("one", 2, reserved={"interactive": 1}), ordering=Ordering(Fcfs()))
+    known = lane_rig.submit("one", "z")
+    lane_rig.wait(S // 100)
+    lane_rig.end(known)
+    runs = lane_rig.submit("side")
+    lane_rig.submit("one")
+    urgent = lane_rig.submit("one", priority=60)
+    lane_rig.submit("one", "z")
+    lane_rig.wait(S // 10)
+    lane_rig.end(runs)
+    assert lane_rig.runs(urgent)
 
 
 def test_short_calls_pass_a_large_one_however_many_wait_that_may_not() -> None:
@@ -99,22 +99,22 @@ def test_short_calls_pass_a_large_one_however_many_wait_that_may_not() -> None:
 
 
 def test_under_fair_share_a_task_that_must_let_a_better_one_go_first_hides_no_other() -> None:
-    hall = Hall(LaneSpec("one", 1), ordering=Ordering(fair=FairShare()))
+    lane_rig = LaneRig(LaneSpec("one", 1), ordering=Ordering(fair=FairShare()))
 
     def beside(handler: str, limit: int, priority: int = 0) -> None:
         new = NewTask(handler, b"{}", tenant="busy", priority=priority, concurrency_key="k")
         new.options = Options(concurrency_limit=limit)
-        hall.rig.submit(new)
+        lane_rig.rig.submit(new)
 
     beside("side", 2)
     beside("side", 1)
-    runs = hall.submit("one", "zoe", 60)
+    runs = lane_rig.submit("one", "zoe", 60)
     beside("one", 2, -40)
-    old = hall.submit("one", "cem", 40)
-    hall.wait(4 * 3600 * S)
-    hall.submit("one", "zoe", 60)
-    hall.end(runs)
-    assert hall.runs(old)
+    old = lane_rig.submit("one", "cem", 40)
+    lane_rig.wait(4 * 3600 * S)
+    lane_rig.submit("one", "zoe", 60)
+    lane_rig.end(runs)
+    assert lane_rig.runs(old)
 
 
 def test_a_micro_batch_that_still_fills_up_leaves_its_place_to_others() -> None:

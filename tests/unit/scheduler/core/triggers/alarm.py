@@ -35,7 +35,7 @@ LANGUAGES = TriggerParsers(ZoneInfo, Cel())
 ECHO = StartTask("echo")
 
 
-class Faculties:
+class FiveComponents:
     """The five components."""
 
     def __init__(self, changes: Changes) -> None:
@@ -62,7 +62,7 @@ class Alarm(Rig):
     def _core(self) -> Core:
         opening = self.ledger.open(self.now_us, "alarm")
         self.changes = Changes(lambda: None)
-        self.component_set = Faculties(self.changes)
+        self.component_set = FiveComponents(self.changes)
         for key, value in self.says.items():
             self.component_set.state.set(key, value)
         self.changes.clear()

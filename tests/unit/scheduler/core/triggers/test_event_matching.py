@@ -1,4 +1,4 @@
-"""Dear filters take a little of each step of the core: nobody else waits for them, and nothing is looked at twice."""
+"""Expensive filters are spread over steps of the core: no other work waits, and nothing is checked twice."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -43,7 +43,7 @@ class Counting(Cel):
         return Counted(super().compile(source), self.seen)
 
 
-def dear(*, early: bool = False, timeout_s: float | None = None) -> Workflow:
+def expensive(*, early: bool = False, timeout_s: float | None = None) -> Workflow:
     """Waits for one of its orders."""
     flow = Workflow("dear", input={"orders": {"type": "array"}})
     if early:
@@ -76,7 +76,7 @@ def finish(alarm: Alarm) -> int:
 def test_kept_events_are_looked_at_a_few_in_each_step_and_each_once() -> None:
     alarm = Alarm()
     seen = counting(alarm)
-    run = alarm.start(dear(early=True), {"orders": ORDERS})
+    run = alarm.start(expensive(early=True), {"orders": ORDERS})
     sent = [*range(-40, 0), 7, 8]
     for number in sent:
         assert send(alarm, run, number) == 0
@@ -92,7 +92,7 @@ def test_kept_events_are_looked_at_a_few_in_each_step_and_each_once() -> None:
 
 def test_what_is_sent_while_kept_events_are_looked_through_waits_for_its_turn() -> None:
     alarm = Alarm()
-    run = alarm.start(dear(early=True, timeout_s=10), {"orders": ORDERS})
+    run = alarm.start(expensive(early=True, timeout_s=10), {"orders": ORDERS})
     for number in (*range(-40, 0), 7):
         send(alarm, run, number)
     alarm.end()
@@ -110,7 +110,7 @@ def test_what_is_sent_while_kept_events_are_looked_through_waits_for_its_turn() 
 
 def test_what_is_sent_again_while_the_first_one_waits_for_its_turn_is_one_event() -> None:
     alarm = Alarm()
-    flow = dear(early=True)
+    flow = expensive(early=True)
     flow.step("next", wait_for={"event": "paid"}, depends_on="paid")
     run = alarm.start(flow, {"orders": ORDERS})
     for number in range(-40, 0):
@@ -126,7 +126,7 @@ def test_what_is_sent_again_while_the_first_one_waits_for_its_turn_is_one_event(
 
 def test_a_step_that_takes_nothing_of_what_was_kept_ends_when_its_time_is_over() -> None:
     alarm = Alarm()
-    run = alarm.start(dear(early=True, timeout_s=10), {"orders": ORDERS})
+    run = alarm.start(expensive(early=True, timeout_s=10), {"orders": ORDERS})
     for number in range(-40, 0):
         send(alarm, run, number)
     alarm.end()
@@ -143,7 +143,7 @@ def test_an_event_for_many_expensive_filters_is_delivered_in_one_commit_after_ma
 ) -> None:
     alarm = Alarm()
     seen = counting(alarm)
-    runs = [alarm.start(dear(timeout_s=10), {"orders": ORDERS}) for _ in range(30)]
+    runs = [alarm.start(expensive(timeout_s=10), {"orders": ORDERS}) for _ in range(30)]
     event = Signal("sent", "paid", "7") if all_ is Signal else Emit("sent", "paid", 7)
     alarm.step(event)
     assert len(seen) < FEW
@@ -159,7 +159,7 @@ def test_an_event_for_many_expensive_filters_is_delivered_in_one_commit_after_ma
 
 def test_a_filter_over_many_buffered_events_lets_the_core_become_idle() -> None:
     alarm = Alarm()
-    run = alarm.start(dear(early=True), {"orders": ORDERS})
+    run = alarm.start(expensive(early=True), {"orders": ORDERS})
     for number in range(-40, 0):
         send(alarm, run, number)
     alarm.end()

@@ -93,7 +93,7 @@ def test_two_repeats_of_what_never_came_are_one_event() -> None:
     assert len(alarm.started()) == 1
 
 
-class Ear:
+class FakeListener:
     """A listener that is ready when the test says so."""
 
     def __init__(self) -> None:
@@ -110,42 +110,42 @@ class Ear:
 
 
 def test_listeners_in_the_core_receive_each_event_in_its_step() -> None:
-    alarm, ear = Alarm(), Ear()
-    alarm.core.triggers.events.listeners.append(ear)
+    alarm, listener = Alarm(), FakeListener()
+    alarm.core.triggers.events.listeners.append(listener)
     number = alarm.emit("e", {"a": 1})
-    assert ear.heard == [EmittedEvent(number, "e", {"a": 1}, NOW_US)]
+    assert listener.heard == [EmittedEvent(number, "e", {"a": 1}, NOW_US)]
 
 
 def test_events_wait_in_order_and_are_not_delivered_while_a_listener_is_not_ready() -> None:
-    alarm, ear = Alarm(), Ear()
+    alarm, listener = Alarm(), FakeListener()
     alarm.put(OnEvent("e"), start=PATH)
-    alarm.core.triggers.events.listeners.append(ear)
-    ear.can = False
+    alarm.core.triggers.events.listeners.append(listener)
+    listener.can = False
     alarm.step(Emit("first", "e", {"path": "a"}, "token"), Emit("second", "e", {"path": "b"}))
     alarm.step(Emit("again", "e", {"path": "a"}, "token", again=True))
-    assert (alarm.started(), ear.heard, alarm.replies) == ([], [], {})
-    ear.can = True
+    assert (alarm.started(), listener.heard, alarm.replies) == ([], [], {})
+    listener.can = True
     alarm.step()
-    assert [event.data["path"] for event in ear.heard] == ["a", "b"]
+    assert [event.data["path"] for event in listener.heard] == ["a", "b"]
     assert [arguments["path"] for arguments in alarm.started()] == ["a", "b"]
-    assert alarm.replies["first"] == alarm.replies["again"] == ear.heard[0].id
+    assert alarm.replies["first"] == alarm.replies["again"] == listener.heard[0].id
     alarm.step(Emit("once more", "e", {"path": "a"}, "token", again=True))
-    assert alarm.replies["once more"] == ear.heard[0].id
+    assert alarm.replies["once more"] == listener.heard[0].id
     assert len(alarm.started()) == 2
 
 
 def test_events_that_waited_leave_nothing_behind_and_are_known_by_their_tokens() -> None:
-    alarm, ear = Alarm(), Ear()
+    alarm, listener = Alarm(), FakeListener()
     alarm.put(OnEvent("e"))
     events = alarm.core.triggers.events
-    events.listeners.append(ear)
+    events.listeners.append(listener)
     for number in range(3):
-        ear.can = False
+        listener.can = False
         alarm.step(Emit(number, "e", {}, f"token {number}"))
-        ear.can = True
+        listener.can = True
         # In the step that tells it, it is asked for as well.
         alarm.step(Emit("again", "e", {}, f"token {number}", again=True))
         assert alarm.replies[number] == alarm.replies.pop("again")
         assert events._named == {}  # noqa: SLF001  # nothing else says what is left over in memory
         assert alarm.emit("e", {}, f"token {number}", again=True) == alarm.replies[number]
-    assert len(alarm.started()) == len(ear.heard) == 3
+    assert len(alarm.started()) == len(listener.heard) == 3

@@ -135,7 +135,7 @@ def test_another_expression_under_the_same_name_goes_on_from_now() -> None:
     first = hours(NOW_US, 1)[0]
     alarm.until(first)
     alarm.now_us = first + 45 * MINUTE_US
-    # Half past would have been missed by the new one, but nobody had asked for it then.
+    # Half past would have been missed by the new one, but it was not declared then.
     view = alarm.put(OnCron("30 * * * *", catch_up="all"), start=AT)
     assert view.last_for == datetime.fromtimestamp(first / 1e6, UTC)
     alarm.until(first + 2 * HOUR_US)

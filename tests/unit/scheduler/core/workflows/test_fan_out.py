@@ -1,4 +1,4 @@
-"""Dear expressions of steps take a little of each step of the core: nobody else waits for them."""
+"""Expensive expressions are spread over steps of the core, so that no other work waits for them."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Whoever waits for the bell can be told to stop, whenever that is."""
+"""A listener that waits for NOTIFY can be stopped at any moment."""
 
 import asyncio
 

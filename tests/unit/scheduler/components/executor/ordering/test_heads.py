@@ -88,7 +88,7 @@ class HeadsMachine(RuleBasedStateMachine):
 
     @invariant()
     def every_head_is_there_once(self) -> None:
-        # What is not at the front may be put right later; whoever asks for the best first sees only what is true.
+        # What is not at the front may be put right later; asking for the best one gives only current entries.
         seen = list(self.heads)
         assert len(seen) == len(set(seen))
         assert set(seen) <= set(self.expected())

@@ -134,7 +134,7 @@ def test_reserved_slots_stay_free_for_their_class() -> None:
     rig.submit("a", 3, grade=2)
     assert rig.start(0) == [("a", 2)] * 2
     rig.end(0, 10)
-    # The slot that bulk work left is nobody's own: what stands first takes it, and that is the older bulk row.
+    # The slot that bulk work left is not reserved: the first task in order takes it, and that is the older bulk row.
     assert rig.start(10) == [("a", 0)]
     rig.end(0, 20)
     assert [grade for _, _, grade in rig.running] == [2, 2, 0]

@@ -1,4 +1,4 @@
-"""Ended tasks stand in partitions by day on PostgreSQL, which are made ahead of need and dropped as a whole."""
+"""Finished tasks are stored in partitions by day on PostgreSQL, which are made ahead of need and dropped as a whole."""
 
 import time
 from collections.abc import AsyncIterator
@@ -7,8 +7,8 @@ from typing import Any
 import asyncpg
 import pytest
 
-from tests.conformance.ledger.desk import Desk, batch, outcome, shard, task
-from tests.integration.copying.victim import Deaf
+from tests.conformance.ledger.ledger_owner import LedgerOwner, batch, outcome, shard, task
+from tests.integration.copying.victim import NullListener
 from tests.servers.postgres import PostgresServer
 from wsaios.kernel.ports.ledger import ById, Commit, EndedAfter, Payload
 from wsaios.kernel.states import ENDED, State
@@ -30,33 +30,33 @@ class Place:
     def __init__(self, url: str, connection: Any) -> None:
         self.url = url
         self.connection = connection
-        self.desk = self.owner(TODAY)
+        self.ledger_owner = self.owner(TODAY)
 
-    def owner(self, day: int) -> Desk:
+    def owner(self, day: int) -> LedgerOwner:
         """Own the ledger at noon of a day."""
         ledger = PostgresLedger(self.url)
         now_us = start_us(day) + DAY_US // 2
-        desk = Desk(ledger, ledger.open(now_us, "the suite"))
-        desk.now_us = now_us
-        return desk
+        ledger_owner = LedgerOwner(ledger, ledger.open(now_us, "the suite"))
+        ledger_owner.now_us = now_us
+        return ledger_owner
 
     def on(self, day: int) -> None:
         """Let the next day begin, for an owner of its own."""
-        self.desk.ledger.close()
-        self.desk = self.owner(day)
+        self.ledger_owner.ledger.close()
+        self.ledger_owner = self.owner(day)
 
     def run(self, day: int, *numbers: int, of: int = 1, ended_us: int | None = None) -> list[int]:
         """Tasks that were accepted on a day and ended then, each with arguments, a result and old history."""
         ids = [first_id(day) + number for number in numbers]
-        rows = self.desk.add(*(task(each, shard=of) for each in ids), spilled=[(each, 0, "[]") for each in ids])
+        rows = self.ledger_owner.add(*(task(each, shard=of) for each in ids), spilled=[(each, 0, "[]") for each in ids])
         at_us = start_us(day) + 1 if ended_us is None else ended_us
         ends = [outcome(row, ended_us=at_us) for row in rows]
-        self.desk.end(*ends, results=[Payload(row.id, 0, b"1") for row in rows])
+        self.ledger_owner.end(*ends, results=[Payload(row.id, 0, b"1") for row in rows])
         return ids
 
     def prune(self, before_us: int) -> int:
         """One step, as an owner does it that has all shards in memory."""
-        return self.desk.ledger.prune(before_us, 1000, [1, 2, 3])
+        return self.ledger_owner.ledger.prune(before_us, 1000, [1, 2, 3])
 
     def round(self, before_us: int) -> None:
         """As many steps as it asks for."""
@@ -68,7 +68,7 @@ class Place:
 
     def left(self) -> list[int]:
         """Which tasks ended and are still there."""
-        return [row.id for row in self.desk.ask(EndedAfter(0, (1 << 63) - 1, tuple(ENDED), 10_000)).outcomes]
+        return [row.id for row in self.ledger_owner.ask(EndedAfter(0, (1 << 63) - 1, tuple(ENDED), 10_000)).outcomes]
 
     async def days(self, family: str = "outcome") -> dict[str, int]:
         """The partitions of a table with the rows of each, the first letters aside."""
@@ -94,9 +94,9 @@ async def place(postgres: PostgresServer) -> AsyncIterator[Place]:
     address = address_of(url)
     connection = await asyncpg.connect(address.dsn, server_settings={"search_path": address.schema})
     made = Place(url, connection)
-    made.desk.write(shards=[shard(1), shard(2, batch=50), shard(3, batch=51)])
+    made.ledger_owner.write(shards=[shard(1), shard(2, batch=50), shard(3, batch=51)])
     yield made
-    made.desk.ledger.close()
+    made.ledger_owner.ledger.close()
     await connection.close()
 
 
@@ -109,8 +109,8 @@ async def test_partitions_for_today_and_tomorrow_are_created_in_advance(place: P
     place.run(TODAY + 1, 3)
     for family in FAMILIES:
         assert await place.days(family) == {_name(TODAY): 2, _name(TODAY + 1): 1, "rest": 0}
-    place.desk.now_us += DAY_US
-    place.desk.write(releases_done=[1])
+    place.ledger_owner.now_us += DAY_US
+    place.ledger_owner.write(releases_done=[1])
     place.prune(0)
     assert list(await place.days()) == [_name(TODAY), _name(TODAY + 1), _name(TODAY + 2), "rest"]
 
@@ -118,13 +118,13 @@ async def test_partitions_for_today_and_tomorrow_are_created_in_advance(place: P
 async def test_rows_of_a_day_without_a_partition_go_to_the_default_partition(place: Place) -> None:
     for day in (TODAY + 9, TODAY - 400, 25_000):
         (number,) = place.run(day, 1)
-        assert [row.id for row in place.desk.ask(ById((number,))).outcomes] == [number]
+        assert [row.id for row in place.ledger_owner.ask(ById((number,))).outcomes] == [number]
     assert (await place.days())["rest"] == 3
 
 
 @pytest.mark.slow
 async def test_an_expired_partition_is_dropped_and_leaves_no_dead_rows(place: Place) -> None:
-    place.desk.write(batches=[batch(50, rows=200, ended={6: 200})])
+    place.ledger_owner.write(batches=[batch(50, rows=200, ended={6: 200})])
     place.run(TODAY, *range(300))
     place.run(TODAY, *range(1000, 1200), of=2)
     place.run(TODAY + 1, 7)
@@ -143,14 +143,14 @@ async def test_an_expired_partition_is_dropped_and_leaves_no_dead_rows(place: Pl
     assert dead == 0
     assert place.contradictions() == []
     # The batch of which no row is left goes with its last one.
-    place.prune(place.desk.now_us - 7 * DAY_US + DAY_US)
-    assert place.desk.ledger.reads().batch(50) is None
+    place.prune(place.ledger_owner.now_us - 7 * DAY_US + DAY_US)
+    assert place.ledger_owner.ledger.reads().batch(50) is None
 
 
 @pytest.mark.slow
 async def test_a_large_partition_is_counted_in_small_steps(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(partitions, "_STEP", 4)
-    place.desk.write(batches=[batch(50, rows=3, ended={6: 3})])
+    place.ledger_owner.write(batches=[batch(50, rows=3, ended={6: 3})])
     place.run(TODAY, *range(5))
     place.run(TODAY, 7, 8, 9, of=2)
     place.run(TODAY + 1, *range(3))
@@ -159,11 +159,11 @@ async def test_a_large_partition_is_counted_in_small_steps(place: Place, monkeyp
     # Nothing goes, and each step asks for another.
     assert ([place.prune(over_us) for _ in range(2)], len(place.left())) == ([1000, 1000], 11)
     # One of them runs again and ends anew: what was counted is not dropped.
-    old = place.desk.ask(ById((first_id(TODAY) + 2,))).outcomes[0]
+    old = place.ledger_owner.ask(ById((first_id(TODAY) + 2,))).outcomes[0]
     again = task(old.id, fence=old.fence + 1)
-    place.desk.write(replayed=[again])
+    place.ledger_owner.write(replayed=[again])
     again.stored_fence = again.fence
-    place.desk.end(outcome(again, ended_us=place.desk.now_us))
+    place.ledger_owner.end(outcome(again, ended_us=place.ledger_owner.now_us))
     place.round(over_us)
     assert place.left()[:8] == [first_id(TODAY) + number for number in (0, 1, 2, 3, 4, 7, 8, 9)]
     assert place.contradictions() == []
@@ -173,14 +173,14 @@ async def test_a_large_partition_is_counted_in_small_steps(place: Place, monkeyp
 
 
 async def test_rows_that_must_stay_keep_their_partition_and_are_later_deleted_one_by_one(place: Place) -> None:
-    place.desk.write(batches=[batch(50, keep=True, rows=2, ended={6: 2}), batch(51, rows=2, ended={6: 1})])
+    place.ledger_owner.write(batches=[batch(50, keep=True, rows=2, ended={6: 2}), batch(51, rows=2, ended={6: 1})])
     (plain,) = place.run(TODAY, 1)
     kept = place.run(TODAY, 2, 3, of=2)
     begun = place.run(TODAY, 4, of=3)
     parent = place.run(TODAY, 5)
     late = place.run(TODAY, 6, ended_us=start_us(TODAY + 5))
-    waiting = place.desk.add(task(first_id(TODAY) + 7, State.PENDING))
-    place.desk.write(releases=parent)
+    waiting = place.ledger_owner.add(task(first_id(TODAY) + 7, State.PENDING))
+    place.ledger_owner.write(releases=parent)
     place.on(TODAY + 8)
     over_us = start_us(TODAY + 1)
     assert place.prune(over_us) == 0
@@ -188,11 +188,13 @@ async def test_rows_that_must_stay_keep_their_partition_and_are_later_deleted_on
     place.on(TODAY + 9)
     assert place.prune(over_us + DAY_US) == 1
     assert place.left() == [*kept, *begun, *parent, *late]
-    assert [row.id for row in place.desk.ask(ById((plain, waiting[0].id))).tasks] == [waiting[0].id]
+    assert [row.id for row in place.ledger_owner.ask(ById((plain, waiting[0].id))).tasks] == [waiting[0].id]
     # The few that are left were moved, with their arguments and histories; no partition is kept for them.
     known = [await place.days(family) for family in FAMILIES]
     assert [_name(TODAY) in found for found in known] == [False] * 3
-    told = place.desk.ledger.commit(Commit(place.desk.epoch, place.desk.now_us, fetch=[*kept, waiting[0].id]))
+    told = place.ledger_owner.ledger.commit(
+        Commit(place.ledger_owner.epoch, place.ledger_owner.now_us, fetch=[*kept, waiting[0].id])
+    )
     assert sorted(told.payloads) == [*kept, waiting[0].id]
     assert place.contradictions() == []
 
@@ -212,13 +214,13 @@ async def test_pruning_without_an_owner_takes_exactly_what_is_asked_for(place: P
     place.run(TODAY, 1, 2)
     place.run(TODAY, 3, ended_us=start_us(TODAY) + 500)
     place.on(TODAY + 8)
-    assert place.desk.ledger.prune(start_us(TODAY) + 400, 1000) == 2
+    assert place.ledger_owner.ledger.prune(start_us(TODAY) + 400, 1000) == 2
     assert place.left() == [first_id(TODAY) + 3]
 
 
 async def test_a_short_retention_does_not_wait_for_the_end_of_a_day(place: Place) -> None:
     place.run(TODAY, 1, 2)
-    assert place.prune(place.desk.now_us - DAY_US // 4) == 2
+    assert place.prune(place.ledger_owner.now_us - DAY_US // 4) == 2
 
 
 async def test_a_transaction_that_stays_open_blocks_nothing(place: Place) -> None:
@@ -242,9 +244,9 @@ async def test_copied_rows_go_to_the_partitions_of_their_days(place: Place, post
     place.run(TODAY, 1, 2)
     place.run(TODAY - 3, 3)
     place.run(TODAY - 400, 4)
-    place.desk.ledger.close()
+    place.ledger_owner.ledger.close()
     target = postgres.fresh()
-    copy(place.url, target, Deaf())
+    copy(place.url, target, NullListener())
     there = await asyncpg.connect(address_of(target).dsn, server_settings={"search_path": address_of(target).schema})
     found = await Place.days_of(there, "payload")
     await there.close()

@@ -1,4 +1,4 @@
-"""Owner and client wake one another: neither depends on the looks that it takes by itself, which are off here.
+"""Owner and client notify each other: neither depends on polling, which is off here.
 
 No verb is given its own `timeout_s`: at the end of that it looks a last time.
 """

@@ -84,9 +84,9 @@ async def test_a_frozen_owner_is_named_and_continues_later(
 ) -> None:
     await client.submit("echo")
     owner.process.send_signal(signal.SIGSTOP)
-    with monkeypatch.context() as impatient:
-        impatient.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.1)
-        impatient.setattr("wsaios.sdk.transport.unix.connection._HELLO_S", 0.1)
+    with monkeypatch.context() as short_timeouts:
+        short_timeouts.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.1)
+        short_timeouts.setattr("wsaios.sdk.transport.unix.connection._HELLO_S", 0.1)
         with pytest.raises(Unacknowledged, match="check whether its process is stopped"):
             await client.submit("echo", {"value": 1})
         with pytest.raises(LedgerUnavailable, match="check whether its process is stopped"):
@@ -107,9 +107,9 @@ async def test_waits_continue_when_another_request_finds_the_owner_frozen(
     waiting = [asyncio.create_task(each) for each in (held.result(), held.result(timeout_s=60), followed())]
     await client.status(held.id)
     owner.process.send_signal(signal.SIGSTOP)
-    with monkeypatch.context() as impatient:
-        impatient.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.1)
-        impatient.setattr("wsaios.sdk.transport.unix.connection._HELLO_S", 0.1)
+    with monkeypatch.context() as short_timeouts:
+        short_timeouts.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.1)
+        short_timeouts.setattr("wsaios.sdk.transport.unix.connection._HELLO_S", 0.1)
         for _ in range(3):
             with pytest.raises(LedgerUnavailable, match="check whether its process is stopped"):
                 await client.status(held.id)

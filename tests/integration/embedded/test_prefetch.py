@@ -1,4 +1,4 @@
-"""Functions that were handed to threads ahead of their slots: they are taken back when that turns out wrong."""
+"""Functions prefetched to threads are returned when they turn out to be slow."""
 
 import asyncio
 import time
@@ -28,13 +28,13 @@ class Mixed:
 
 
 async def handed_out(scheduler: Scheduler, mixed: Mixed) -> Batch:
-    """Rows that were taken for short ones, nearly all of them at hand, and the first slow one at work."""
+    """Rows that were taken for short ones, nearly all of them prefetched, and the first slow one running."""
     scheduler.add_handler("mixed", mixed)
     short = await scheduler.submit_many("mixed", ({"seconds": 0.0} for _ in range(400)))
     await short.wait(timeout_s=SOON_S)
     batch = await scheduler.submit_many("mixed", ({"seconds": SLOW_S} for _ in range(ROWS)))
     async with asyncio.timeout(SOON_S):
-        while len(mixed.began) <= 400:  # noqa: ASYNC110  # a thread tells nobody
+        while len(mixed.began) <= 400:  # noqa: ASYNC110  # no event to await
             await asyncio.sleep(0.001)
     return batch
 

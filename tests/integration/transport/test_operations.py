@@ -1,4 +1,4 @@
-"""Every verb from another process, beside a live owner."""
+"""Every operation from another process, beside a live owner."""
 
 import asyncio
 import stat
@@ -24,7 +24,7 @@ from wsaios.kernel.errors import (
     UnknownWorkflow,
 )
 
-NOBODY = "task_0000000000001"
+UNKNOWN_TASK = "task_0000000000001"
 
 
 @pytest.mark.slow
@@ -93,13 +93,13 @@ async def test_a_failed_task_raises_with_everything_it_says(owner: Owner, client
 async def test_errors_of_the_owner_are_raised_as_the_same_class_with_their_data(
     owner: Owner, client: AsyncClient
 ) -> None:
-    with pytest.raises(UnknownTask, match=NOBODY) as unknown:
-        await client.status(NOBODY)
-    assert unknown.value.task_id == NOBODY
+    with pytest.raises(UnknownTask, match=UNKNOWN_TASK) as unknown:
+        await client.status(UNKNOWN_TASK)
+    assert unknown.value.task_id == UNKNOWN_TASK
     with pytest.raises(UnknownTask):
-        await client.result(NOBODY, timeout_s=20)
+        await client.result(UNKNOWN_TASK, timeout_s=20)
     with pytest.raises(UnknownBatch):
-        await client.batch_status(NOBODY.replace("task", "batch"))
+        await client.batch_status(UNKNOWN_TASK.replace("task", "batch"))
     with pytest.raises(UnknownLane, match="nowhere") as lane:
         await client.submit("echo", {}, lane="nowhere")
     assert lane.value.known == ["default", "thread", "process"]
@@ -246,7 +246,7 @@ async def test_a_stopped_owner_leaves_no_socket(owner: Owner, ledger: Path) -> N
 
 @pytest.mark.slow
 async def test_an_owner_without_a_socket_is_named(ledger: Path, url: str) -> None:
-    owner = Owner(ledger, "--no-door").start()
+    owner = Owner(ledger, "--no-serve").start()
     try:
         async with AsyncClient(url, retry_s=0.1) as client:
             with pytest.raises(LedgerOwned, match=f"pid {owner.process.pid}"):

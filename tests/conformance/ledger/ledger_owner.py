@@ -1,4 +1,4 @@
-"""What the suite needs to speak to any ledger: rows, and an owner who keeps the epoch and the time."""
+"""Helpers for testing any ledger: rows, and an owner that tracks the epoch and the time."""
 
 from collections.abc import Callable
 from typing import Any, Protocol
@@ -21,7 +21,7 @@ class ClientLedger(Ledger, Protocol):
 Another = Callable[[], ClientLedger]
 
 
-class Desk:
+class LedgerOwner:
     """The owner of an open ledger."""
 
     def __init__(self, ledger: ClientLedger, opening: RecoveryState | None = None) -> None:

@@ -1,4 +1,4 @@
-"""Bears workers: a process that has imported everything forks for each life, or most of a round would be imports."""
+"""A fork server for workers: it imports everything once, or most of a round would be spent on imports."""
 
 import json
 import os
@@ -56,13 +56,13 @@ class Child:
             signal.pidfd_send_signal(self._handle, sig)
 
 
-class Nursery:
+class ForkServer:
     """One process that forks workers, one at a time."""
 
     def __init__(self) -> None:
         self._channel, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with other:
-            command = [sys.executable, "-m", "tests.acceptance.crash.nursery", str(other.fileno())]
+            command = [sys.executable, "-m", "tests.acceptance.crash.fork_server", str(other.fileno())]
             self._process = subprocess.Popen(command, cwd=ROOT, pass_fds=[other.fileno()])
 
     def bear(self, arguments: Sequence[str], environment: Mapping[str, str], output: int, errors: int) -> Process:

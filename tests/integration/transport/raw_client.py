@@ -20,7 +20,7 @@ def hello(
     return Hello(protocol, version, identity(ledger), session)
 
 
-class Stranger:
+class RawClient:
     def __init__(self, ledger: Path) -> None:
         self._socket = socket.socket(socket.AF_UNIX)
         self._socket.settimeout(30)

@@ -1,4 +1,4 @@
-"""A client while no owner lives, and one that comes."""
+"""A client while no owner is running, and when one starts."""
 
 import asyncio
 import subprocess

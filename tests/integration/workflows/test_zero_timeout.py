@@ -1,4 +1,4 @@
-"""Waits without any time find what has ended already."""
+"""Waits with a timeout of zero find work that has already finished."""
 
 import pytest
 

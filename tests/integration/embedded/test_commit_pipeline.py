@@ -1,4 +1,4 @@
-"""Commits that take their time: what is decided meanwhile waits for its own, and nobody is forgotten."""
+"""Slow commits: decisions made meanwhile wait for their own commit, and every waiter gets an answer."""
 
 import asyncio
 import gc
@@ -18,8 +18,8 @@ from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.submit import CHUNK_ROWS, Limits
 
 
-class Air:
-    """Stands before the commits of a scheduler's ledger: while it is held, each waits to be let through or to fail."""
+class CommitGate:
+    """Intercepts the commits of a scheduler's ledger: while it is held, each waits to be let through or to fail."""
 
     def __init__(self, scheduler: Scheduler) -> None:
         self._ledger = scheduler._wiring.ledger  # noqa: SLF001  # it stands where only the driver calls
@@ -75,7 +75,7 @@ class Air:
         self._permits.release()
 
     def free(self) -> None:
-        """Whoever waits goes through, and nobody waits any more."""
+        """Let waiting and later commits through."""
         self._held = False
         self._permits.release(1000)
 
@@ -93,18 +93,18 @@ async def _turns(count: int = 20) -> None:
 async def test_effects_of_a_finished_commit_are_applied_although_the_next_step_fails(scheduler: Scheduler) -> None:
     gate = Gate()
     scheduler.add_handler("gate", gate)
-    async with scheduler, Air(scheduler) as air:
-        air.hold()
+    async with scheduler, CommitGate(scheduler) as commit_gate:
+        commit_gate.hold()
         first = asyncio.ensure_future(scheduler.submit("unknown"))
-        await air.seen(1)
+        await commit_gate.seen(1)
         plain = [asyncio.ensure_future(scheduler.submit("gate", {"name": name})) for name in range(4)]
         keyed = asyncio.ensure_future(scheduler.submit("unknown", idempotency_key="k"))
         await _turns()
-        air.let()
-        await air.seen(2)
+        commit_gate.let()
+        await commit_gate.seen(2)
         # This commit asks for a key, so nothing is taken in before it has landed.
         _loop(scheduler).post("no event")  # type: ignore[arg-type]  # a step that fails
-        air.free()
+        commit_gate.free()
         accepted = [await asyncio.wait_for(each, 5) for each in (first, *plain)]
         with pytest.raises(errors.Unacknowledged):
             await keyed
@@ -117,11 +117,11 @@ async def test_rows_of_a_failed_commit_make_room(url: str) -> None:
     scheduler = Scheduler(url, limits=Limits(pending_rows=3), grace_s=1)
     async with scheduler:
         for _ in range(4):
-            async with Air(scheduler) as air:
-                air.hold()
+            async with CommitGate(scheduler) as commit_gate:
+                commit_gate.hold()
                 waiting = asyncio.ensure_future(scheduler.submit("unknown"))
-                await air.seen()
-                air.fail()
+                await commit_gate.seen()
+                commit_gate.fail()
                 with pytest.raises(errors.Unacknowledged):
                     await waiting
         await scheduler.submit("unknown")
@@ -134,12 +134,12 @@ async def test_a_batch_that_waits_for_capacity_gets_the_error_of_a_failed_commit
 ) -> None:
     monkeypatch.setattr("wsaios.scheduler.runtime.recovery._REBUILD_WAITS_S", (0.0,))
     scheduler = Scheduler(url, limits=Limits(pending_rows=CHUNK_ROWS + 1), grace_s=1)
-    async with scheduler, Air(scheduler) as air:
+    async with scheduler, CommitGate(scheduler) as commit_gate:
         waiting = asyncio.ensure_future(scheduler.submit_many("unknown", ({} for _ in range(3 * CHUNK_ROWS))))  # noqa: RUF006  # awaited below
         while not _loop(scheduler).pending_rows:  # noqa: ASYNC110  # nothing tells of it
             await asyncio.sleep(0)
-        air.hold()
-        await air.seen()
+        commit_gate.hold()
+        await commit_gate.seen()
         await _turns()
         if ends:
             ledger = scheduler._wiring.ledger  # noqa: SLF001  # as above
@@ -148,8 +148,8 @@ async def test_a_batch_that_waits_for_capacity_gets_the_error_of_a_failed_commit
                 raise errors.LedgerBroken(ledger.name, "it is no ledger any more")
 
             monkeypatch.setattr(ledger, "reopen", broken)
-        air.fail()
-        air.free()
+        commit_gate.fail()
+        commit_gate.free()
         with pytest.raises((errors.Interrupted, errors.NotRunning)):
             await asyncio.wait_for(waiting, 10)
 
@@ -157,7 +157,7 @@ async def test_a_batch_that_waits_for_capacity_gets_the_error_of_a_failed_commit
 async def test_a_past_deadline_does_not_spin_the_driver_while_a_commit_is_in_flight(
     scheduler: Scheduler,
 ) -> None:
-    async with scheduler, Air(scheduler) as air:
+    async with scheduler, CommitGate(scheduler) as commit_gate:
         loop = _loop(scheduler)
         opened: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         staged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
@@ -166,9 +166,9 @@ async def test_a_past_deadline_does_not_spin_the_driver_while_a_commit_is_in_fli
         template = NewTask("unknown", b"", due_us=1 << 60)
         loop.post(StageRows(staged, number, template, [b"{}"] * 3))
         await staged
-        air.hold()
+        commit_gate.hold()
         first = asyncio.ensure_future(scheduler.submit("unknown"))
-        await air.seen()
+        await commit_gate.seen()
         # The rows of a sealed batch with times must be read anew, which only the next commit can do.
         loop.post(SealBatch(None, number))
         core, taken = loop.core, 0
@@ -182,7 +182,7 @@ async def test_a_past_deadline_does_not_spin_the_driver_while_a_commit_is_in_fli
 
         core.take = counted  # type: ignore[method-assign, assignment]  # counts steps
         await asyncio.sleep(0.2)
-        air.free()
+        commit_gate.free()
         await first
         assert taken < 10
 
@@ -190,18 +190,18 @@ async def test_a_past_deadline_does_not_spin_the_driver_while_a_commit_is_in_fli
 async def test_a_batch_is_not_finished_before_that_is_durable(scheduler: Scheduler) -> None:
     gate = Gate()
     scheduler.add_handler("gate", gate)
-    async with scheduler, Air(scheduler) as air:
+    async with scheduler, CommitGate(scheduler) as commit_gate:
         batch = await scheduler.submit_many("gate", [{"name": 1}, {"name": 2}])
         await gate.seen(2)
-        air.hold()
+        commit_gate.hold()
         first = asyncio.ensure_future(scheduler.submit("unknown"))
-        await air.seen()
+        await commit_gate.seen()
         gate.open()
         await _turns(50)
         assert not (await batch.status()).finished
         with pytest.raises(TimeoutError):
             await batch.wait(timeout_s=0.1)
-        air.free()
+        commit_gate.free()
         await first
         assert (await batch.wait(timeout_s=10)).finished
 
@@ -222,10 +222,10 @@ async def test_pruning_runs_even_under_constant_load(url: str) -> None:
 
 
 async def test_waiters_get_an_error_when_the_driver_is_cancelled(scheduler: Scheduler) -> None:
-    async with scheduler, Air(scheduler) as air:
-        air.hold()
+    async with scheduler, CommitGate(scheduler) as commit_gate:
+        commit_gate.hold()
         first = asyncio.ensure_future(scheduler.submit("unknown"))
-        await air.seen()
+        await commit_gate.seen()
         second = asyncio.ensure_future(scheduler.submit("unknown"))
         await _turns()
         driver = _loop(scheduler)._driver  # noqa: SLF001  # as a program does that cancels every task it finds
@@ -236,7 +236,7 @@ async def test_waiters_get_an_error_when_the_driver_is_cancelled(scheduler: Sche
         # Nothing was decided about the second one yet.
         with pytest.raises(errors.NotRunning):
             await asyncio.wait_for(second, 5)
-        air.free()
+        commit_gate.free()
 
 
 async def test_a_watcher_is_called_after_the_change_is_committed(scheduler: Scheduler) -> None:
@@ -248,28 +248,28 @@ async def test_a_watcher_is_called_after_the_change_is_committed(scheduler: Sche
         calls.set()
 
     scheduler.state.watch("seen", watcher)
-    async with scheduler, Air(scheduler) as air:
+    async with scheduler, CommitGate(scheduler) as commit_gate:
         await scheduler.flush()
-        air.hold()
+        commit_gate.hold()
         waiting = [asyncio.ensure_future(scheduler.submit("unknown"))]
-        await air.seen(1)
+        await commit_gate.seen(1)
         waiting += [asyncio.ensure_future(scheduler.submit("unknown")) for _ in range(130)]
-        await air.seen(2)
+        await commit_gate.seen(2)
         # These wait until one of the two has landed.
         waiting += [asyncio.ensure_future(scheduler.submit("unknown")) for _ in range(130)]
         await _turns()
         chore = asyncio.ensure_future(_loop(scheduler).run_between_steps(lambda: None))
         await _turns()
         scheduler.state.set("seen", 1)
-        air.let()
-        await air.seen(3)
-        assert not any(fact[0] == "state" for fact in air.launched[2].facts)
-        air.let()
-        air.let()
+        commit_gate.let()
+        await commit_gate.seen(3)
+        assert not any(fact[0] == "state" for fact in commit_gate.launched[2].facts)
+        commit_gate.let()
+        commit_gate.let()
         await asyncio.wait_for(asyncio.gather(*waiting, chore), 10)
-        await air.seen(4)
+        await commit_gate.seen(4)
         assert not await asyncio.to_thread(calls.wait, 0.2)
-        air.free()
+        commit_gate.free()
         assert await asyncio.to_thread(calls.wait, 5)
         assert heard == [("seen", None, 1)]
 
@@ -284,12 +284,12 @@ async def test_a_commit_behind_a_fenced_one_leaves_no_unretrieved_exception(url:
 
 
 async def _fenced(scheduler: Scheduler) -> list[object]:
-    async with scheduler, Air(scheduler) as air:
-        air.hold()
+    async with scheduler, CommitGate(scheduler) as commit_gate:
+        commit_gate.hold()
         waiting = [asyncio.ensure_future(scheduler.submit("unknown"))]
-        await air.seen(1)
+        await commit_gate.seen(1)
         waiting += [asyncio.ensure_future(scheduler.submit("unknown")) for _ in range(130)]
-        await air.seen(2)
-        air.fail(errors.Fenced(scheduler.url, 1))
-        air.free()
+        await commit_gate.seen(2)
+        commit_gate.fail(errors.Fenced(scheduler.url, 1))
+        commit_gate.free()
         return list(await asyncio.wait_for(asyncio.gather(*waiting, return_exceptions=True), 5))

@@ -2,7 +2,16 @@
 
 import pytest
 
-from tests.integration.transport.test_alone import (
+from tests.integration.transport.test_many_clients import (
+    test_an_iterable_that_raises_leaves_nothing,
+    test_fifty_clients_at_once,
+    test_rows_may_come_asynchronously,
+    test_ten_thousand_waits_at_once,
+    test_the_blocking_client_has_the_same_methods,
+    test_threads_share_one_blocking_client,
+    test_twenty_thousand_rows_arrive_in_order_and_end_once_each,
+)
+from tests.integration.transport.test_offline import (
     test_a_batch_without_an_owner_runs_when_one_comes,
     test_a_result_is_not_waited_for_when_no_scheduler_can_produce_it,
     test_an_owner_that_starts_among_writing_clients_gets_all_of_their_work,
@@ -13,24 +22,7 @@ from tests.integration.transport.test_alone import (
     test_what_ran_when_its_owner_died_can_be_cancelled_and_is_not_run_again,
     test_with_a_timeout_an_owner_is_waited_for,
 )
-from tests.integration.transport.test_crowds import (
-    test_an_iterable_that_raises_leaves_nothing,
-    test_fifty_clients_at_once,
-    test_rows_may_come_asynchronously,
-    test_ten_thousand_waits_at_once,
-    test_the_blocking_client_has_the_same_methods,
-    test_threads_share_one_blocking_client,
-    test_twenty_thousand_rows_arrive_in_order_and_end_once_each,
-)
-from tests.integration.transport.test_deaths import (
-    test_a_graceful_stop_answers_what_was_asked_and_loses_nothing,
-    test_a_wait_continues_with_the_next_owner,
-    test_an_owner_that_does_not_come_back_is_named,
-    test_following_continues_with_the_next_owner,
-    test_submissions_under_way_while_the_owner_dies_are_accepted_once,
-    test_what_was_acknowledged_survives_a_kill_with_nothing_in_between,
-)
-from tests.integration.transport.test_verbs import (
+from tests.integration.transport.test_operations import (
     test_a_failed_task_raises_with_everything_it_says,
     test_a_lane_is_paused_from_outside,
     test_a_paused_batch_says_so_with_or_without_an_owner,
@@ -46,6 +38,14 @@ from tests.integration.transport.test_verbs import (
     test_texts_of_any_length_are_taken_or_refused_by_their_name,
     test_times_that_could_not_be_shown_are_refused,
     test_waiters_get_an_error_when_the_client_is_closed,
+)
+from tests.integration.transport.test_owner_crashes import (
+    test_a_graceful_stop_answers_what_was_asked_and_loses_nothing,
+    test_a_wait_continues_with_the_next_owner,
+    test_an_owner_that_does_not_come_back_is_named,
+    test_following_continues_with_the_next_owner,
+    test_submissions_under_way_while_the_owner_dies_are_accepted_once,
+    test_what_was_acknowledged_survives_a_kill_with_nothing_in_between,
 )
 
 pytestmark = pytest.mark.slow

@@ -8,7 +8,7 @@ import time
 import asyncpg
 import pytest
 
-from tests.conformance.ledger.desk import NOW_US, Desk, shard, task
+from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, shard, task
 from tests.servers.postgres import GUARDED, PostgresServer
 from wsaios import AsyncClient, Scheduler
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable
@@ -159,52 +159,52 @@ async def test_only_temporary_errors_are_waited_out(
 
 
 def test_a_statement_that_the_server_always_rejects_is_not_treated_as_an_outage(postgres: PostgresServer) -> None:
-    desk = Desk(PostgresLedger(postgres.fresh()))
+    owner = LedgerOwner(PostgresLedger(postgres.fresh()))
     tenant = random.Random(7).randbytes(2000).hex()
     with pytest.raises(LedgerBroken, match="index row size"):
-        desk.write(keys=[IdempotencyRow(tenant, "k", 1, "d" * 32, NOW_US * 2)])
-    desk.ledger.close()
+        owner.write(keys=[IdempotencyRow(tenant, "k", 1, "d" * 32, NOW_US * 2)])
+    owner.ledger.close()
 
 
 @pytest.mark.slow
 async def test_a_session_that_was_ended_is_replaced_by_reopen(postgres: PostgresServer) -> None:
-    desk = Desk(PostgresLedger(postgres.fresh()))
-    desk.write(shards=[shard(1)])
-    desk.add(task(1))
+    owner = LedgerOwner(PostgresLedger(postgres.fresh()))
+    owner.write(shards=[shard(1)])
+    owner.add(task(1))
     await _end_sessions(postgres, "owner")
     with pytest.raises(LedgerUnavailable, match="check that it is running"):
-        desk.add(task(2))
+        owner.add(task(2))
     with pytest.raises(LedgerUnavailable, match="reopen"):
-        desk.add(task(2))
-    assert desk.reopen().epoch == 2
-    desk.add(task(2))
-    assert [row.id for row in desk.ask(ALL).tasks] == [1, 2]
-    desk.ledger.close()
+        owner.add(task(2))
+    assert owner.reopen().epoch == 2
+    owner.add(task(2))
+    assert [row.id for row in owner.ask(ALL).tasks] == [1, 2]
+    owner.ledger.close()
 
 
 async def test_reads_continue_after_their_session_was_ended(postgres: PostgresServer) -> None:
-    desk = Desk(PostgresLedger(postgres.fresh()))
-    reads = desk.ledger.reads()
+    owner = LedgerOwner(PostgresLedger(postgres.fresh()))
+    reads = owner.ledger.reads()
     assert reads.totals().live == {}
     assert await _end_sessions(postgres, "reader") == 1
     assert reads.totals().live == {}
-    desk.ledger.close()
+    owner.ledger.close()
 
 
 @pytest.mark.slow
 async def test_a_commit_outlives_the_server(durable_postgres: PostgresServer) -> None:
-    desk = Desk(PostgresLedger(durable_postgres.fresh()))
-    desk.write(shards=[shard(1)])
-    desk.add(task(1))
+    owner = LedgerOwner(PostgresLedger(durable_postgres.fresh()))
+    owner.write(shards=[shard(1)])
+    owner.add(task(1))
     durable_postgres.crash()
     with pytest.raises(LedgerUnavailable):
-        desk.add(task(2))
+        owner.add(task(2))
     with pytest.raises(LedgerUnavailable):
-        desk.reopen()
+        owner.reopen()
     durable_postgres.start()
-    assert desk.reopen().ready_shards == [1]
-    assert [row.id for row in desk.ask(ALL).tasks] == [1]
-    desk.ledger.close()
+    assert owner.reopen().ready_shards == [1]
+    assert [row.id for row in owner.ask(ALL).tasks] == [1]
+    owner.ledger.close()
 
 
 async def test_it_works_in_a_thread_where_a_loop_runs(postgres: PostgresServer) -> None:
@@ -216,15 +216,15 @@ async def test_it_works_in_a_thread_where_a_loop_runs(postgres: PostgresServer) 
 
 async def test_a_row_that_cannot_be_read_says_so(postgres: PostgresServer) -> None:
     url = postgres.fresh()
-    desk = Desk(PostgresLedger(url))
-    desk.write(shards=[shard(1)])
-    desk.add(task(1))
+    owner = LedgerOwner(PostgresLedger(url))
+    owner.write(shards=[shard(1)])
+    owner.add(task(1))
     connection = await asyncpg.connect(postgres.url())
     await connection.execute(f"UPDATE {url.partition('schema=')[2]}.live SET body = '[\"x\"]'")
     await connection.close()
     with pytest.raises(LedgerBroken, match="a row cannot be read"):
-        desk.ask(ALL)
-    desk.ledger.close()
+        owner.ask(ALL)
+    owner.ledger.close()
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""Work that was left while no scheduler lived meets the same end, whatever the ledger is."""
+"""Work submitted while no scheduler ran has the same outcome on every kind of ledger."""
 
 import asyncio
 
@@ -51,7 +51,7 @@ async def test_an_unknown_lane_is_waited_for(url: str) -> None:
 async def test_the_concurrency_key_of_a_handler_applies_to_tasks_submitted_before_it_was_registered(url: str) -> None:
     async with AsyncClient(url) as client:
         first, second, other = [await client.submit("alone", {"n": n}) for n in range(3)]
-        # Whoever holds the ledger for that takes in what was left before.
+        # The process that opens the ledger for that also admits earlier submissions.
         assert await client.cancel(other.id) == "cancelled"
     scheduler, begun, over = Scheduler(url), asyncio.Event(), asyncio.Event()
 

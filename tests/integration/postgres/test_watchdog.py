@@ -1,4 +1,4 @@
-"""A way to the server that is gone without a word is noticed; what is only slow is waited for."""
+"""A connection that is silently lost is noticed; one that is only slow is waited for."""
 
 import asyncio
 import threading
@@ -9,7 +9,7 @@ from contextlib import closing
 import asyncpg
 import pytest
 
-from tests.conformance.ledger.desk import Desk, shard, task
+from tests.conformance.ledger.ledger_owner import LedgerOwner, shard, task
 from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.postgres import PostgresServer
 from wsaios.kernel.errors import LedgerUnavailable
@@ -37,7 +37,7 @@ def url(postgres: PostgresServer, proxy: FaultProxy) -> str:
 
 
 @pytest.fixture
-def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+def _short_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "SILENT_S", 0.6)
     monkeypatch.setattr(watchdog, "_PROBE_TIMEOUT_S", 0.5)
 
@@ -50,38 +50,38 @@ def in_a_hole(proxy: FaultProxy, for_s: float) -> threading.Thread:
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 @pytest.mark.timeout(END_S)
 def test_a_commit_that_fell_into_a_black_hole_fails_once_the_server_can_be_asked(url: str, proxy: FaultProxy) -> None:
     ledger = PostgresLedger(url)
-    desk = Desk(ledger)
-    desk.write(shards=[shard(1)])
+    owner = LedgerOwner(ledger)
+    owner.write(shards=[shard(1)])
     healing = in_a_hole(proxy, 1.0)
     with pytest.raises(LedgerUnavailable, match="connection to the server was lost"):
-        desk.add(task(1))
+        owner.add(task(1))
     healing.join()
-    desk.reopen()
-    desk.write(shards=[shard(1)])
-    desk.add(task(1))
+    owner.reopen()
+    owner.write(shards=[shard(1)])
+    owner.add(task(1))
     assert ledger.check() == []
     ledger.close()
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 @pytest.mark.timeout(END_S)
 def test_a_watchdog_check_that_fell_into_a_black_hole_is_repeated(url: str, proxy: FaultProxy) -> None:
-    desk = Desk(PostgresLedger(url))
-    reads = desk.ledger.reads()
+    owner = LedgerOwner(PostgresLedger(url))
+    reads = owner.ledger.reads()
     assert reads.task_view(1) is None
     healing = in_a_hole(proxy, 1.0)
     assert reads.task_view(1) is None
     healing.join()
-    desk.ledger.close()
+    owner.ledger.close()
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 async def test_a_statement_that_takes_long_is_waited_for(postgres: PostgresServer) -> None:
     session = await Session.open(address_of(postgres.fresh()), {}, "maintenance")
     await session.script("SELECT pg_sleep(2)")
@@ -90,7 +90,7 @@ async def test_a_statement_that_takes_long_is_waited_for(postgres: PostgresServe
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 async def test_a_large_statement_on_a_slow_link_is_waited_for(
     url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -105,7 +105,7 @@ async def test_a_large_statement_on_a_slow_link_is_waited_for(
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 async def test_a_server_that_cannot_be_asked_is_waited_for(url: str, proxy: FaultProxy) -> None:
     session = await Session.open(address_of(url), {}, "maintenance")
     proxy.set(Fault(black_hole=True))
@@ -117,7 +117,7 @@ async def test_a_server_that_cannot_be_asked_is_waited_for(url: str, proxy: Faul
     assert session.closed()
 
 
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 async def test_a_client_waits_for_a_server_that_cannot_be_asked_only_so_long(url: str, proxy: FaultProxy) -> None:
     session = await Session.open(address_of(url), {}, "intake")
     session.watchdog.unreachable_timeout_s = 1.0
@@ -128,7 +128,7 @@ async def test_a_client_waits_for_a_server_that_cannot_be_asked_only_so_long(url
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 async def test_the_time_for_an_answer_runs_only_while_no_byte_moves(
     url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -148,11 +148,11 @@ def test_an_owner_keeps_the_ledger_while_a_commit_longer_than_the_lease_makes_pr
 ) -> None:
     other = PostgresLedger(url.replace(f":{proxy.port}/", f":{postgres.port}/"))
     with closing(PostgresLedger(url, lease_s=3)) as ledger, ThreadPoolExecutor() as pool:
-        desk = Desk(ledger)
-        desk.write(shards=[shard(1)])
-        desk.add(task(1))
+        owner = LedgerOwner(ledger)
+        owner.write(shards=[shard(1)])
+        owner.add(task(1))
         proxy.set(Fault(bytes_per_s=ENOUGH))
-        commit = pool.submit(desk.write, saved=[Payload(1, 0, b"x" * 6 * ENOUGH)])
+        commit = pool.submit(owner.write, saved=[Payload(1, 0, b"x" * 6 * ENOUGH)])
         if then is not None:
             wait([commit], 2.5)
             proxy.set(then)

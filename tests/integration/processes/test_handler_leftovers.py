@@ -1,4 +1,4 @@
-"""What handlers say that no frame can carry, and what they leave behind in their worker."""
+"""Output of handlers that no frame can carry, and what they leave behind in their worker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What somebody asks for while much is in the intake, and what nobody here can read."""
+"""Requests made while the intake has a backlog, and entries that this version cannot read."""
 
 import asyncio
 from collections import Counter
@@ -27,7 +27,7 @@ from wsaios.scheduler.api.requests import ActOn
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.sdk.remote import encoding
-from wsaios.sdk.transport.postgres import client as mail
+from wsaios.sdk.transport.postgres import client as postgres_client
 from wsaios.sdk.transport.postgres import intake_reader
 from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
 
@@ -43,7 +43,7 @@ def scheduler(url: str) -> Scheduler:
     return made
 
 
-class Rest:
+class Backlog:
     """Until it `goes_on` a scheduler takes in one page, and what is asked about; `over`: it has taken in all."""
 
     def __init__(self) -> None:
@@ -55,8 +55,8 @@ class Rest:
 
 
 @pytest.fixture
-def rest(monkeypatch: pytest.MonkeyPatch) -> Rest:
-    made, waiting, pages = Rest(), IntakeReader._waiting, list[int]()  # noqa: SLF001  # where it reads page by page
+def backlog(monkeypatch: pytest.MonkeyPatch) -> Backlog:
+    made, waiting, pages = Backlog(), IntakeReader._waiting, list[int]()  # noqa: SLF001  # where it reads page by page
 
     async def one(self: IntakeReader, after: int = 0, *, single: bool = False) -> list[IntakeRecord]:
         if pages and not made.goes_on.is_set():
@@ -74,20 +74,20 @@ def rest(monkeypatch: pytest.MonkeyPatch) -> Rest:
 
 @pytest.mark.slow
 async def test_a_batch_that_is_replayed_after_everything_was_cancelled_comes_back_as_a_whole(
-    scheduler: Scheduler, client: AsyncClient, rest: Rest
+    scheduler: Scheduler, client: AsyncClient, backlog: Backlog
 ) -> None:
     batch = await client.submit_many("echo", ({"value": i} for i in range(12_000)), delay_s=3600)
     async with scheduler:
         assert await client.cancel("all") == 12_000
         await client.replay(batch.id)
-        await rest.taken()
+        await backlog.taken()
         assert (await client.overview()).live == {"pending": 12_000}
         assert (await client.batch_status(batch.id)).ended == {}
 
 
 @pytest.mark.slow
 async def test_cancelling_a_batch_counts_the_rows_still_in_the_intake(
-    scheduler: Scheduler, client: AsyncClient, rest: Rest
+    scheduler: Scheduler, client: AsyncClient, backlog: Backlog
 ) -> None:
     one = await client.submit_many("echo", [{}] * 9_000, delay_s=3600)
     other = await client.submit_many("echo", [{"nonsense": 1}] * 9_000, delay_s=3600)
@@ -95,14 +95,14 @@ async def test_cancelling_a_batch_counts_the_rows_still_in_the_intake(
         assert [await client.cancel(other.id) for _ in range(2)] == [9_000, 0]
         assert await scheduler.cancel(one.id) == 9_000
         await client.replay(one.id)
-        await rest.taken()
+        await backlog.taken()
         views = [await client.batch_status(batch.id) for batch in (one, other)]
         assert [view.ended for view in views] == [{}, {"cancelled": 9_000}]
 
 
 @pytest.mark.slow
 async def test_rows_that_were_cancelled_in_the_intake_count_as_ended_when_they_have_come_in_and_none_runs(
-    scheduler: Scheduler, client: AsyncClient, rest: Rest
+    scheduler: Scheduler, client: AsyncClient, backlog: Backlog
 ) -> None:
     batch = await client.submit_many("later", [{}] * 9_000)
     ran = list[None]()
@@ -111,14 +111,14 @@ async def test_rows_that_were_cancelled_in_the_intake_count_as_ended_when_they_h
         # Who is told that it has finished goes on to read the outcomes of its rows.
         assert not (await client.batch_status(batch.id)).finished
         scheduler.add_handler("later", lambda: ran.append(None))
-        rest.goes_on.set()
+        backlog.goes_on.set()
         assert (await client.wait(batch.id, timeout_s=60)).ended == {"cancelled": 9_000}
     assert ran == []
 
 
 @pytest.mark.slow
 async def test_a_scheduler_that_submits_under_a_key_that_is_in_the_intake_gets_that_task(
-    postgres: PostgresServer, url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest
+    postgres: PostgresServer, url: str, scheduler: Scheduler, client: AsyncClient, backlog: Backlog
 ) -> None:
     ran = list[int]()
 
@@ -137,13 +137,13 @@ async def test_a_scheduler_that_submits_under_a_key_that_is_in_the_intake_gets_t
         own = await scheduler.submit("note", {"value": 1}, idempotency_key="k", depends_on=parent.id)
         assert own.id == theirs.id
         assert [await each.result(timeout_s=60) for each in (own, theirs)] == [1, 1]
-        await rest.taken()
+        await backlog.taken()
     assert ran == [0, 1]
 
 
 @pytest.mark.slow
 async def test_a_scheduler_cancels_what_it_has_not_admitted_as_its_clients_do(
-    scheduler: Scheduler, client: AsyncClient, rest: Rest
+    scheduler: Scheduler, client: AsyncClient, backlog: Backlog
 ) -> None:
     await client.submit_many("echo", ({"value": i} for i in range(12_000)), delay_s=3600)
     single = await client.submit("echo", delay_s=3600)
@@ -151,7 +151,7 @@ async def test_a_scheduler_cancels_what_it_has_not_admitted_as_its_clients_do(
         assert await scheduler.cancel(single.id) == "cancelled"
         assert await scheduler.cancel("lane:default") == 12_000
         await scheduler.submit("echo", delay_s=3600)
-        await rest.taken()
+        await backlog.taken()
         found = await client.overview()
         assert (found.live, found.ended) == ({"pending": 1}, {"cancelled": 12_001})
     with pytest.raises(NotRunning, match="was stopped"):
@@ -160,7 +160,7 @@ async def test_a_scheduler_cancels_what_it_has_not_admitted_as_its_clients_do(
 
 @pytest.mark.slow
 async def test_what_was_cancelled_with_its_lane_ends_under_a_scheduler_that_does_not_know_its_handler(
-    url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest
+    url: str, scheduler: Scheduler, client: AsyncClient, backlog: Backlog
 ) -> None:
     await client.submit_many("echo", [{}] * 7_000, delay_s=3600)
     await client.submit_many("echo", [{}] * 10, delay_s=3600)
@@ -169,14 +169,14 @@ async def test_what_was_cancelled_with_its_lane_ends_under_a_scheduler_that_does
     async with scheduler:
         assert await client.cancel("lane:default") == 7_011
     async with Scheduler(url):
-        await rest.taken()
+        await backlog.taken()
         found = await client.overview()
     assert (found.live, found.ended) == ({"pending": 1}, {"cancelled": 7_011})
 
 
 @pytest.mark.slow
 async def test_a_lane_that_is_cancelled_while_the_core_is_rebuilt_is_cancelled_for_later_owners_too(
-    url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest, monkeypatch: pytest.MonkeyPatch
+    url: str, scheduler: Scheduler, client: AsyncClient, backlog: Backlog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await client.submit_many("echo", [{}] * 7_000, delay_s=3600)
     call_off = IntakeReader.mark_cancelled
@@ -192,7 +192,7 @@ async def test_a_lane_that_is_cancelled_while_the_core_is_rebuilt_is_cancelled_f
     async with scheduler:
         told = await scheduler.cancel("lane:default")
     async with Scheduler(url):
-        await rest.taken()
+        await backlog.taken()
         found = await client.overview()
     assert (told, found.live, found.ended) == (7_000, {}, {"cancelled": 7_000})
 
@@ -245,7 +245,7 @@ async def test_a_batch_that_is_worked_on_does_not_take_turns_with_those_that_wai
 
 @pytest.mark.slow
 async def test_a_scheduler_depends_on_what_it_has_not_admitted(
-    scheduler: Scheduler, client: AsyncClient, rest: Rest
+    scheduler: Scheduler, client: AsyncClient, backlog: Backlog
 ) -> None:
     await client.submit_many("echo", ({"value": i} for i in range(6_000)), delay_s=3600)
     parent = await client.submit("echo", {"value": 1})
@@ -253,20 +253,20 @@ async def test_a_scheduler_depends_on_what_it_has_not_admitted(
         child = await scheduler.submit("echo", {"value": 2}, depends_on=parent.id)
         with pytest.raises(InvalidInput, match="no task task_0000000000001"):
             await scheduler.submit("echo", depends_on="task_0000000000001")
-        await rest.taken()
+        await backlog.taken()
         assert await child.result(timeout_s=30) == 2
 
 
 @pytest.mark.slow
 async def test_what_ended_before_it_was_admitted_is_not_replayed_before_its_parents(
-    scheduler: Scheduler, client: AsyncClient, rest: Rest
+    scheduler: Scheduler, client: AsyncClient, backlog: Backlog
 ) -> None:
     await client.submit_many("echo", ({"value": i} for i in range(6_000)), delay_s=3600)
     parent = await client.submit("echo", {"value": 1}, delay_s=3600)
     called_off = await client.submit("echo", {"value": 2}, depends_on=parent)
     async with scheduler:
         await client.cancel("all")
-        await rest.taken()
+        await backlog.taken()
         refused = await client.submit("echo", {"colour": "red"}, depends_on=await client.submit("echo", delay_s=3600))
         for child in (called_off, refused):
             with pytest.raises(TaskFailed):
@@ -340,6 +340,6 @@ async def test_a_request_that_the_scheduler_cannot_read_gets_an_error_about_vers
     scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with scheduler:
-        monkeypatch.setattr(mail, "encode_request", lambda _: b"new")
+        monkeypatch.setattr(postgres_client, "encode_request", lambda _: b"new")
         with pytest.raises(WrongVersion, match="this client is wsaios of another version"):
             await asyncio.wait_for(client.pause("all"), 60)

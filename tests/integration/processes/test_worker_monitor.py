@@ -1,4 +1,4 @@
-"""What the program may do to the thread that hands on output and buries workers."""
+"""What the program may do to the thread that relays output and reaps workers."""
 
 from __future__ import annotations
 

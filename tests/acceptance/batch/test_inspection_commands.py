@@ -1,4 +1,4 @@
-"""The commands that look and act, on a ledger that nobody owns and through the door of a live scheduler."""
+"""The commands that inspect and control work, without an owner and over the socket of a running scheduler."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""What comes in one by one while a commit is on its way is stepped for once, when that lands."""
+"""Events that arrive while a commit is in flight share one step when it completes."""
 
 import asyncio
 import threading

@@ -1,4 +1,4 @@
-"""What becomes of work between the client that leaves it and the scheduler that takes it in."""
+"""What becomes of work between the client that submits it and the scheduler that admits it."""
 
 import asyncio
 import subprocess

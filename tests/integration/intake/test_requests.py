@@ -1,4 +1,4 @@
-"""What becomes of a question whose caller has gone."""
+"""What becomes of a request whose caller has gone."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -42,7 +42,7 @@ async def test_a_question_is_withdrawn_when_its_caller_gives_up(
     postgres: PostgresServer, url: str, client: AsyncClient
 ) -> None:
     await client.submit("echo", {})
-    deaf = Owner(url, "--no-door").start()
+    deaf = Owner(url, "--no-serve").start()
     try:
         cancelling = asyncio.create_task(client.cancel("all"))
         await rows(postgres, url, "question", 1)
@@ -57,7 +57,7 @@ async def test_pending_requests_fail_when_the_client_is_closed(
     postgres: PostgresServer, url: str, client: AsyncClient
 ) -> None:
     task = await client.submit("echo", {}, delay_s=3600)
-    deaf = Owner(url, "--no-door").start()
+    deaf = Owner(url, "--no-serve").start()
     try:
         asking = [asyncio.create_task(each) for each in (client.cancel(task.id), client.replay(task.id))]
         await rows(postgres, url, "question", 2)
@@ -76,7 +76,7 @@ async def test_a_question_has_a_number_of_its_own_after_a_crash_of_the_server(
     postgres: PostgresServer, url: str, client: AsyncClient
 ) -> None:
     await client.submit("echo", {})
-    deaf, numbers = Owner(url, "--no-door").start(), list[int]()
+    deaf, numbers = Owner(url, "--no-serve").start(), list[int]()
     try:
         for _ in range(2):
             asking = asyncio.create_task(client.limit())
