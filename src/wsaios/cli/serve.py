@@ -60,7 +60,7 @@ def serve(  # noqa: C901  # one argument for each option
     ] = None,
     standby: Annotated[
         bool,
-        typer.Option("--standby", help="If the ledger has an owner, forward to it. The default on PostgreSQL."),
+        typer.Option("--standby", help="If the ledger has a leader, forward to it. The default on PostgreSQL."),
     ] = False,
     advertise: Annotated[
         str | None,
