@@ -87,7 +87,8 @@ class StartWorkflow(msgspec.Struct, frozen=True, tag_field="start", tag="workflo
 Start = StartTask | StartBatch | StartWorkflow
 """What a trigger starts.
 
-To add a kind, add a class here and a branch in both `planning.triggers.targets` and `scheduler.core.triggers.launch`.
+To add a kind, add a class here and a branch in both `scheduler.planning.triggers.targets` and
+`scheduler.core.triggers.launch`.
 """
 
 

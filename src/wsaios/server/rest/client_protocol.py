@@ -1,4 +1,7 @@
-"""The route that `Client` and the command line use. It takes their requests as they are; see `api.http_frames`."""
+"""The route that `Client` and the command line use.
+
+It takes their requests as they are; see `scheduler.api.http_frames`.
+"""
 
 import asyncio
 import tempfile

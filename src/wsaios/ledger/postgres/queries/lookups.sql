@@ -1,4 +1,4 @@
--- Statements that answer the queries of ports/ledger.py.
+-- Statements that answer the queries of kernel/ports/ledger.py.
 -- On tables partitioned by day, an array of ids is accompanied by its minimum and maximum, because only range
 -- conditions let the server skip partitions.
 --

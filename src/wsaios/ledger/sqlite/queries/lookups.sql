@@ -1,4 +1,4 @@
--- Statements that answer the queries of ports/ledger.py. Each returns a single row, so that the calling thread
+-- Statements that answer the queries of kernel/ports/ledger.py. Each returns a single row, so that the calling thread
 -- re-enters Python only once.
 --
 -- JSON formats, as the structs of kernel/task.py decode them:
