@@ -1,14 +1,17 @@
 """Install the package outside the checkout, as a user would, and run it.
 
-Three installations are checked, none with the pinned constraints:
+These installations are checked, none with the pinned constraints:
 
 - core: the wheel without extras;
 - newest: the wheel with the `all` extra and the newest dependencies;
-- lowest: a git URL with the `all` extra and the lowest versions that pyproject.toml allows.
+- lowest: a git URL with the `all` extra and the lowest versions that pyproject.toml allows;
+- newest-python: as core and newest, on the newest Python that conda-forge has. It is skipped without micromamba.
 
-Needs git, a package index and the Hugging Face Hub. Everything is installed into a temporary folder.
+Needs git, a package index and the Hugging Face Hub. Everything is installed into a temporary folder. pip installs
+WSAIOS itself, from the wheel and from the git URL. uv, which takes less time, builds the wheel and installs the extras.
+Modules are compiled only when they are first imported.
 
-Usage: ``python -m tools.install_check [newest | lowest]`` (`newest` includes `core`)
+Usage: ``python -m tools.install_check [newest | lowest | newest-python]`` (`newest` includes `core`)
 """
 
 import difflib
@@ -16,6 +19,7 @@ import json
 import math
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -53,10 +57,12 @@ class CheckFailed(Exception):
 
 
 class Installation:
-    """A new virtual environment with an empty working folder and an empty model cache."""
+    """An empty working folder, an empty model cache, and a place for a virtual environment."""
 
-    def __init__(self, folder: Path, inherited: dict[str, str]) -> None:
-        self.folder = folder
+    def __init__(self, shared: Path, name: str, inherited: dict[str, str]) -> None:
+        self.shared = shared
+        self.uv = shared / "uv" / "bin" / "uv"
+        self.folder = folder = shared / name
         self.work = folder / "work"
         self.work.mkdir(parents=True)
         self.environment = {
@@ -67,13 +73,20 @@ class Installation:
             "PATH": f"{folder / 'venv' / 'bin'}{os.pathsep}{inherited.get('PATH', os.defpath)}",
             "VIRTUAL_ENV": str(folder / "venv"),
             "HF_HUB_CACHE": str(folder / "models"),
-            "UV_CACHE_DIR": str(folder / "uv"),
+            "UV_CACHE_DIR": str(shared / "uv-cache"),
             "NO_COLOR": "1",
             "COLUMNS": "100",
         }
         (self.work / "texts.csv").write_text("\n".join(("text", *SENTENCES, *LONG_TEXTS, "")), encoding="utf-8")
         (self.work / "embed.yaml").write_text(WORKFLOW, encoding="utf-8")
-        self.run(sys.executable, "-m", "venv", folder / "venv")
+
+    def create_environment(self, python: str | Path) -> None:
+        """Create the virtual environment, without a pip of its own."""
+        self.run(python, "-m", "venv", "--without-pip", self.folder / "venv")
+
+    def uv_pip(self, *arguments: str | Path) -> str:
+        """Run ``uv pip`` in the virtual environment, and return its standard output."""
+        return self.run(self.uv, "pip", *arguments)
 
     def run(self, *command: str | Path, status: int = 0, prints: str = "") -> str:
         """Run a command and return its standard output. It must exit with `status` and print `prints`."""
@@ -102,15 +115,30 @@ def require(condition: object, problem: str) -> None:
         raise CheckFailed(problem)
 
 
-def check_newest(installation: Installation) -> str:
-    """Build the wheel, check it without extras, then with all of them. Returns the installed versions."""
-    dist = installation.folder / "dist"
-    installation.run("pip", "wheel", "--no-deps", "--wheel-dir", dist, ROOT)
-    (wheel,) = dist.glob("*.whl")
-    installation.run("pip", "install", wheel)
+def prepare(installation: Installation) -> None:
+    """Install uv and build the wheel, for all checks."""
+    shared = installation.shared
+    installation.run(sys.executable, "-m", "pip", "install", "--no-compile", "--target", shared / "uv", "uv")
+    installation.run(installation.uv, "build", "--wheel", "--python", sys.executable, "--out-dir", shared, ROOT)
+
+
+def check_newest(installation: Installation, python: str | Path = sys.executable) -> str:
+    """Check the wheel without extras, then with all of them. Returns the installed versions."""
+    (wheel,) = installation.shared.glob("*.whl")
+    installation.create_environment(python)
+    installation.uv_pip("install", "pip")
+    installation.run("python", "-m", "pip", "install", "--no-compile", wheel)
     check_core(installation)
-    installation.run("pip", "install", f"{wheel}[all]")
+    installation.uv_pip("install", f"{wheel}[all]")
     return check_all_extras(installation)
+
+
+def check_newest_python(installation: Installation) -> str:
+    """Fetch the newest Python of conda-forge and check the wheel on it. Returns the installed versions."""
+    prefix = installation.folder / "python"
+    channel = ("--override-channels", "--channel", "conda-forge")
+    installation.run("micromamba", "create", "--yes", "--no-pyc", "--prefix", prefix, *channel, "python")
+    return check_newest(installation, prefix / "bin" / "python")
 
 
 def check_lowest(installation: Installation) -> str:
@@ -122,14 +150,15 @@ def check_lowest(installation: Installation) -> str:
     installation.run(*git, "add", "--all")
     identity = ("-c", "user.name=install-check", "-c", "user.email=install-check@example.invalid")
     installation.run(*git, *identity, "commit", "--no-gpg-sign", "--no-verify", "--message", "Snapshot")
+    installation.create_environment(sys.executable)
     # pip has no option for the lowest versions. --only-binary skips releases that have no wheel for this Python.
-    installation.run("pip", "install", "uv")
     lowest = ("--resolution", "lowest-direct", "--only-binary", ":all:")
-    installation.run("uv", "pip", "install", *lowest, "--requirements", ROOT / "pyproject.toml", "--extra", "all")
-    before = set(installation.run("pip", "freeze").splitlines())
+    installation.uv_pip("install", *lowest, "--requirements", ROOT / "pyproject.toml", "--extra", "all")
+    before = set(installation.uv_pip("freeze").splitlines())
+    pip = (sys.executable, "-m", "pip", "--python", installation.folder / "venv")
     # Older versions of pip reject a URL without a host here.
-    installation.run("pip", "install", f"wsaios[all] @ git+file://localhost{quote(str(repository))}")
-    replaced = before - set(installation.run("pip", "freeze").splitlines())
+    installation.run(*pip, "install", "--no-compile", f"wsaios[all] @ git+file://localhost{quote(str(repository))}")
+    replaced = before - set(installation.uv_pip("freeze").splitlines())
     require(not replaced, f"installing the package replaced {sorted(replaced)}")
     return check_all_extras(installation)
 
@@ -157,7 +186,8 @@ def check_all_extras(installation: Installation) -> str:
     installation.run("wsaios", "workflow", "check", "invalid.yaml", status=2, prints="for_each")
     check_examples(installation, blocks(ENGLISH))
     installation.run("python", "-c", "import asyncpg, uvloop, watchfiles")
-    return " ".join(installation.run("pip", "list", "--format", "freeze").split())
+    python = installation.run("python", "--version")
+    return " ".join((python + installation.uv_pip("list", "--format", "freeze")).split())
 
 
 def check_command_line(installation: Installation) -> None:
@@ -199,18 +229,24 @@ def check_examples(installation: Installation, examples: Sequence[Block]) -> Non
         require(not difference, f"{outcome.place} printed something else:\n{difference}")
 
 
-CHECKS: Final[dict[str, Callable[[Installation], str]]] = {"newest": check_newest, "lowest": check_lowest}
+CHECKS: Final[dict[str, Callable[[Installation], str]]] = {
+    "newest-python": check_newest_python,
+    "newest": check_newest,
+    "lowest": check_lowest,
+}
 
 
-def passes(name: str, environment: dict[str, str]) -> bool:
-    """Run one check in a temporary folder and print its result."""
+def passes(name: str, shared: Path, environment: dict[str, str]) -> bool:
+    """Run one check in a new folder below `shared`, and print its result."""
+    if name == "newest-python" and shutil.which("micromamba") is None:
+        print(f"{name}: skipped, because micromamba is not installed", flush=True)
+        return True
     began = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix=f"wsaios-{name}-") as folder:
-        try:
-            versions = CHECKS[name](Installation(Path(folder), environment))
-        except (CheckFailed, subprocess.TimeoutExpired) as error:
-            print(f"{name}: FAILED: {error}", flush=True)
-            return False
+    try:
+        versions = CHECKS[name](Installation(shared, name, environment))
+    except (CheckFailed, subprocess.TimeoutExpired) as error:
+        print(f"{name}: FAILED: {error}", flush=True)
+        return False
     print(f"{name}: passed in {time.monotonic() - began:.0f} s with {versions}", flush=True)
     return True
 
@@ -219,9 +255,17 @@ def main(arguments: list[str]) -> int:
     """Run the named checks, or all of them, in parallel. Returns the exit status."""
     if not set(arguments) <= CHECKS.keys():
         sys.exit(f"usage: python -m tools.install_check [{' | '.join(CHECKS)}]")
-    with model_service(refuses=3) as service, ThreadPoolExecutor() as pool:
-        environment = os.environ | service.environment
-        results = list(pool.map(lambda name: passes(name, environment), arguments or CHECKS))
+    with (
+        tempfile.TemporaryDirectory(prefix="wsaios-install-") as folder,
+        model_service(refuses=3) as service,
+        ThreadPoolExecutor() as pool,
+    ):
+        shared, environment = Path(folder), os.environ | service.environment
+        try:
+            prepare(Installation(shared, "build", environment))
+        except (CheckFailed, subprocess.TimeoutExpired) as error:
+            sys.exit(f"build: FAILED: {error}")
+        results = list(pool.map(lambda name: passes(name, shared, environment), dict.fromkeys(arguments or CHECKS)))
     return 0 if all(results) else 1
 
 

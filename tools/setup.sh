@@ -14,7 +14,7 @@ makes_environments() { "$1" -c 'import ensurepip, venv' >/dev/null 2>&1; }
 # Print the first interpreter that is new enough, preferring one that can create virtual environments.
 find_python() {
     spare=
-    for name in ${PYTHON:-python3 python3.11 python3.12 python3.13 python3.14 /usr/bin/python3}; do
+    for name in ${PYTHON:-python3 python3.11 python3.12 python3.13 python3.14 python3.15 /usr/bin/python3}; do
         fits "$name" || continue
         if makes_environments "$name"; then echo "$name"; return; fi
         spare=${spare:-$name}
@@ -39,7 +39,7 @@ add_venv() {
 make_environment() {
     python=$(find_python)
     if [ -z "$python" ]; then
-        say "error: no Python 3.11 or newer found (looked for: ${PYTHON:-python3, python3.11 to python3.14})."
+        say "error: no Python 3.11 or newer found (looked for: ${PYTHON:-python3, python3.11 to python3.15})."
         say "       On Debian or Ubuntu run: sudo apt-get install python3 python3-venv"
         say "       or name one: make PYTHON=/path/to/python3 ..."
         exit 1
