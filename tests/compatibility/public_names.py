@@ -4,13 +4,13 @@
 """
 
 import inspect
-import re
 from importlib import import_module
 from pathlib import Path
 
 import typer.main
 
 import wsaios
+from tests.compatibility import facts
 
 LIST = Path(__file__).with_name("public_names.txt")
 # Imports that the manual and the demo show, although `wsaios.__all__` does not have them.
@@ -25,10 +25,6 @@ DOCUMENTED = (
 )
 # Submodules that `wsaios` exports whole.
 MODULES = ("errors", "policies")
-
-
-def recorded():
-    return [line for line in LIST.read_text(encoding="utf-8").splitlines() if line and not line.startswith("#")]
 
 
 def current():
@@ -92,7 +88,4 @@ def _command(name, command):
 
 
 if __name__ == "__main__":
-    new = sorted(current() - set(recorded()), key=lambda line: re.split(r"[.( ]", line))
-    with LIST.open("a", encoding="utf-8") as file:
-        file.writelines(f"{line}\n" for line in new)
-    print(f"{LIST.name}: {len(new)} lines added")
+    facts.append(LIST, current())
