@@ -1,21 +1,17 @@
 """Ledgers written by earlier releases open, read back and finish their work. workload.py shows what they hold."""
 
-import gzip
 import json
 import subprocess
 import sys
-import uuid
 from datetime import UTC, datetime
-from pathlib import Path
 
-import psycopg
 import pytest
 
+from tests.compatibility.stored import LEDGERS, SETTINGS, restore
 from wsaios import AsyncClient, Client, Context, FairShare, Limit, Rate, Scheduler, errors, policies
 from wsaios.kernel.record import Record
 from wsaios.scheduler.api.records import Records
 
-LEDGERS = Path(__file__).parent / "ledgers"
 FAR_FUTURE = datetime(2080, 1, 1, tzinfo=UTC)
 WAIT_S = 60
 
@@ -36,17 +32,9 @@ def ids(release, database):
 
 
 @pytest.fixture
-def url(release, database, request, tmp_path):
+def url(release, database, request):
     """The URL of a fresh copy of the stored ledger."""
-    if database == "sqlite":
-        (tmp_path / "work.db").write_bytes(gzip.decompress((release / "sqlite.bin.gz").read_bytes()))
-        return f"sqlite:///{tmp_path}/work.db"
-    server, name = request.getfixturevalue("postgres"), f"stored_{uuid.uuid4().hex}"
-    with psycopg.connect(server.url(), autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
-    with psycopg.connect(server.url(name)) as connection:
-        connection.execute(gzip.decompress((release / "postgres.sql.gz").read_bytes()))
-    return f"{server.url(name)}?schema=stored"
+    return restore(release / f"{database}.json", request)
 
 
 @pytest.fixture
@@ -56,7 +44,7 @@ def scheduler(url):
     def interrupted(n, context: Context):
         return {"n": n, "saved": context.saved}
 
-    made = Scheduler(url)
+    made = Scheduler(url, settings=SETTINGS)
     made.add_handler("double", lambda n: n * 2)
     made.add_handler("refuse", lambda n: f"{n} is accepted")
     made.add_handler("interrupted", interrupted)
@@ -168,6 +156,7 @@ async def test_limits_policy_goals_state_and_relations_read_back(scheduler):
         assert scheduler.relations.query("blog")["links"] == [link]
 
 
+@pytest.mark.parametrize("release", ["53d0bd8"], indirect=True)  # later ledgers already have the table
 async def test_records_are_empty_before_the_first_write_migrates_the_ledger(url):
     async with AsyncClient(url) as client:
         records = Records(client._send, "c")  # noqa: SLF001

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 from contextlib import closing
+from itertools import product
 from pathlib import Path
 
 import apsw
@@ -21,32 +22,38 @@ HERE = Path(__file__).resolve().parent
 SCHEMA = "stored"
 # The owner's record identifies the boot of the machine that wrote the ledger.
 ANONYMISE = "UPDATE owner SET boot_id = 'example-boot'"
+# By the prefix of its files, the program that fills a ledger, with the last arguments and exit status of each run.
+WORKLOADS = {
+    "": ("workload.py", [(["scheduler"], -signal.SIGKILL), (["client"], 0)]),
+    "service-": ("service_workload.py", [([], -signal.SIGKILL)]),
+}
 
 
-def fill(python, url, folder):
-    """Run the workload until it kills itself, then submit one task without a scheduler. Returns the ids."""
+def fill(python, workload, url, folder):
+    """Run a workload, which kills itself. Returns the ids that it prints."""
+    program, runs = workload
     # With -c, stored tracebacks name no file.
-    command = [python, "-I", "-c", (HERE / "workload.py").read_text(encoding="utf-8"), url]
+    command = [python, "-I", "-B", "-c", (HERE / program).read_text(encoding="utf-8"), url]
     ids = {}
-    for role, status in (("scheduler", -signal.SIGKILL), ("client", 0)):
-        done = subprocess.run([*command, role], cwd=folder, capture_output=True, text=True, timeout=120, check=False)
+    for last, status in runs:
+        done = subprocess.run([*command, *last], cwd=folder, capture_output=True, text=True, timeout=120, check=False)
         assert done.returncode == status, done.stderr
         ids |= json.loads(done.stdout)
     return ids
 
 
-def sqlite_ledger(python, folder):
+def sqlite_ledger(python, workload, folder):
     path = folder / "work.db"
-    ids = fill(python, f"sqlite:///{path}", folder)
+    ids = fill(python, workload, f"sqlite:///{path}", folder)
     with closing(apsw.Connection(str(path))) as connection:
         connection.execute(ANONYMISE)
         connection.execute("VACUUM")  # drops deleted content; closing moves the write-ahead log into the file
     return ids, path.read_bytes()
 
 
-def postgres_ledger(python, folder):
+def postgres_ledger(python, workload, folder):
     with served(durable=False) as server:
-        ids = fill(python, f"{server.url()}?schema={SCHEMA}", folder)
+        ids = fill(python, workload, f"{server.url()}?schema={SCHEMA}", folder)
         with psycopg.connect(server.url(), options=f"-c search_path={SCHEMA}") as connection:
             connection.execute(ANONYMISE)
         command = [programs() / "pg_dump", "--schema", SCHEMA, "--no-owner", "--inserts", server.url()]
@@ -60,14 +67,15 @@ def main(python, name):
     target = HERE / "ledgers" / name
     target.mkdir()
     boot_id = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
-    for database, write, suffix in (("sqlite", sqlite_ledger, "bin"), ("postgres", postgres_ledger, "sql")):
+    databases = (("sqlite", sqlite_ledger, "bin"), ("postgres", postgres_ledger, "sql"))
+    for (prefix, workload), (database, write, suffix) in product(WORKLOADS.items(), databases):
         with tempfile.TemporaryDirectory() as folder:
-            ids, content = write(python, Path(folder))
+            ids, content = write(python, workload, Path(folder))
         for private in (boot_id, folder, str(Path(python).parents[2]), "site-packages"):
             for form in (private, private.encode().hex()):
                 assert form.encode() not in content, f"the {database} ledger contains {private!r}"
-        (target / f"{database}.{suffix}.gz").write_bytes(gzip.compress(content, mtime=0))
-        (target / f"{database}.json").write_text(json.dumps(ids, indent=2) + "\n", encoding="utf-8")
+        (target / f"{prefix}{database}.{suffix}.gz").write_bytes(gzip.compress(content, mtime=0))
+        (target / f"{prefix}{database}.json").write_text(json.dumps(ids, indent=2) + "\n", encoding="utf-8")
 
 
 if __name__ == "__main__":
