@@ -46,8 +46,13 @@ def measure(job: Job) -> Values:
         found = sum(json.loads(line)["result"] == ANSWER for line in file)
     if found != n:
         raise AssertionError(f"expected {n} answers, got {found}")
-    cpu_us = (usage.ru_utime + usage.ru_stime) * 1e6 / n
-    return {"per_s": [n / wall_s], "cpu_us": [cpu_us], "peak_mib": [usage.ru_maxrss / 1024]}
+    cpu_s = usage.ru_utime + usage.ru_stime
+    return {
+        "per_s": [n / wall_s],
+        "cpu_us": [cpu_s * 1e6 / n],
+        "total_cpu_ms": [cpu_s * 1e3],
+        "peak_mib": [usage.ru_maxrss / 1024],
+    }
 
 
 def _command(job: Job, url: str) -> list[str]:

@@ -17,6 +17,7 @@ from wsaios.cli.options import (
     MetricsHostOption,
     MetricsPortOption,
 )
+from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
@@ -133,6 +134,7 @@ def serve(  # noqa: C901  # one argument for each option
 
             await run.serve(server, listeners, started)
 
+        START_UP.finish()
         run_loop(main())
 
 

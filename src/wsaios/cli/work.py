@@ -14,6 +14,7 @@ from wsaios.cli.options import (
     MetricsHostOption,
     MetricsPortOption,
 )
+from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
@@ -83,6 +84,7 @@ async def _work(
     from wsaios.sdk.embedded.scheduler import Scheduler, view_of
     from wsaios.sdk.working_dir import lanes_from
 
+    START_UP.finish()
     origin = Path.cwd()
     scheduler = Scheduler(ledger, config=config, settings=Settings(lanes_from(origin), who="wsaios work"))
     for name in handlers:

@@ -17,6 +17,7 @@ from wsaios.cli.options import (
     MetricsHostOption,
     MetricsPortOption,
 )
+from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import plain, print_json, print_lines
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
@@ -100,6 +101,7 @@ def start(
                 print_stderr(f"worker {program.worker.id} serves lane {program.lane} with {offered}; Ctrl-C drains it")
                 await program.run()
 
+        START_UP.finish()
         run_loop(main())
 
 

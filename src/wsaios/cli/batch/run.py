@@ -15,6 +15,7 @@ import typer
 
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import BAD_USAGE, INTERRUPTED, OK, SOME_FAILED, TRY_AGAIN
+from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.eta import speed
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.progress import progress_for
@@ -69,6 +70,7 @@ class Interrupts:
 
 def run_batch(request: BatchRequest, *, ledger: str | None, grace_s: float, quiet: bool, as_json: bool) -> NoReturn:
     """Run the batch and exit with its status."""
+    START_UP.finish()
     with reporting_errors(as_json=as_json):
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             with only_json() if as_json else nullcontext():

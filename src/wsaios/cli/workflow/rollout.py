@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from wsaios.kernel.rollout import Rollout
 
 rollouts = typer.Typer()
-"""Commands that `wsaios.cli.root` adds to the ``workflow`` group."""
+"""Commands that `wsaios.cli.workflow.commands` adds to the ``workflow`` group."""
 _POLL_S = 0.5
 
 

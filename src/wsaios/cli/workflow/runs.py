@@ -25,7 +25,7 @@ StepsOption = Annotated[int, typer.Option("--limit", min=1, max=10_000, help="Ma
 _SHOWN: Final = 50
 
 runs = typer.Typer()
-"""Commands that `wsaios.cli.root` adds to the ``workflow`` group."""
+"""Commands that `wsaios.cli.workflow.commands` adds to the ``workflow`` group."""
 
 
 class RunOptions(msgspec.Struct, frozen=True, kw_only=True):

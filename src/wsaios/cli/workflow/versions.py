@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from wsaios.sdk.remote.client import Client
 
 published = typer.Typer()
-"""Commands that `wsaios.cli.root` adds to the ``workflow`` group."""
+"""Commands that `wsaios.cli.workflow.commands` adds to the ``workflow`` group."""
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of a published workflow.")]
 OneArgument = Annotated[str, typer.Argument(metavar="A", help="The first definition: a file, NAME or NAME@NUMBER.")]

@@ -1,0 +1,93 @@
+"""Build the command line from the modules of its commands, and run it."""
+
+import sys
+import traceback
+from collections.abc import Iterable
+from importlib import import_module
+from typing import Annotated, Final, NoReturn
+
+import typer
+
+from wsaios.cli.exit_codes import UNEXPECTED
+from wsaios.cli.plain_values import accept_plain_values
+from wsaios.cli.terminal.streams import prepare
+
+COMMANDS: Final = {
+    "batch": "batch.commands:batch",
+    "task": "task:task",
+    "workflow": "workflow.commands:workflow",
+    "trigger": "trigger.commands:trigger",
+    "goal": "goal.commands:goal",
+    "state": "state:state",
+    "ledger": "ledger:ledger_app",
+    "work": "work:work",
+    "serve": "serve:serve",
+    "worker": "worker:worker",
+    "cluster": "cluster:cluster",
+    "alert": "alert.commands:alert",
+    "emit": "trigger.commands:emit",
+    "config": "config.commands:config",
+    "limit": "limit:limit",
+    "model": "model:model",
+    "plugin": "plugin.commands:plugin",
+    "usage": "usage:usage",
+    "policy": "policy:policy",
+    "key": "access:key",
+    "audit": "access:audit",
+    "simulate": "simulate.command:simulate",
+    "tune": "tune.command:tune",
+    "loadtest": "loadtest.command:loadtest",
+    "anomalies": "anomalies.command:anomalies",
+    "doctor": "doctor:doctor",
+}
+"""Where in `wsaios.cli` each command or group of commands is defined."""
+
+
+def build_app(names: Iterable[str]) -> typer.Typer:
+    """Import the commands with these names, and return an application that has only them."""
+    app = typer.Typer(
+        name="wsaios",
+        help="A durable scheduler for AI work: it decides what runs next, and never loses accepted work.",
+        no_args_is_help=True,
+        add_completion=False,
+        pretty_exceptions_enable=False,
+    )
+    app.callback()(_common)
+    for name in names:
+        module, _, attribute = COMMANDS[name].partition(":")
+        command = getattr(import_module(f"wsaios.cli.{module}"), attribute)
+        if isinstance(command, typer.Typer):
+            app.add_typer(command)
+        else:
+            app.command()(command)
+    return app
+
+
+def run() -> NoReturn:
+    """Run the command line and exit with its status. Only the command that it names is imported."""
+    prepare()
+    try:
+        accept_plain_values()
+        build_app([name for name in sys.argv[1:2] if name in COMMANDS] or COMMANDS)(prog_name="wsaios")
+    except Exception:  # noqa: BLE001  # any unexpected exception gets a full traceback
+        traceback.print_exc()
+        sys.exit(UNEXPECTED)
+    sys.exit(0)
+
+
+def _version(asked: bool) -> None:
+    if asked:
+        from wsaios import __version__
+
+        typer.echo(__version__)
+        raise typer.Exit
+
+
+def _common(
+    *,
+    version: Annotated[
+        bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version and exit.")
+    ] = False,
+) -> None:
+    """Declare the options of the root command."""
+    del version  # handled by its callback
