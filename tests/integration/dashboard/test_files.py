@@ -1,11 +1,8 @@
 """The dashboard's files are complete, and none can turn text into markup."""
 
 import re
-from pathlib import Path
 
-import wsaios
-
-FOLDER = Path(wsaios.__file__).with_name("dashboard") / "static"
+from wsaios.server.dashboard.files import FOLDER
 
 
 def scripts():
