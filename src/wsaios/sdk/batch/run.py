@@ -188,13 +188,15 @@ class BatchRun:
         self._listener.phase("accept", plan.checked.rows)
         rows = self._counted(plan.arguments())
         try:
-            return await self._wiring.service.submissions.submit_many(
+            accepted = await self._wiring.service.submissions.submit_many(
                 plan.request.callee, rows, {"then": plan.request.way}, keep=True, key=plan.key, meta=plan.meta()
             )
         except (Unacknowledged, Interrupted) as error:
             # Whether or not the batch was accepted, the next run finds out by its key.
             reason = f"{error.reason or 'it was briefly unavailable'}; nothing is lost, run the same command again"
             raise LedgerUnavailable("--ledger", reason) from error
+        # The core counts outcomes in its own record before they are committed.
+        return replace(accepted, ended=dict(accepted.ended))
 
     def _counted(self, rows: Iterator[Mapping[str, object]]) -> Iterator[Mapping[str, object]]:
         for count, row in enumerate(rows, 1):

@@ -1,5 +1,7 @@
 """Runs that are stopped, whose input changes, and that share a ledger with other work."""
 
+import asyncio
+
 import pytest
 
 from tests.unit.sdk.batches import Bench, Listener
@@ -7,6 +9,7 @@ from wsaios import Limit, Rate, Scheduler
 from wsaios.kernel.errors import InputError, LedgerUnavailable, NotPossible
 from wsaios.ledger.sqlite.ledger import SqliteLedger
 from wsaios.scheduler.runtime import recovery
+from wsaios.scheduler.service.inspect import Inspector
 from wsaios.sdk.batch import run as batch_run
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.run import BatchRun
@@ -173,7 +176,10 @@ async def test_a_stopped_run_names_the_errors_so_far(bench: Bench) -> None:
     assert (summary.finished, summary.top_errors) == (False, (ErrorCount("ValueError", "b", 1),))
 
 
-async def test_the_summary_counts_no_row_whose_commit_failed(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("progress_is_read", [True, False])
+async def test_the_summary_counts_no_row_whose_commit_failed(bench, monkeypatch, progress_is_read) -> None:
+    if not progress_is_read:
+        monkeypatch.setattr(Inspector, "batch", lambda *_: asyncio.Event().wait())
     run = BatchRun(bench.plan(), Listener(), ledger=bench.ledger, grace_s=0.1)
     prepare = SqliteLedger.prepare
 
