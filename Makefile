@@ -10,7 +10,8 @@ DEMO_READY := $(VENV)/.demo-ready
 CLUSTER_READY := $(VENV)/.cluster-ready
 READY := $(VENV)/.ready
 PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
-PYTEST := $(PY) -m pytest tests --numprocesses auto --dist loadfile
+PARALLEL := --numprocesses auto --dist loadfile --no-loadscope-reorder --durations 10
+PYTEST := $(PY) -m pytest tests $(PARALLEL)
 OPENAI_2 := $(VENV)/openai-2
 OPENAI_2_PINS := openai==2.54.0 distro==1.9.0 sniffio==1.3.1
 ROUNDS ?= 200
@@ -20,7 +21,7 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-install test-setup lint types arch pins reference generated proto check format
+.PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-setup lint types arch pins reference generated proto check format
 .PHONY: crash chaos simulate bench soak growth docs clean FORCE
 
 help: ## show this list
@@ -68,7 +69,7 @@ test-setup: setup
 	@tools/apt_install.sh postgresql pgbouncer openssl redis-server etcd-server mosquitto
 	@tools/grpcurl.sh $(VENV)
 # Tests start many processes. If Python may not write bytecode, each would compile the package again.
-	@$(PY) -m compileall -q src tests benchmarks
+	@$(PY) -m compileall -q -j 0 src tests benchmarks
 
 test: test-setup ## run the tests of every subsystem, except the slow ones
 	$(PYTEST) -m "not slow"
@@ -79,7 +80,10 @@ test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and ser
 	$(PYTEST) -m slow
 # The OpenAI API again, with the previous major version of the official client.
 	@test -d $(OPENAI_2) || $(PY) -m pip -q --disable-pip-version-check install --no-deps --target $(OPENAI_2) $(OPENAI_2_PINS)
-	PYTHONPATH=$(CURDIR)/$(OPENAI_2) $(PY) -m pytest tests/integration/openai_api --numprocesses auto --dist loadfile -m "not slow"
+	PYTHONPATH=$(CURDIR)/$(OPENAI_2) $(PY) -m pytest tests/integration/openai_api $(PARALLEL) -m "not slow"
+
+test-all: export WSAIOS_ALL_TESTS = 1
+test-all: test test-slow ## run both, with every case on the back ends where they run a sample
 
 test-install: $(DEMO_READY) ## install outside the checkout, with the newest and the lowest dependencies, and run it
 	$(PY) -m tools.install_check

@@ -1,6 +1,8 @@
 """What holds for every test: no ledger named from outside, and property tests without a time limit of their own."""
 
+import gc
 import signal
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from typing import Final
@@ -8,6 +10,7 @@ from typing import Final
 import hypothesis
 import pytest
 
+from tests import selection
 from tests.servers.postgres import PostgresServer, served
 from tests.servers.rabbitmq import RabbitServer, served_rabbitmq
 
@@ -35,6 +38,38 @@ def _sigterm_handler_restored() -> Iterator[None]:
     yield
     if getattr(signal.getsignal(signal.SIGTERM), "__module__", "").startswith("benchmarks"):
         signal.signal(signal.SIGTERM, before)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers():
+    return selection.worker_count()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Cache the rewritten test modules even if bytecode is off, and keep what was collected out of garbage collections.
+
+    Rewriting takes longer than the rest of the collection, and every process would repeat it.
+    """
+    before, sys.dont_write_bytecode = sys.dont_write_bytecode, False
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        sys.dont_write_bytecode = before
+        gc.collect()
+        gc.freeze()
+        gc.enable()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config, items):
+    left_out = set() if selection.runs_all() else set(selection.outside_sample(items))
+    if left_out:
+        config.hook.pytest_deselected(items=list(left_out))
+    items[:] = [item for item in items if item not in left_out]
+    if hasattr(config, "workerinput"):
+        items[:] = selection.longest_files_first(items, float(config.getini("timeout")))
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

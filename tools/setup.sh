@@ -60,5 +60,7 @@ pip() { "$folder/bin/python" -m pip --disable-pip-version-check --no-input "$@";
 say "installing wsaios[$extras] and its dependencies"
 # Install the pinned build backend first: an isolated build would fetch its newest version.
 pip install -q -c constraints/versions.txt hatchling
-pip install -q -c constraints/versions.txt --no-build-isolation -e ".[$extras]"
+pip install -q -c constraints/versions.txt --no-build-isolation --no-compile -e ".[$extras]"
+# pip would compile on one processor. Some packages ship files for other versions of Python, which do not compile.
+"$folder/bin/python" -W ignore -m compileall -qq -j 0 "$folder/lib" || true
 echo "$here" >"$folder/.place"

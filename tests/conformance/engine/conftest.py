@@ -13,6 +13,7 @@ from tests.conformance.engine.on_ray import RayRig, served_actors
 from tests.conformance.engine.remote import RemoteRig
 from tests.conformance.engine.rig import LANES, Rig
 from tests.conformance.engine.simulated import PIPE_FAULTS, SimulatedRig
+from tests.selection import sampled
 from tests.servers.ray import INSIDE
 from tests.servers.redis import served_redis
 
@@ -22,9 +23,20 @@ FAULTY: dict[str, Callable[[], Rig]] = {f"faulty-{seed}": partial(SimulatedRig, 
 
 # Each name in BROKERS is a fixture that returns the settings of a remote lane.
 BROKERS = ["celery_on_redis", "celery_on_rabbitmq"]
-SLOW = [pytest.param(name, marks=pytest.mark.slow) for name in ("remote", *BROKERS)]
+SLOW = [
+    pytest.param("celery_on_redis", marks=pytest.mark.slow),
+    sampled("remote", pytest.mark.slow),
+    sampled("celery_on_rabbitmq", pytest.mark.slow),
+]
 # Ray runs only in the network namespace that test_ray.py starts.
-SLOW += ["ray_actors"] if os.environ.get(INSIDE) else []
+SLOW += [sampled("ray_actors")] if os.environ.get(INSIDE) else []
+
+
+def pytest_itemcollected(item):
+    given = getattr(getattr(item, "callspec", None), "params", {})
+    if given.get("lane") == "process" and "ray_actors" in (given.get("rig"), given.get("exact")):
+        reason = "starting processes in an actor for each test takes minutes; tests/integration/ray has one"
+        item.add_marker(pytest.mark.skip(reason))
 
 
 @pytest.fixture(scope="session")
@@ -67,8 +79,6 @@ def _rig(request: pytest.FixtureRequest) -> Rig:
     if request.param == "remote":
         return RemoteRig()
     if request.param == "ray_actors":
-        if request.node.callspec.params.get("lane") == "process":
-            pytest.skip("starting processes in an actor for each test takes minutes; tests/integration/ray has one")
         return RayRig(*request.getfixturevalue(request.param))
     if request.param in BROKERS:
         return RemoteRig(**request.getfixturevalue(request.param))

@@ -11,6 +11,7 @@ from tests.acceptance.chaos.cluster import network
 from tests.acceptance.chaos.cluster.faults import FAULTS
 from tests.acceptance.chaos.cluster.verdict import Evidence, violations
 from tests.acceptance.chaos.ledgers import End
+from tests.selection import runs_all
 from tests.servers.postgres import lacking
 from wsaios.kernel.states import State
 
@@ -33,8 +34,8 @@ def run():
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_no_fault_loses_a_task_or_commits_a_result_twice(run, capfd):
-    # The one that is left out takes longest, and `make chaos` has it.
-    names = [name for name in FAULTS if name != "partition_broker"]
+    # The one that is left out takes longest.
+    names = [name for name in FAULTS if name != "partition_broker" or runs_all()]
     status, output = run(names), capfd.readouterr()
     assert status == 0, output
     assert [line.split()[:2] for line in output.out.splitlines()] == [[name, "ok"] for name in names]

@@ -1,0 +1,53 @@
+"""Which tests run, in what order, and in how many processes. The hooks are used by conftest.py."""
+
+import os
+import zlib
+from collections import Counter, defaultdict
+
+import pytest
+
+RUN_ALL = "WSAIOS_ALL_TESTS"
+"""Set this variable, as `make test-all` does, to run every case of a sampled test. Child processes inherit it."""
+_WORKERS_PER_CPU = 2
+_MAX_WORKERS = 12
+
+
+def runs_all():
+    return bool(os.environ.get(RUN_ALL))
+
+
+def worker_count():
+    """Return how many processes run tests. Many tests wait for a server or a timeout, so it exceeds the processors."""
+    cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return min(_WORKERS_PER_CPU * cpus, _MAX_WORKERS)
+
+
+def sampled(back_end, *marks):
+    """Return a parameter with which every test runs, but for only one combination of its other parameters."""
+    return pytest.param(back_end, marks=[pytest.mark.sampled(back_end), *marks])
+
+
+def outside_sample(items):
+    """Return the cases to leave out. The choice depends only on the ids, and differs between back ends."""
+    cases = defaultdict(list)
+    for item in items:
+        if mark := item.get_closest_marker("sampled"):
+            cases[item.nodeid.partition("[")[0], mark.args[0]].append(item)
+    return [item for group in cases.values() for item in sorted(group, key=_rank)[1:]]
+
+
+def _rank(item):
+    """Order cases at random, but always alike. One that is skipped anyway comes last."""
+    return item.get_closest_marker("skip") is not None, zlib.crc32(item.nodeid.encode())
+
+
+def longest_files_first(items, default_timeout_s):
+    """Sort whole files, so that no process starts a long one when the others are nearly done.
+
+    A raised time limit shows that a test is long. Among the other files, those with more tests come first.
+    """
+    counts, limits = Counter(item.path for item in items), defaultdict(lambda: default_timeout_s)
+    for item in items:
+        if mark := item.get_closest_marker("timeout"):
+            limits[item.path] = max(limits[item.path], mark.args[0])
+    return sorted(items, key=lambda item: (-limits[item.path], -counts[item.path], item.path))
