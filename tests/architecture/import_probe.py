@@ -1,6 +1,7 @@
 """Imports modules one by one in a process of its own and writes down what each did beside defining things.
 
-Usage: import_probe.py SOURCE MODULE ...; prints a JSON list of [module, what it did].
+Usage: import_probe.py SOURCE LIBRARIES MODULE ...; prints a JSON list of [module, what it did]. LIBRARIES, separated
+by spaces, are imported beforehand.
 """
 
 from __future__ import annotations
@@ -15,8 +16,6 @@ import threading
 from pathlib import Path
 
 FOREIGN = ("KMP_DUPLICATE_LIB_OK",)  # threadpoolctl sets it for the OpenMP of other libraries
-# Their own imports read system files; only adapters that need them import them.
-LIBRARIES = ("openpyxl", "celery.worker.consumer", "psutil", "ray", "prometheus_client")
 CODE = (".py", ".pyc", ".so", ".pth")
 REFUSED = (
     "socket.",
@@ -94,7 +93,7 @@ def registrations() -> set[str]:
     return handlers | threads | loggers | variables
 
 
-def main(source: str, names: list[str]) -> None:
+def main(source: str, libraries: list[str], names: list[str]) -> None:
     probe = Probe(source)
     sys.path.insert(0, source)
     sys.dont_write_bytecode = True
@@ -102,7 +101,7 @@ def main(source: str, names: list[str]) -> None:
     import apsw  # noqa: PLC0415 -- its own import must not be charged to the first module that needs it
 
     apsw.connection_hooks.append(lambda connection: probe.refuse(f"connected to {connection.filename!r}"))
-    for library in LIBRARIES if len(names) > 1 else ():
+    for library in libraries:
         importlib.import_module(library)
     sys.addaudithook(probe.audit)
     for name in names:
@@ -111,4 +110,4 @@ def main(source: str, names: list[str]) -> None:
 
 
 if __name__ == "__main__":
-    main(str(Path(sys.argv[1])), sys.argv[2:])
+    main(str(Path(sys.argv[1])), sys.argv[2].split(), sys.argv[3:])

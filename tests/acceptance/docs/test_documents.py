@@ -22,7 +22,10 @@ from tests.acceptance.docs.following import follow, normalised
 from tests.acceptance.model_service import model_service
 
 WITH_RUNNABLE = [
-    document for document in documents() if document != CHINESE and any("runnable" in b.marks for b in blocks(document))
+    # Each page starts several processes.
+    pytest.param(document, marks=() if document == ENGLISH else pytest.mark.slow)
+    for document in documents()
+    if document != CHINESE and any("runnable" in b.marks for b in blocks(document))
 ]
 WRITTEN_BY_PEOPLE = [document for document in documents() if DOCS / "reference" not in document.parents]
 PYTHON = [block for document in WRITTEN_BY_PEOPLE for block in blocks(document) if block.language == "python"]

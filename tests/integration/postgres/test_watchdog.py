@@ -142,10 +142,12 @@ async def test_the_time_for_an_answer_runs_only_while_no_byte_moves(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("then", [None, Fault(black_hole=True)], ids=["moves", "stands"])
+@pytest.mark.parametrize("then", [None, Fault(black_hole=True)], ids=["moves", "stalls"])
 def test_an_owner_keeps_the_ledger_while_a_commit_longer_than_the_lease_makes_progress(
-    postgres: PostgresServer, url: str, proxy: FaultProxy, then: Fault | None
+    postgres: PostgresServer, url: str, proxy: FaultProxy, then: Fault | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # This ends the commit that stalls. It must outlast the lease.
+    monkeypatch.setattr("wsaios.ledger.postgres.driver.session._RESPONSE_TIMEOUT_S", 15.0)
     other = PostgresLedger(url.replace(f":{proxy.port}/", f":{postgres.port}/"))
     with closing(PostgresLedger(url, lease_s=3)) as ledger, ThreadPoolExecutor() as pool:
         owner = LedgerOwner(ledger)

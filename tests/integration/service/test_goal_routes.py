@@ -15,6 +15,9 @@ def test_a_tenant_adds_follows_and_finishes_a_goal(served):
     while (goal := ok(http.get(path)))["state"] == "active":
         assert not goal["reason"]
     assert (goal["state"], goal["tenant"], goal["best"]["params"]) == ("reached", tenant, {"a": 5})
+    # A goal is read from memory, and its cycles from the ledger, where the last one arrives with the next commit.
+    while len(ok(http.get(f"{path}/cycles", params={"limit": 1000}))["items"]) < goal["cycles"]:
+        pass
     page = ok(http.get(f"{path}/cycles", params={"limit": 1}))
     assert (page["items"][0]["value"], page["next"]) == (6, str(goal["cycles"]))
     assert ok(http.get(f"/tasks/{page['items'][0]['tasks'][0]}"))["tenant"] == tenant
