@@ -35,7 +35,7 @@ WORKERS = 3
 MIN_ROWS = 1000
 """With fewer, the batch could finish before the second kill."""
 PAGE = 200
-PATIENCE_S = 600
+TIMEOUT_S = 600
 STARTED_S = time.monotonic()
 CONFIG = """\
 [lanes.remote]
@@ -125,7 +125,7 @@ async def checked_result(task: Task) -> tuple[list[float], bool]:
 
 async def run(ledger: str, rows: list[dict[str, str]], leader: Served, worker: WorkerProcess) -> Index:
     """Run the batch through a client, and return its checked results."""
-    async with asyncio.timeout(PATIENCE_S), AsyncClient(ledger) as client:
+    async with asyncio.timeout(TIMEOUT_S), AsyncClient(ledger) as client:
         tasks = list(await run_batch(client, rows, leader, worker))
         found = []
         for first in range(0, len(tasks), PAGE):
@@ -154,7 +154,7 @@ def main() -> int:
         say("interrupted; all processes are stopped")
         return 130
     except (DemoFailed, TimeoutError) as error:
-        sys.exit(f"error: {str(error) or f'not finished after {PATIENCE_S} s'}; the logs are in {WORK}")
+        sys.exit(f"error: {str(error) or f'not finished after {TIMEOUT_S} s'}; the logs are in {WORK}")
     say(f"all processes are stopped; their logs are in {WORK.relative_to(HERE.parent)}\n")
     Console().print(answer(index, [QUESTIONS[0]])[0])
     return 0

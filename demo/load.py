@@ -24,7 +24,7 @@ from wsaios.kernel.alert import AlertList
 from wsaios.monitoring.loadtest.observer import events_of
 
 WSAIOS = (sys.executable, "-m", "wsaios")
-PATIENCE_S = 90
+TIMEOUT_S = 90
 PARTS = {"firing": "alert", "scale_out": "scale-out", "resolved": "recovery", "scale_in": "scale-in"}
 # Each new worker process imports the handler's module, so that is kept apart from the scheduler's.
 FILES = {
@@ -74,7 +74,7 @@ def serving(folder: Path, env: dict[str, str]) -> Iterator[str]:
 
 def follow(http: httpx.Client, load: subprocess.Popen[str], started_at: datetime) -> list[str]:
     """Print alerts and actions until the load has ended and all are undone. Return the parts that are missing."""
-    shown, until_s = set(), time.monotonic() + PATIENCE_S
+    shown, until_s = set(), time.monotonic() + TIMEOUT_S
     while time.monotonic() < until_s:
         alerts = msgspec.json.decode(http.get("/alerts").raise_for_status().content, type=AlertList)
         for event in events_of(alerts, started_at):
@@ -84,7 +84,7 @@ def follow(http: httpx.Client, load: subprocess.Popen[str], started_at: datetime
         actions = [action for alert in alerts.history for action in alert.actions]
         undone = not alerts.active and all(action.undone_at for action in actions if action.kind == "scale_out")
         if load.poll() is None:
-            until_s = time.monotonic() + PATIENCE_S
+            until_s = time.monotonic() + TIMEOUT_S
         elif undone and not http.get("/overview").raise_for_status().json()["live"]:
             break
         time.sleep(0.5)
@@ -119,7 +119,7 @@ def main() -> None:
             )
             command = [*WSAIOS, "loadtest", url, "--handler", "sleep", "--arguments", f'{{"seconds": {sleep_s}}}']
             command += ["--no-wait", f"--rate={given.rate}", f"--seconds={given.seconds}"]
-            command += ["--connections=200", f"--timeout={PATIENCE_S}"]
+            command += ["--connections=200", f"--timeout={TIMEOUT_S}"]
             command += [f"--watch={given.seconds / 3}", f"--chart={given.chart}"]
             with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as load:
                 missing = follow(http, load, datetime.now(UTC))

@@ -55,7 +55,7 @@ async def test_the_concurrency_key_of_a_handler_applies_to_tasks_submitted_befor
         assert await client.cancel(other.id) == "cancelled"
     scheduler, begun, over = Scheduler(url), asyncio.Event(), asyncio.Event()
 
-    @scheduler.handler("alone", concurrency_key="door")
+    @scheduler.handler("alone", concurrency_key="lock")
     async def alone(n: int) -> int:
         begun.set()
         await over.wait()
@@ -66,6 +66,6 @@ async def test_the_concurrency_key_of_a_handler_applies_to_tasks_submitted_befor
         await begun.wait()
         for task in (second, third):
             why = await scheduler.why(task.id)
-            assert why.detail == f"concurrency key 'door' is at its limit; held by {first.id}"
+            assert why.detail == f"concurrency key 'lock' is at its limit; held by {first.id}"
         over.set()
         assert [await scheduler.result(task.id, timeout_s=30) for task in (first, second, third)] == [0, 1, 3]

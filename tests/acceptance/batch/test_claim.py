@@ -134,13 +134,13 @@ def test_rows_cancelled_by_a_fresh_run_for_another_file_run_when_requested_again
 @pytest.mark.slow
 def test_rows_run_again_with_the_command_that_is_advised_wherever_their_results_went(folder: Folder) -> None:
     folder.texts("a.csv", 3)
-    folder.write("work.py", folder.read("work.py").decode() + "\n\ndef whole(text):\n    open('door').close()\n")
+    folder.write("work.py", folder.read("work.py").decode() + "\n\ndef whole(text):\n    open('ready').close()\n")
     for out in ("one.jsonl", "two words.jsonl"):
         done = folder.batch("a.csv", "work:whole", "--max-attempts", "1", out=out)
         assert (done.status, "3 failed" in done.err + done.out) == (1, True)
     advice = shlex.split((done.err + done.out).splitlines()[-1])
     assert advice[-1].endswith("one.jsonl")
-    folder.write("door", "")
+    folder.write("ready", "")
     assert folder.run("batch", "replay", advice[advice.index("replay") + 1].rstrip(",")).status == 0
     assert folder.batch("a.csv", "work:whole", "--max-attempts", "1", out=advice[-1]).status == 0
     assert len(folder.lines("one.jsonl")) == 3

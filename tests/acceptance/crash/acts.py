@@ -66,7 +66,7 @@ async def checkpoints(client: Client, work: Work, rng: Random) -> None:
 
 async def crowd(client: Client, work: Work, rng: Random) -> None:
     for _ in range(3):
-        await client.submit("crowded", concurrency_key="door")
+        await client.submit("crowded", concurrency_key="lock")
 
 
 async def family(client: Client, work: Work, rng: Random) -> None:

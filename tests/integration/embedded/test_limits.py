@@ -66,17 +66,17 @@ async def test_why_gives_advice_for_a_task_that_needs_more_than_the_capacity(url
 async def test_why_names_who_holds_a_concurrency_key(url: str) -> None:
     gate = Gate()
     scheduler = Scheduler(url)
-    scheduler.add_handler("gate", gate, concurrency_key="door")
+    scheduler.add_handler("gate", gate, concurrency_key="lock")
     async with scheduler:
         first = await scheduler.submit("gate")
         await seen(gate, 1)
         second = await scheduler.submit("gate")
-        assert (await second.why()).detail == f"concurrency key 'door' is at its limit; held by {first.id}"
+        assert (await second.why()).detail == f"concurrency key 'lock' is at its limit; held by {first.id}"
         gate.open()
         await second.result(timeout_s=LIMIT_S)
 
 
-@pytest.mark.parametrize("limit", [{"running": 1}, {"concurrency_key": "door"}])
+@pytest.mark.parametrize("limit", [{"running": 1}, {"concurrency_key": "lock"}])
 async def test_a_function_that_timed_out_keeps_its_limits_but_not_its_slot(url: str, limit: dict[str, Any]) -> None:
     begun, over = [], threading.Event()
 

@@ -310,7 +310,7 @@ LIMITS = (
 OPTIONS: tuple[dict[str, Any], ...] = (
     {},
     {"lane": "gpu"},
-    {"concurrency_key": "door"},
+    {"concurrency_key": "lock"},
     {"resources": {"memory_mb": 2500}},
     {"resources": {"memory_mb": 1000}},
 )

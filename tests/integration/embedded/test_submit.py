@@ -414,7 +414,7 @@ async def test_ids_that_are_not_there_or_not_ids_are_refused(scheduler: Schedule
 
 async def test_a_handler_that_is_added_while_it_runs_is_known_to_the_very_next_call(scheduler: Scheduler) -> None:
     async with scheduler:
-        scheduler.add_handler("added", lambda n: n, priority=7, concurrency_key="door")
+        scheduler.add_handler("added", lambda n: n, priority=7, concurrency_key="lock")
         task = await scheduler.submit("added", {"n": 1})
         with pytest.raises(errors.InvalidInput, match="m"):
             await scheduler.submit("added", {"m": 1})

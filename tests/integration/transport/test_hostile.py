@@ -29,7 +29,7 @@ TAGS = [kind.__struct_config__.tag for kind in get_args(AnyRequest)]
 
 @pytest.fixture(scope="module")
 def place(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return tmp_path_factory.mktemp("door") / "work.db"
+    return tmp_path_factory.mktemp("ledger") / "work.db"
 
 
 @pytest.fixture(scope="module")

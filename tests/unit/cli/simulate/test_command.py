@@ -142,7 +142,7 @@ def test_figures_are_reported_though_the_report_cannot_be_written(trace: str) ->
         (("TRACE", "--limit", "lane:gpu=8"), "there is no lane 'gpu'"),
         (("TRACE", "--limit", "handler:typo=1"), "there is no handler 'typo'; known handlers: 'call'"),
         (("TRACE", "--limit", "tenant:acme=1"), "there is no tenant 'acme'; known tenants: 'default'"),
-        (("TRACE", "--limit", "key:door=1"), "there is no key 'door'; known keys: none"),
+        (("TRACE", "--limit", "key:lock=1"), "there is no key 'lock'; known keys: none"),
         (("TRACE", "--limit", "handler:call=0"), "3 of 3 requests never finish: a limit blocks them indefinitely"),
     ],
 )

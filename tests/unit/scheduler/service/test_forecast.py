@@ -149,7 +149,7 @@ async def test_what_is_not_in_memory_counts_as_well(monkeypatch: pytest.MonkeyPa
 
 @pytest.mark.parametrize("others", [0, 60])
 @pytest.mark.parametrize(
-    "key, bounds", [("door", {}), ("", {"running": {"tasks": 1}}), ("", {"rates": {"requests": Rate(1, 0.95)}})]
+    "key, bounds", [("lock", {}), ("", {"running": {"tasks": 1}}), ("", {"rates": {"requests": Rate(1, 0.95)}})]
 )
 async def test_the_start_behind_a_limit_or_key_is_foreseen(key: str, bounds: dict[str, Any], others: int) -> None:
     lane_rig = LaneRig(None, Limit("handler:brief", **bounds))

@@ -227,8 +227,8 @@ def test_a_call_under_a_concurrency_key_does_not_take_it_before_it_has_a_slot() 
     rig = narrow()
     rig.step(Reported(None, [SHORT]))
     options = Options(concurrency_limit=5)
-    rig.submit(*[NewTask("short", b"{}", options=options, concurrency_key="door")] * 5)
-    assert rig.core.executor.slots.key_taken("door") == 2
+    rig.submit(*[NewTask("short", b"{}", options=options, concurrency_key="lock")] * 5)
+    assert rig.core.executor.slots.key_taken("lock") == 2
 
 
 @pytest.mark.parametrize(
@@ -254,7 +254,7 @@ def test_prefetch_is_off_only_under_limits_that_count_call_starts(limit: Limit, 
         ({}, 20),
         ({"options": Options(delivery="at_most_once")}, 2),
         ({"expires_us": 1 << 62}, 2),
-        ({"concurrency_key": "door", "options": Options(concurrency_limit=5)}, 2),
+        ({"concurrency_key": "lock", "options": Options(concurrency_limit=5)}, 2),
         ({"tenant": "rated"}, 2),
     ],
 )

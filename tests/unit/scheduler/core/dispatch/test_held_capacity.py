@@ -205,7 +205,7 @@ def test_under_fair_share_reservations_form_no_cycle() -> None:
     assert [attempt.task for work in rig.works for attempt in work.attempts if attempt.task in waits]
 
 
-@pytest.mark.parametrize("size, key", [(1, ""), (2, ""), (1, "door")])
+@pytest.mark.parametrize("size, key", [(1, ""), (2, ""), (1, "lock")])
 def test_a_new_tenant_has_no_credit_for_earlier_time(size: int, key: str) -> None:
     rig = Rig([LaneSpec("default", 1), HandlerSpec("work", "default", size, 0)])
     rig.step(Reorder(None, Ordering(Fcfs(), FairShare())))

@@ -14,7 +14,7 @@ from wsaios.scheduler.components.executor.limits.limiter import Limiter
 
 def beside(limit: int, priority: int = 0) -> NewTask:
     """It starts while fewer than `limit` run."""
-    return NewTask("echo", b"{}", concurrency_key="door", priority=priority, options=Options(concurrency_limit=limit))
+    return NewTask("echo", b"{}", concurrency_key="lock", priority=priority, options=Options(concurrency_limit=limit))
 
 
 @pytest.mark.parametrize("case", ["the one before it is cancelled", "it is better"])
@@ -45,9 +45,9 @@ def test_under_one_key_the_best_of_all_lanes_is_next() -> None:
     rig = Rig(
         [LaneSpec("default", 4), LaneSpec("side", 4), HandlerSpec("echo", "default"), HandlerSpec("mail", "side")]
     )
-    worst = NewTask("echo", b"{}", priority=-100, concurrency_key="door")
+    worst = NewTask("echo", b"{}", priority=-100, concurrency_key="lock")
     rig.submit(worst)
-    rig.submit(worst, NewTask("mail", b"{}", priority=100, concurrency_key="door"))
+    rig.submit(worst, NewTask("mail", b"{}", priority=100, concurrency_key="lock"))
     rig.end()
     assert [work.handler for work in rig.works] == ["mail"]
 
@@ -61,9 +61,9 @@ def test_a_task_that_preempted_a_process_keeps_its_position_under_a_key() -> Non
         HandlerSpec("mail", "side"),
     ])  # fmt: skip
     rig.submit(NewTask("long", b"{}", priority=-60))
-    rig.submit(NewTask("echo", b"{}", priority=80, concurrency_key="door"))
+    rig.submit(NewTask("echo", b"{}", priority=80, concurrency_key="lock"))
     (long,) = rig.cancels
-    rig.submit(NewTask("mail", b"{}", priority=-100, concurrency_key="door"))
+    rig.submit(NewTask("mail", b"{}", priority=-100, concurrency_key="lock"))
     rig.step(Reported(None, [Ended(*long, Verdict.CANCELLED)]))
     assert [work.handler for work in rig.works] == ["long", "echo"]
 

@@ -71,11 +71,11 @@ def why(made: Rig, number: int) -> str:
     return held.detail
 
 
-@pytest.mark.parametrize("on", ["lane:default", "handler:echo", "tenant:acme", "key:door", "tenant:*", "key:*"])
+@pytest.mark.parametrize("on", ["lane:default", "handler:echo", "tenant:acme", "key:lock", "tenant:*", "key:*"])
 def test_no_more_run_than_a_limit_lets_and_an_end_starts_the_next_at_once(on: str) -> None:
     made = rig(Limit(on, {"tasks": 2}))
     asked = task(tenant="acme")
-    asked.concurrency_key, asked.options = "door", Options(concurrency_limit=100)
+    asked.concurrency_key, asked.options = "lock", Options(concurrency_limit=100)
     made.submit(*[asked] * 5)
     assert len(made.works) == 2
     for left in (2, 2, 2, 1, 0):
@@ -563,10 +563,10 @@ def test_what_is_free_for_a_batch_that_was_paused_goes_to_the_next() -> None:
 
 def test_what_is_free_for_one_whose_key_is_taken_goes_to_the_next() -> None:
     made = rig(Limit("tenant:*", {"tasks": 1}))
-    made.submit(NewTask("echo", b"{}", tenant="one", concurrency_key="door"))
+    made.submit(NewTask("echo", b"{}", tenant="one", concurrency_key="lock"))
     other, _, free = made.submit(
-        NewTask("rows", b"{}", tenant="other", concurrency_key="door"),
-        NewTask("rows", b"{}", tenant="one", concurrency_key="door"),
+        NewTask("rows", b"{}", tenant="other", concurrency_key="lock"),
+        NewTask("rows", b"{}", tenant="one", concurrency_key="lock"),
         NewTask("echo", b"{}", tenant="one"),
     )
     end(made)
@@ -599,17 +599,17 @@ def test_a_row_that_asks_for_too_much_of_the_next_handler_gives_its_place_there_
 
 
 def test_a_paused_batch_blocks_nothing_under_its_key() -> None:
-    def door(limit: int, priority: int = 0) -> NewTask:
+    def keyed(limit: int, priority: int = 0) -> NewTask:
         options = Options(concurrency_limit=limit)
-        return NewTask("echo", b"{}", priority=priority, concurrency_key="door", options=options)
+        return NewTask("echo", b"{}", priority=priority, concurrency_key="lock", options=options)
 
     made = rig()
-    made.submit(door(3))
+    made.submit(keyed(3))
     number = made.ask(lambda token: OpenBatch(token, Batch(0, 0, "echo", "default", 0)))
-    made.step(StageRows(None, number, door(1, 2), [b"{}"]), SealBatch(None, number))
-    made.submit(door(3))
+    made.step(StageRows(None, number, keyed(1, 2), [b"{}"]), SealBatch(None, number))
+    made.submit(keyed(3))
     assert len(made.works) == 1
     made.step(Act(None, "pause", Scope("batch", number)))
     assert len(made.works) == 2
-    made.submit(door(3))
+    made.submit(keyed(3))
     assert len(made.works) == 3

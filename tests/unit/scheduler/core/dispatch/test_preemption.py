@@ -122,8 +122,8 @@ def test_as_many_calls_are_preempted_as_better_tasks_wait_in_any_tenant(kind: La
 def test_a_better_task_that_may_not_start_keeps_no_other_from_its_slot(kept_by: str) -> None:
     rig = lane_rig(2)
     rig.step(SetLimits("set", [Limit("handler:rows", {"tasks": 0})]))
-    rig.submit(urgent(key="door"), NewTask("long", b"{}", priority=-60))
-    best = urgent("rows") if kept_by == "limit" else urgent(key="door")
+    rig.submit(urgent(key="lock"), NewTask("long", b"{}", priority=-60))
+    best = urgent("rows") if kept_by == "limit" else urgent(key="lock")
     rig.submit(best, urgent(tenant="other"))
     assert asked(rig) == 1
     rig.step(Reported(None, [Yielded(*running(rig)[1])]))
@@ -133,7 +133,7 @@ def test_a_better_task_that_may_not_start_keeps_no_other_from_its_slot(kept_by: 
 def test_no_more_calls_are_preempted_than_limits_let_start_and_a_micro_batch_needs_one_slot() -> None:
     rig = full(8, "process")
     rig.step(SetLimits("set", [Limit("handler:echo", {"tasks": 2})]))
-    rig.submit(*[urgent(tenant=tenant) for tenant in "abcd"], *[urgent(key="door")] * 2)
+    rig.submit(*[urgent(tenant=tenant) for tenant in "abcd"], *[urgent(key="lock")] * 2)
     assert asked(rig) == 2
     rig.submit(*[urgent("rows")] * 10)
     assert asked(rig) == 3
@@ -144,7 +144,7 @@ def test_no_more_calls_are_preempted_than_limits_let_start_and_a_micro_batch_nee
 def test_a_suspended_call_resumes_before_the_best_task_that_waits_for_what_it_holds(by: str, first: str) -> None:
     rig = lane_rig(1)
     rig.step(SetLimits("set", [Limit("tenant:acme", {"tasks": 1 if by == "limit" else 9})]))
-    key = "door" if by == "key" else ""
+    key = "lock" if by == "key" else ""
     rig.submit(NewTask("long", b"{}", priority=-60, tenant="acme", concurrency_key=key))
     (long,) = running(rig)
     best = NewTask("echo", b"{}", priority=100, tenant="acme", concurrency_key=key)
@@ -238,7 +238,7 @@ def test_a_task_that_preempted_a_process_keeps_its_position_under_a_limit() -> N
 
 def test_no_process_ends_for_tasks_that_could_not_start_in_its_place() -> None:
     rig = full(4, "process")
-    rig.submit(*[urgent(tenant=tenant, key="door") for tenant in "abc"])
+    rig.submit(*[urgent(tenant=tenant, key="lock") for tenant in "abc"])
     assert asked(rig) == 1
 
     rig = Rig([LaneSpec("default", 1, "process"), *HANDLERS, HandlerSpec("rows", "default", 10, 5_000_000)])
@@ -267,12 +267,12 @@ def test_only_one_of_the_calls_holding_a_resource_resumes_for_a_better_task() ->
 
 def test_a_call_that_resumes_for_a_better_task_may_take_a_slot_reserved_for_its_class() -> None:
     rig = Rig([LaneSpec("default", 2, reserved={"interactive": 1}), *HANDLERS])
-    rig.submit(NewTask("long", b"{}", priority=-60, concurrency_key="door"))
+    rig.submit(NewTask("long", b"{}", priority=-60, concurrency_key="lock"))
     (long,) = running(rig)
     rig.submit(NewTask("echo", b"{}"))
     rig.step(Reported(None, [Yielded(*long)]))
     assert rig.resumes == []
-    rig.submit(urgent(key="door"))
+    rig.submit(urgent(key="lock"))
     assert rig.resumes == [Resumed(long, None)]
 
 
@@ -332,12 +332,12 @@ def test_tenants_take_turns_under_a_limit_as_well() -> None:
 def test_under_fair_share_a_call_resumes_in_the_turn_of_the_task_that_waits_for_what_it_holds() -> None:
     rig = lane_rig(1)
     rig.step(Reorder(None, Ordering(fair=FairShare())))
-    rig.submit(NewTask("long", b"{}", priority=-60, tenant="a", concurrency_key="door"))
+    rig.submit(NewTask("long", b"{}", priority=-60, tenant="a", concurrency_key="lock"))
     (long,) = running(rig)
     rig.now_us += 3_600_000_000
     rig.submit(urgent(tenant="c"))
     rig.step(Reported(None, [Yielded(*long)]))
-    rig.submit(NewTask("echo", b"{}", priority=100, tenant="b", concurrency_key="door"), urgent(tenant="c"))
+    rig.submit(NewTask("echo", b"{}", priority=100, tenant="b", concurrency_key="lock"), urgent(tenant="c"))
     rig.now_us += 10_000_000
     rig.step(ended(running(rig)[-1]))
     assert rig.resumes == [Resumed(long, None)]

@@ -244,8 +244,8 @@ def test_other_tasks_do_not_wait_for_a_suspect_that_its_limit_holds_back() -> No
 
 
 def test_a_suspect_does_not_start_beside_a_call_that_awaits_others_and_holds_its_key() -> None:
-    rig, _ = suspect("door")
-    rig.submit(NewTask("chat", b"{}", concurrency_key="door"))
+    rig, _ = suspect("lock")
+    rig.submit(NewTask("chat", b"{}", concurrency_key="lock"))
     (chat,) = rig.works
     rig.step(Reported(None, [SlotReleased(chat.attempts[0].task, chat.attempts[0].fence)]))
     resume(rig)
