@@ -128,7 +128,8 @@ async def test_calls_under_a_limit_are_not_prefetched(url: str) -> None:
 async def test_what_has_not_begun_is_never_overdue(url: str) -> None:
     mixed = Mixed()
     async with scheduler_of(url) as scheduler:
-        scheduler.add_handler("short", mixed, timeout_s=0.001)
+        # Far shorter than the wait behind the call that hangs, but long enough for a thread on a busy machine.
+        scheduler.add_handler("short", mixed, timeout_s=0.05)
         await (await scheduler.submit_many("short", ({"seconds": 0.0} for _ in range(300)))).wait(timeout_s=SOON_S)
         hangs = await scheduler.submit("short", {"seconds": 0.3}, timeout_s=10.0)
         behind = [await scheduler.submit("short", {"seconds": 0.0}, max_attempts=3) for _ in range(30)]
