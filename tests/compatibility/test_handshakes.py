@@ -8,11 +8,12 @@ import msgspec
 import pytest
 
 from wsaios import AsyncClient, Scheduler, __version__
+from wsaios.kernel.errors import WrongVersion
 from wsaios.scheduler.api import http_frames
 from wsaios.sdk.transport.unix.address import identity
 from wsaios.server.app import Server
 
-HELLO, REQUEST, DONE, WELCOME = 0, 1, 3, 6
+HELLO, REQUEST, DONE, CLOSING, WELCOME = 0, 1, 3, 5, 6
 SUBMIT = ["submit", "double", b'{"n":21}', {}, "token", False]
 KEY = "the-admin-key-of-the-tests-0123456789"
 
@@ -95,6 +96,24 @@ async def test_a_released_client_runs_a_task_through_the_service(scheduler, monk
         assert await ask(["result", task]) == [DONE, 0, b"42"]
         refusal = str(await ask(SUBMIT, "4 0.1.0+0.9.0"))
         assert f"the scheduler runs wsaios {__version__}, this client is wsaios 0.9.0;" in refusal
+
+
+async def test_a_request_that_a_released_scheduler_lacks_is_a_clear_error(ledger):
+    async def released_scheduler(reader, writer):
+        with closing(writer):
+            await receive(reader)
+            writer.write(frame([WELCOME, 3, "0.1.0"]))
+            _, _, (tag, _) = await receive(reader)
+            writer.write(frame([CLOSING, f"invalid message: Invalid value {tag!r} - at `$[2][0]`"]))
+
+    async with Scheduler(f"sqlite:///{ledger}"):
+        pass
+    async with (
+        await asyncio.start_unix_server(released_scheduler, f"{ledger}.sock"),
+        AsyncClient(f"sqlite:///{ledger}") as client,
+    ):
+        with pytest.raises(WrongVersion, match="earlier release of wsaios without 'arguments'"):
+            await client.arguments("task_0000000000001")
 
 
 def test_a_released_service_accepts_the_header_of_this_client():

@@ -1,12 +1,14 @@
 """``wsaios task``: inspect and control tasks."""
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from wsaios.cli.connect import open_client
 from wsaios.cli.options import JsonOption, LedgerOption, LimitOption, TaskArgument, TasksArgument
 from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.kernel.errors import Forbidden, WrongVersion
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,17 +48,22 @@ def list_tasks(
 
 @task.command()
 def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show the status of a task, with its result or error."""
+    """Show the status of a task, with its arguments and its result or error.
+
+    The arguments are left out for an online call, and for a key with the role viewer.
+    """
     from wsaios.cli.views import task_fields
 
     with open_client(ledger, as_json=as_json) as client:
         status = client.status(task_id)
         succeeded = status.state == "succeeded"
         result = client.result(task_id) if succeeded else None
+        arguments = _arguments(client, task_id)
         if as_json:
-            print_json(plain(status) | ({"result": result} if succeeded else {}))
+            given = {} if arguments is None else {"arguments": arguments}
+            print_json(plain(status) | given | ({"result": result} if succeeded else {}))
             return
-        print_lines(task_fields(status))
+        print_lines(task_fields(status, arguments))
         if succeeded:
             print_json(result)
 
@@ -111,6 +118,17 @@ def resume(task_ids: TasksArgument, ledger: LedgerOption = None, *, as_json: Jso
 def replay(task_ids: TasksArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Run failed, lost or cancelled tasks again."""
     _each(task_ids, ledger, lambda client, task_id: client.replay(task_id), as_json=as_json)
+
+
+def _arguments(client: "Client", task_id: str) -> dict[str, Any] | None:
+    """Return the task's arguments, or None if they are not kept or this caller cannot get them."""
+    try:
+        return client.arguments(task_id)
+    except Forbidden:
+        return None
+    except WrongVersion as error:
+        print_stderr(f"wsaios: the arguments are not shown: {error}")
+        return None
 
 
 def _each(task_ids: list[str], ledger: str | None, act: "Callable[[Client, str], str | int]", *, as_json: bool) -> None:

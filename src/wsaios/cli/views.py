@@ -158,7 +158,7 @@ def task_lines(found: Sequence[Status]) -> Iterator[str]:
     return table(header, rows) if rows else iter(("no tasks",))
 
 
-def task_fields(status: Status) -> Iterator[str]:
+def task_fields(status: Status, arguments: dict[str, Any] | None = None) -> Iterator[str]:
     """Format one task, one field per line, followed by its traceback if it has one."""
     times = ("accepted_at", "due_at", "deadline", "expires_at", "ended_at")
     progress = None if status.progress is None else f"{status.progress:.0%}"
@@ -180,6 +180,7 @@ def task_fields(status: Status) -> Iterator[str]:
             ("truncated", status.truncated or None),
             ("progress", " ".join(part for part in (progress, status.note) if part)),
             *((name.removesuffix("_at"), _utc(getattr(status, name))) for name in times),
+            ("arguments", None if arguments is None else msgspec.json.encode(arguments).decode()),
         ]
     )
     if status.failure is not None:

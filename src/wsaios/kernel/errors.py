@@ -411,6 +411,13 @@ class WrongVersion(OperatorError):
         self.scheduler = scheduler
         self.client = client
 
+    @classmethod
+    def unknown_request(cls, request: str, client: str) -> WrongVersion:
+        """Return the error for a request that was added after the scheduler's release."""
+        error = cls("an earlier release", client)
+        error.args = (f"the scheduler runs an earlier release of wsaios without {request!r}; upgrade and restart it",)
+        return error
+
 
 class ModelUnavailable(OperatorError):
     """The weights of a model are not on this machine, or could not be downloaded."""

@@ -41,6 +41,10 @@ class Task:
         """Return the current status of the task."""
         return await self._operations.status(self.id)
 
+    async def arguments(self) -> dict[str, Any] | None:
+        """Return the arguments of the task; see `Scheduler.arguments`."""
+        return await self._operations.arguments(self.id)
+
     async def history(self) -> list[Transition]:
         """Return every state change of the task, oldest first."""
         return await self._operations.history(self.id)

@@ -79,6 +79,19 @@ class Operations(ABC):
         """Return the current status of a task."""
         return await self._send(requests.StatusOf(number_of(task_id)))
 
+    async def arguments(self, task_id: str) -> dict[str, Any] | None:
+        """Return the arguments of a task, or None for an online call, which keeps none.
+
+        Once a task has moved to a handler in `then`, this is ``{"previous_result": …}``.
+
+        Raises:
+            Forbidden: the key for a service has a role below submitter.
+            WrongVersion: the scheduler is of release 0.2.0 or older.
+        """
+        encoded = await self._send(requests.ArgumentsOf(number_of(task_id)))
+        found: dict[str, Any] | None = msgspec.json.decode(encoded)
+        return found
+
     async def history(self, task_id: str) -> list[Transition]:
         """Return every state change of a task, oldest first."""
         return await self._send(requests.HistoryOf(number_of(task_id)))

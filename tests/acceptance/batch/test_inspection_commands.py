@@ -102,6 +102,7 @@ def test_tasks_are_listed_by_state_and_shown_with_result_or_failure(finished: tu
     shown = folder.run("task", "show", failed[0]["id"])
     assert "no threes: text 3" in shown.out
     assert "work.py" in shown.out
+    assert '"text":"text 3"' in shown.out
     first = asked(folder, "task", "list", "--limit", "1")[0]
     assert asked(folder, "task", "show", first["id"])["result"] == "text 1"
     second = asked(folder, "task", "list", "--limit", "1", "--after", first["id"])[0]

@@ -29,6 +29,20 @@ async def test_not_even_a_global_admin_reaches_the_records(service):
             await call()
 
 
+async def test_arguments_need_the_role_submitter(service):
+    task = await service.a.submit(arguments={"value": "private"})
+    assert await service.user("a", "submitter").arguments(task) == {"value": "private"}
+    with pytest.raises(Forbidden, match="needs the role submitter"):
+        await service.user("a", "viewer").arguments(task)
+
+
+async def test_an_online_call_gives_no_arguments_before_or_after_it_finishes(service):
+    task = await service.scheduler.submit("echo", {"value": "private"}, transient=True, delay_s=60)
+    assert await task.arguments() is None
+    await task.cancel()
+    assert await task.arguments() is None
+
+
 async def test_each_change_needs_its_role(service):
     task = await service.a.submit(delay_s=60)
     await service.a.publish(flow())

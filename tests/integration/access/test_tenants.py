@@ -24,7 +24,7 @@ async def test_another_tenants_work_gives_the_same_error_as_work_that_does_not_e
     calls = {
         task: [
             *verbs,
-            *(b.status, b.history, b.why, b.result),
+            *(b.status, b.arguments, b.history, b.why, b.result),
             lambda each: b.submit(depends_on=[each]),
             lambda each: b.ask(requests.FollowOpen([(decode(each), 1)])),
         ],

@@ -17,6 +17,13 @@ def test_a_task_is_accepted_and_its_result_can_be_awaited(served, http):
     assert [each["to_state"] for each in history] == ["ready", "running", "succeeded"]
 
 
+def test_a_task_gives_its_arguments_until_it_moves_to_its_next_handler(http):
+    plain, chained = submit(http, "add", {"a": 2}), submit(http, "echo", {"a": 4}, then=["add"])
+    for task, arguments in ((plain, {"a": 2}), (chained, {"previous_result": {"a": 4}})):
+        finished(http, f"/tasks/{task}")
+        assert ok(http.get(f"/tasks/{task}/arguments")) == {"arguments": arguments}
+
+
 def test_a_failed_task_is_an_ordinary_answer(http):
     task = finished(http, f"/tasks/{submit(http, 'fail')}")
     assert (task["state"], task["result"], task["failure"]["message"]) == ("failed", None, "no luck")

@@ -4,10 +4,12 @@ A handshake carries `PROTOCOL` and `HANDSHAKE_VERSION`. Neither check depends on
 breaks older peers must raise `PROTOCOL`.
 """
 
-from typing import Final
+from typing import Any, Final
 
+from wsaios.kernel.errors import WrongVersion
 from wsaios.kernel.version import __version__
 from wsaios.scheduler.api.messages import PROTOCOL
+from wsaios.scheduler.api.requests import Request
 
 HANDSHAKE_VERSION: Final = f"0.1.0+{__version__}"
 """Releases 0.1.0 and 0.2.0 refuse a version that does not start with 0.1. The part after the + is for messages."""
@@ -16,6 +18,19 @@ HANDSHAKE_VERSION: Final = f"0.1.0+{__version__}"
 def is_compatible(protocol: int, version: str) -> bool:
     """Return whether a peer that sent these values in its handshake speaks this protocol."""
     return protocol == PROTOCOL and version.startswith("0.1.")
+
+
+def check_known(request: Request[Any], refusal: str) -> None:
+    """Check that a scheduler did not refuse a request because its release lacks it.
+
+    Released schedulers say so only by passing on the message of their decoder, which `refusal` may contain.
+
+    Raises:
+        WrongVersion: it did.
+    """
+    tag = str(request.__struct_config__.tag)
+    if any(f"Invalid value {tag!r} - at `{place}`" in refusal for place in ("$[0]", "$[2][0]")):
+        raise WrongVersion.unknown_request(tag, __version__)
 
 
 def package_version(version: str) -> str:

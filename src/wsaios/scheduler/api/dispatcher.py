@@ -20,6 +20,7 @@ from wsaios.scheduler.api.requests import (
     ActOn,
     AddGoal,
     ApplyConfig,
+    ArgumentsOf,
     BatchAbort,
     BatchEnd,
     BatchFind,
@@ -82,6 +83,7 @@ from wsaios.scheduler.api.requests import (
 from wsaios.scheduler.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.scheduler.planning.calls import check_integer, check_name
 from wsaios.scheduler.service.alerts import list_alerts
+from wsaios.scheduler.service.arguments import task_arguments
 from wsaios.scheduler.service.batch_results import results_page
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.usage import usage_rows
@@ -118,6 +120,7 @@ class Dispatcher:
             ResultOf: self.wait,
             StatusOf: lambda request: inspector.status(request.task),
             HistoryOf: lambda request: inspector.history(request.task),
+            ArgumentsOf: self._arguments,
             WhyOf: lambda request: inspector.why(request.task),
             ActOn: self._act,
             RunStart: self._run_start,
@@ -268,6 +271,9 @@ class Dispatcher:
     async def _batch_results(self, request: BatchResults) -> list[RowResult]:
         limit = check_integer("limit", request.limit, 1, _MAX_LIST)
         return await results_page(self._service.waits, await self._service.batch(request.batch), request.after, limit)
+
+    async def _arguments(self, request: ArgumentsOf) -> bytes:
+        return task_arguments(await self._service.inspector.view(request.task))
 
     async def _act(self, request: ActOn) -> str | int:
         check_integer("number", request.scope.number, 0, MAX_NUMBER)

@@ -207,6 +207,12 @@ class HistoryOf(Read[list[Transition]], frozen=True, tag="history"):
     task: Number
 
 
+class ArgumentsOf(Read[bytes], frozen=True, tag="arguments"):
+    """Return the arguments of a task as JSON; ``null`` for an online call."""
+
+    task: Number
+
+
 class WhyOf(Read[Why], frozen=True, tag="why"):
     """Explain what a task is waiting for."""
 

@@ -190,6 +190,7 @@ class BlockingTask(Blocking[Task]):
 
     result = blocking(Task.result)
     status = blocking(Task.status)
+    arguments = blocking(Task.arguments)
     history = blocking(Task.history)
     why = blocking(Task.why)
     cancel = blocking(Task.cancel)

@@ -381,6 +381,7 @@ class Client(Blocking[AsyncClient]):
 
     result = blocking(AsyncClient.result)
     status = blocking(AsyncClient.status)
+    arguments = blocking(AsyncClient.arguments)
     history = blocking(AsyncClient.history)
     why = blocking(AsyncClient.why)
     order_by = blocking(AsyncClient.order_by)

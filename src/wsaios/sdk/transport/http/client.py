@@ -14,6 +14,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput, NoOwner, QuotaExceeded, RateLimited, Unauthenticated, WsaiosError
 from wsaios.kernel.task import Batch
+from wsaios.scheduler.api.compatibility import check_known
 from wsaios.scheduler.api.http_frames import MAX_BODY_BYTES, framed
 from wsaios.scheduler.api.messages import answer_type, encode_request
 from wsaios.scheduler.api.requests import A, BatchOpen, Flush, FollowOpen, Ranges, Request
@@ -70,6 +71,7 @@ class HttpClient:
                     return decoder.decode(values[0])
                 retry = self._retry(writes=request.writes, waits=request.waits, no_deadline=no_deadline)
             except (ConnectionLost, WsaiosError) as error:
+                check_known(request, str(error))
                 if retry.lost and (state := already_applied(request, error)) is not None:
                     return state
                 if request.waits and isinstance(error, RateLimited):

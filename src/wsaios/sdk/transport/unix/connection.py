@@ -12,7 +12,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, WrongVersion
 from wsaios.kernel.version import __version__
-from wsaios.scheduler.api.compatibility import is_compatible, package_version
+from wsaios.scheduler.api.compatibility import check_known, is_compatible, package_version
 from wsaios.scheduler.api.errors import decode_error
 from wsaios.scheduler.api.messages import (
     Closing,
@@ -126,6 +126,9 @@ class Connection(asyncio.Protocol):
             self._watchdog_task = self._loop.create_task(self._watchdog(), name="wsaios-client-watch")
         try:
             return await self._ask(request)
+        except ConnectionLost as error:
+            check_known(request, str(error))
+            raise
         finally:
             self._expected -= 1
 

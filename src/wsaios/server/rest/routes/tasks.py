@@ -54,6 +54,12 @@ class Transition(msgspec.Struct):
     reason: str | None
 
 
+class TaskArguments(msgspec.Struct):
+    """What a task was asked. `arguments` is an object, or null for an online call, which keeps none."""
+
+    arguments: msgspec.Raw
+
+
 @routes.add("POST", "/tasks", Role.SUBMITTER, status=201, idempotent=True)
 async def submit_task(call: Call, body: NewTask) -> Accepted:
     """Submit a task, which is on disk when this answers."""
@@ -101,6 +107,16 @@ async def list_tasks(
         newest_first=order == "newest",
     )
     return page([task_of(each) for each in await call.guard.ask(request)], limit, lambda task: task.id)
+
+
+@routes.add("GET", "/tasks/{task_id}/arguments", Role.SUBMITTER)
+async def get_task_arguments(call: Call, task_id: str) -> TaskArguments:
+    """Get a task's arguments.
+
+    Once a task has moved to a handler in `then`, they are `{"previous_result": …}`.
+    """
+    encoded = await call.guard.ask(requests.ArgumentsOf(number_in_path(task_id, "task")))
+    return TaskArguments(msgspec.Raw(encoded))
 
 
 @routes.add("GET", "/tasks/{task_id}/history", Role.VIEWER)
