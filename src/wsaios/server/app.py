@@ -9,6 +9,7 @@ from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
+from wsaios.sdk.batch.kept_columns import declared_fields
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.server.access.gate import Access
@@ -60,6 +61,7 @@ class Server:
             role=view.role,
             read_table=partial(UploadedRows, registry.handlers, models=registry.models.served),
             write_table=write_table,
+            declared_fields=partial(declared_fields, registry.models.served),
             input_ids=InputIds(responder),
             log=view.log,
             endpoint_health=registry.models.endpoint_health,

@@ -2,7 +2,7 @@
 
 import threading
 import zipfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from itertools import accumulate
 from pathlib import Path
 from typing import IO, Any, Final
@@ -20,8 +20,8 @@ from wsaios.server.rest.input_ids import MAX_ID_LENGTH
 from wsaios.tables.content import Content
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
-from wsaios.tables.output import table as output
 from wsaios.tables.output.formats import writer_for
+from wsaios.tables.output.layout import ResultLayout
 from wsaios.tables.table import Table
 
 MAX_ROWS: Final = 1_000_000
@@ -115,7 +115,7 @@ def _check_expanded_size(content: Content) -> None:
         raise InputError(content.name, "", f"an upload may expand to at most {MAX_EXPANDED_BYTES >> 20} MiB")
 
 
-def write_table(columns: Sequence[str], lines: IO[bytes], path: Path) -> None:
+def write_table(layout: ResultLayout, lines: IO[bytes], path: Path) -> None:
     """Write a JSON Lines file as a table, in the format of the path's extension.
 
     Raises:
@@ -123,6 +123,6 @@ def write_table(columns: Sequence[str], lines: IO[bytes], path: Path) -> None:
         InvalidInput: the format cannot hold that many rows.
     """
     lines.seek(0)
-    write = writer_for(path, sum(1 for _ in lines), len(columns))
+    write = writer_for(path, sum(1 for _ in lines), layout.width)
     assert write is not None  # noqa: S101  # JSON Lines is streamed instead
-    write(output.Table(columns, lines, threading.Event()), path)
+    write(layout.table(lines, threading.Event(), any_truncated=False), path)

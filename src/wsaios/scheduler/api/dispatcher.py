@@ -23,6 +23,7 @@ from wsaios.scheduler.api.requests import (
     ArgumentsOf,
     BatchAbort,
     BatchEnd,
+    BatchFields,
     BatchFind,
     BatchOpen,
     BatchRelease,
@@ -83,8 +84,8 @@ from wsaios.scheduler.api.requests import (
 from wsaios.scheduler.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.scheduler.planning.calls import check_integer, check_name
 from wsaios.scheduler.service.alerts import list_alerts
-from wsaios.scheduler.service.arguments import task_arguments
-from wsaios.scheduler.service.batch_results import results_page
+from wsaios.scheduler.service.batch_results import result_fields, results_page
+from wsaios.scheduler.service.inspect import task_arguments
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.usage import usage_rows
 from wsaios.scheduler.service.wait import result_of
@@ -150,6 +151,7 @@ class Dispatcher:
             LimitBy: lambda request: service.settings.limit(request.limits),
             BatchStatusOf: lambda request: inspector.batch(request.batch),
             BatchResults: self._batch_results,
+            BatchFields: self._batch_fields,
             BatchEnd: self.wait,
             FollowOpen: self._follow_open,
             FollowNext: self._follow_next,
@@ -271,6 +273,9 @@ class Dispatcher:
     async def _batch_results(self, request: BatchResults) -> list[RowResult]:
         limit = check_integer("limit", request.limit, 1, _MAX_LIST)
         return await results_page(self._service.waits, await self._service.batch(request.batch), request.after, limit)
+
+    async def _batch_fields(self, request: BatchFields) -> list[str] | None:
+        return await result_fields(self._service.inspector, await self._service.batch(request.batch))
 
     async def _arguments(self, request: ArgumentsOf) -> bytes:
         return task_arguments(await self._service.inspector.view(request.task))

@@ -412,6 +412,12 @@ class BatchResults(Read[list[RowResult]], frozen=True, tag="batch_results"):
     limit: int
 
 
+class BatchFields(Read[list[str] | None], frozen=True, tag="batch_fields"):
+    """Return the fields of the schema that a batch's results fit, or None if the ledger does not say."""
+
+    batch: Number
+
+
 class BatchEnd(Wait[BatchView], frozen=True, tag="batch_end"):
     """Wait for all rows of a batch to finish and return its status."""
 

@@ -7,12 +7,14 @@ from contextlib import suppress
 from functools import lru_cache
 from itertools import islice
 from typing import Any, Final, NoReturn
+from urllib.parse import unquote
 
 import msgspec
 
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 
+_COMBINATIONS: Final = ("allOf", "anyOf", "oneOf")
 _THINKING: Final = re.compile(r"\A\s*<think>.*?(?:</think>|\Z)", re.DOTALL)
 _FENCED: Final = re.compile(r"```(?:json)?(.*?)```", re.DOTALL | re.IGNORECASE)
 _OPENING: Final = re.compile(r"[{\[]")
@@ -136,3 +138,34 @@ def _describe(error: Any) -> str:
 
 def _first_line(error: Exception) -> str:
     return shortened(str(error).partition("\n")[0])
+
+
+def schema_fields(schema: object) -> tuple[str, ...]:
+    """Return the names of the schema's properties, in order; none if it is no schema of an object.
+
+    Local references are followed, and the properties of all alternatives count.
+    """
+    found: dict[str, None] = {}
+    seen: set[int] = set()
+    pending = [schema]
+    while pending:
+        part = pending.pop()
+        if not isinstance(part, dict) or id(part) in seen:
+            continue
+        seen.add(id(part))
+        if isinstance(properties := part.get("properties"), dict):
+            found.update(dict.fromkeys(properties))
+        pending += reversed(list(_subschemas(part, schema)))
+    return tuple(found)
+
+
+def _subschemas(part: dict[str, Any], root: object) -> Iterator[object]:
+    reference = part.get("$ref")
+    if isinstance(reference, str) and reference.startswith("#/"):
+        target = root
+        for step in unquote(reference).split("/")[1:]:
+            target = target.get(step.replace("~1", "/").replace("~0", "~")) if isinstance(target, dict) else None
+        yield target
+    for keyword in _COMBINATIONS:
+        if isinstance(alternatives := part.get(keyword), list):
+            yield from alternatives

@@ -11,18 +11,19 @@ from wsaios.kernel.errors import UnknownBatch, UnknownTask
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.intake import NOT_ADMITTED
 from wsaios.kernel.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFilter
-from wsaios.kernel.ports.ledger import PausedKeys, Reads, Rows, TaskView, Totals
+from wsaios.kernel.ports.ledger import PausedKeys, Payload, Reads, Rows, TaskView, Totals
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.run import RunState
 from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState, Entry, Outcome, Task
+from wsaios.kernel.task import Batch, BatchState, Codec, Entry, Flag, Outcome, Task
 from wsaios.kernel.views import UNOWNED, BatchView, Overview, Status, Transition, Why, amount, moment, moment_or_none
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.service import explain
 
+NOT_KEPT: Final = b"null"
 AHEAD_COUNTED: Final = 10_000
 SCAN_ROWS: Final = 5000
 """The rows that one query of a filtered list examines, so that other queries can run in between."""
@@ -383,3 +384,20 @@ def _ended(outcome: Outcome) -> Why:
         return why
     in_time = outcome.state == State.SUCCEEDED and outcome.ended_us <= deadline_us
     return msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)
+
+
+def task_arguments(view: TaskView) -> bytes:
+    """Return a task's arguments as a JSON object, or `NOT_KEPT` for an online call, even while it runs."""
+    return NOT_KEPT if view.row.body.flags & Flag.TRANSIENT else arguments_json(view.payload)
+
+
+def arguments_json(payload: Payload | None) -> bytes:
+    """Return a payload as a JSON object, or `NOT_KEPT`.
+
+    When a task moves to its next handler, the last result replaces its arguments. It is given as `previous_result`.
+    """
+    if payload is None or payload.codec == Codec.RAW:
+        return NOT_KEPT
+    if payload.codec == Codec.MSGPACK:
+        return msgspec.json.encode(msgspec.msgpack.decode(payload.data))
+    return b'{"previous_result":%b}' % payload.data[1:-1] if payload.data[:1] == b"[" else payload.data

@@ -1,11 +1,16 @@
-"""The input columns that ``--keep-columns`` copies into the results."""
+"""The columns that results get beside their own: the input's, with ``--keep-columns``, and a schema's fields."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.task import MODEL
+from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.sdk.batch.input_file import InputTable
+from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection
+from wsaios.tables.output.layout import INPUT_PREFIX, RESULT_COLUMNS, free_names
 
 
 class KeptColumns:
@@ -25,13 +30,10 @@ class KeptColumns:
                 reason = "--keep-columns cannot keep the column 'result', because the results have one of that name"
                 raise InputError(table.name, row.place, f"{reason}; rename the column, or omit --keep-columns")
             found.update(dict.fromkeys(row.values))
-        self._names = {name: name for name in found}
         if selection.id_column == "id":
-            del self._names["id"]
-        elif "id" in found:
-            # Refusing it would send the user to --id, which makes another batch and runs every row again.
-            while self._names["id"] in found:
-                self._names["id"] = f"input_{self._names['id']}"
+            del found["id"]
+        # Refusing a column `id` would send the user to --id, which makes another batch and runs every row again.
+        self._names = free_names(found, RESULT_COLUMNS, INPUT_PREFIX)
         self.names = tuple(self._names.values())
 
     def values(self) -> Iterator[dict[str, Any]]:
@@ -43,3 +45,19 @@ class KeptColumns:
         names = self._names
         for row in self._table.verified_rows(self._count):
             yield {names[name]: value for name, value in row.values.items() if name in names}
+
+
+def declared_fields(models: Mapping[str, ServedModel], handler: str) -> tuple[str, ...]:
+    """Return the fields of the schema in the settings of the model that this handler runs, if it runs one."""
+    model = models.get(handler.removeprefix(MODEL)) if handler.startswith(MODEL) else None
+    return () if model is None else schema_fields(model.config.schema)
+
+
+def answer_fields(stages: Sequence[str], prompts: Prompts | None, models: Mapping[str, ServedModel]) -> tuple[str, ...]:
+    """Return the fields of what the last of these handlers answers. ``--schema`` applies only to the first."""
+    if len(stages) == 1 and prompts is not None:
+        if prompts.lines is not None:
+            return ()
+        if "schema" in prompts.shared:
+            return schema_fields(prompts.shared["schema"])
+    return declared_fields(models, stages[-1])

@@ -27,9 +27,10 @@ from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
 from wsaios.scheduler.planning.calls import check_integer, check_name, stages_of
 from wsaios.scheduler.planning.limits import of_handler, rate_of
+from wsaios.scheduler.service.batch_results import FIELDS
 from wsaios.sdk.batch.budget import Budget
 from wsaios.sdk.batch.input_file import InputFile, InputTable
-from wsaios.sdk.batch.kept_columns import KeptColumns
+from wsaios.sdk.batch.kept_columns import KeptColumns, answer_fields
 from wsaios.sdk.batch.on_workers import allow_missing_class, function_or_stand_in, with_own_actors
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
@@ -42,6 +43,7 @@ from wsaios.sdk.registry import Registry
 from wsaios.tables.content import OnBytes
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
 from wsaios.tables.options import TableOptions
+from wsaios.tables.output.layout import ResultLayout
 
 
 class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -101,6 +103,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         folder: the working directory of the command.
         revisions: a fingerprint of each handler's source or server address, by handler name.
         kept: the input columns to copy into the results, or None without ``--keep-columns``.
+        layout: the columns of the results.
     """
 
     request: BatchRequest
@@ -115,6 +118,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     folder: Path
     revisions: dict[str, str]
     kept: KeptColumns | None = None
+    layout: ResultLayout = ResultLayout.of()
 
     @property
     def models(self) -> Models:
@@ -152,6 +156,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "max_attempts": request.max_attempts,
             "way": request.way,
             "revisions": self.revisions,
+            **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
             **_model_fingerprints(self.intake.prompts, self.models),
         }
 
@@ -245,10 +250,12 @@ def prepare(
         for note in table.notes:
             on_note(note)
     kept = KeptColumns(table, intake, checked) if request.keep_columns else None
-    paths.check_format(checked.rows, kept)
+    fields = answer_fields((request.callee, *request.then), prompts, models.served)
+    layout = ResultLayout.of(inputs=() if kept is None else kept.names, fields=fields)
+    paths.check_format(checked.rows, layout)
     key = _key(request, columns, checked, {"reading": table.reading(), **_model_fingerprints(prompts, models)})
     return BatchPlan(
-        request, file, table, intake, checked, paths, registry, specs, key, folder, _revisions(handlers), kept
+        request, file, table, intake, checked, paths, registry, specs, key, folder, _revisions(handlers), kept, layout
     )
 
 

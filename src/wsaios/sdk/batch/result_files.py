@@ -20,10 +20,12 @@ from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.kept_columns import KeptColumns
 from wsaios.tables.output.formats import check_extension, writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
-from wsaios.tables.output.table import RESULT_COLUMNS, TRUNCATED, Table
+from wsaios.tables.output.layout import ResultLayout
+from wsaios.tables.output.table import Table
 
 _BUFFER_BYTES: Final = 1 << 20
 _ERROR_COLUMNS: Final = ("id", "row", "type", "message")
+_PLAIN: Final = ResultLayout.of()
 _SUCCEEDED: Final = int(State.SUCCEEDED)
 _encode: Final = msgspec.json.Encoder().encode
 _T = TypeVar("_T")
@@ -57,14 +59,14 @@ class Paths(msgspec.Struct, frozen=True):
             raise InvalidInput("--out", f"{str(results)!a} is not UTF-8; name another")
         return cls(results, errors_beside(results))
 
-    def check_format(self, rows: int, kept: KeptColumns | None) -> None:
+    def check_format(self, rows: int, layout: ResultLayout) -> None:
         """Check that the results of this many rows can be written in the format that the extension names.
 
         Raises:
             MissingExtra: the format's library is not installed.
             InvalidInput: the format cannot hold that many rows or columns.
         """
-        writer_for(self.results, rows, len(_result_columns(kept)))
+        writer_for(self.results, rows, layout.width)
 
     def existing(self) -> list[Path]:
         """Return those of the two paths that exist."""
@@ -86,6 +88,7 @@ class ResultFiles:
         results: IO[bytes],
         errors: IO[bytes],
         kept: KeptColumns | None,
+        layout: ResultLayout,
         *,
         openai_format: bool = False,
     ) -> None:
@@ -96,10 +99,7 @@ class ResultFiles:
         self._errors = errors
         self._failed = False
         self.truncated = 0
-        self._kept = () if kept is None else kept.names
-        self._marker = TRUNCATED
-        while self._marker in self._kept:
-            self._marker = f"result_{self._marker}"
+        self._layout = layout
         self._inputs = None if kept is None else kept.values()
         self._write_table = writer_for(paths.results)
         self._stop = threading.Event()
@@ -115,7 +115,7 @@ class ResultFiles:
         if outcome.state == _SUCCEEDED:
             more = b"," + _encode(kept)[1:-1] if kept else b""
             if truncated:
-                more = b',"%b":true%b' % (self._marker.encode(), more)
+                more = b',"%b":true%b' % (self._layout.truncated.encode(), more)
             self._results.write(b'{"id":%b,"result":%b%b}\n' % (_encode(row_id), result, more))
             return
         failure, word = outcome.failure, State(outcome.state).word
@@ -146,7 +146,7 @@ class ResultFiles:
         """
         if self._inputs is not None:
             next(self._inputs, None)  # reading past the last row verifies the input
-        outputs = [(self._paths.results, self._results, self._table(self._kept))]
+        outputs = [(self._paths.results, self._results, self._table(self._layout))]
         if self._failed:
             handler = ("handler",) if len(self._stages) > 1 else ()
             errors = Table((*_ERROR_COLUMNS, *handler), self._errors, self._stop)
@@ -165,8 +165,11 @@ class ResultFiles:
         return not (_equal(self._paths.results, temp_path(self._paths.results)) and self._errors_equal())
 
     async def only_add_columns(self) -> bool:
-        """Return whether the existing files are exactly what this batch writes without the kept columns."""
-        return bool(self._kept) and await self._in_thread(self._equal_without_kept_columns)
+        """Return whether the existing files are exactly what this batch writes without some optional columns.
+
+        That includes the files of releases that gave a schema's fields no columns.
+        """
+        return await self._in_thread(self._equal_with_fewer_columns)
 
     def install(self, failpoint: Failpoint) -> None:
         """Move both files into place, errors first, so that results never exist without their errors."""
@@ -177,11 +180,9 @@ class ResultFiles:
         _replace(self._paths.results, failpoint)
         _fsync(self._paths.results.parent)
 
-    def _table(self, kept: Sequence[str]) -> Table:
-        """Return the results with these kept columns. JSON Lines has the marker only where it is true."""
-        marker = {self._marker: False} if self.truncated else {}
-        defaults = None if self._write_table is None else marker
-        return Table((*RESULT_COLUMNS, *marker, *kept), self._results, self._stop, defaults)
+    def _table(self, layout: ResultLayout) -> Table:
+        as_lines = self._write_table is None
+        return layout.table(self._results, self._stop, any_truncated=self.truncated > 0, as_lines=as_lines)
 
     async def _in_thread(self, work: Callable[[], _T]) -> _T:
         """Run a conversion, which can take minutes, while the loop renews the lease and handles signals."""
@@ -194,13 +195,16 @@ class ResultFiles:
             await asyncio.gather(future, return_exceptions=True)
             raise
 
-    def _equal_without_kept_columns(self) -> bool:
+    def _equal_with_fewer_columns(self) -> bool:
         if not (self._paths.results.exists() and self._errors_equal()):
             return False
         plain = temp_path(temp_path(self._paths.results))
         try:
-            (self._write_table or write_jsonl)(self._table(()), plain)
-            return _equal(self._paths.results, plain)
+            for layout in self._layout.narrower():
+                (self._write_table or write_jsonl)(self._table(layout), plain)
+                if _equal(self._paths.results, plain):
+                    return True
+            return False
         finally:
             plain.unlink(missing_ok=True)
 
@@ -216,19 +220,21 @@ def result_files(
     stages: Sequence[str],
     rerun_suffix: str = "",
     kept: KeptColumns | None = None,
+    layout: ResultLayout = _PLAIN,
     *,
     openai_format: bool = False,
 ) -> Iterator[ResultFiles]:
     """Open the temporary output files, and delete on exit those that were not installed.
 
-    `rerun_suffix` is appended to the "run the same command again" hint of an error.
+    `rerun_suffix` is appended to the "run the same command again" hint of an error. The input columns of
+    `layout` are those of `kept`.
 
     Raises:
         InvalidInput: the disk is full or the folder cannot be written.
     """
     try:
         with _open_lines(paths.results) as results, _open_lines(paths.errors) as errors:
-            yield ResultFiles(paths, stages, results, errors, kept, openai_format=openai_format)
+            yield ResultFiles(paths, stages, results, errors, kept, layout, openai_format=openai_format)
     except OSError as error:
         hint = f"nothing is lost, run the same command again{rerun_suffix}"
         reason = f"{paths.results} cannot be written: {error.strerror or error}; {hint}"
@@ -247,10 +253,6 @@ def errors_beside(results: Path) -> Path:
 def temp_path(path: Path) -> Path:
     """Return the hidden temporary file, in the same folder, that is renamed to `path` when complete."""
     return path.with_name(f".{path.name}.tmp")
-
-
-def _result_columns(kept: KeptColumns | None) -> tuple[str, ...]:
-    return RESULT_COLUMNS if kept is None else (*RESULT_COLUMNS, *kept.names)
 
 
 def _open_lines(path: Path) -> IO[bytes]:

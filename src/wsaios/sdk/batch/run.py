@@ -270,7 +270,9 @@ class BatchRun:
         ranges = [IdRange(*part) for part in batch.ranges]
         expected_rows = zip(walk(ranges), plan.row_ids(), strict=True)
         stages = (plan.request.callee, *plan.request.then)
-        with result_files(plan.paths, stages, self.rerun_suffix, plan.kept, openai_format=plan.openai_format) as files:
+        with result_files(
+            plan.paths, stages, self.rerun_suffix, plan.kept, plan.layout, openai_format=plan.openai_format
+        ) as files:
             number = 0
             async for outcome, result in wiring.service.waits.outcomes(batch.ranges):
                 task, row_id = next(expected_rows)

@@ -111,6 +111,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchStatusOf: Rule(Role.VIEWER, lambda caller, request: caller.status("batch", request.batch)),
     requests.BatchEnd: Rule(Role.VIEWER, owned("batch")),
     requests.BatchResults: Rule(Role.VIEWER, owned("batch")),
+    requests.BatchFields: Rule(Role.VIEWER, owned("batch")),
     requests.ListBatches: Rule(Role.VIEWER, of_tenant),
     requests.RunStart: Rule(Role.SUBMITTER, workflows.start),
     requests.RunStatus: Rule(Role.VIEWER, workflows.run_status),

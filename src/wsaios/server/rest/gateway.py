@@ -17,8 +17,9 @@ from wsaios.server.rest.online_calls import OnlineCalls
 from wsaios.server.rest.openai_jobs.runner import BatchRunner
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
+from wsaios.tables.output.layout import ResultLayout
 
-WriteTable = Callable[[Sequence[str], IO[bytes], Path], None]
+WriteTable = Callable[[ResultLayout, IO[bytes], Path], None]
 """Writes these columns of a JSON Lines file to a path, in the format of its extension. Blocks."""
 
 
@@ -99,6 +100,7 @@ class Gateway:
         online_wait_s: Returns how long an online call of a model's handler may wait to start.
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
         model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
+        declared_fields: Returns the fields of the schema in a model's settings, by the name of its handler.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
 
@@ -108,6 +110,7 @@ class Gateway:
     role: Callable[[], str | None]
     read_table: ReadTable
     write_table: WriteTable
+    declared_fields: Callable[[str], Sequence[str]]
     log: Log
     online: OnlineCalls
     online_wait_s: Callable[[str], float]

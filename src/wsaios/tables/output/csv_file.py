@@ -28,8 +28,10 @@ def write_csv(table: Table, path: Path) -> list[str]:
     with path.open("w", encoding="utf-8-sig", newline="") as file:
         writer = csv.writer(file)
         writer.writerow([_cell(name, "", counts) for name in table.columns])
+        # A field holds a part of the result, so it is escaped like the result.
+        kinds = ["result" if name in table.fields else name for name in table.columns]
         for row in table.rows():
-            writer.writerow([_cell(value, name, counts) for name, value in zip(table.columns, row, strict=True)])
+            writer.writerow([_cell(value, kind, counts) for kind, value in zip(kinds, row, strict=True)])
     return [
         f"{warning.format(amount(counts[kind], 'cell'))}; .xlsx and .parquet keep such text unchanged"
         for kind, warning in _WARNINGS.items()

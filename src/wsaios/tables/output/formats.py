@@ -5,7 +5,6 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput, MissingExtra
-from wsaios.tables.output.csv_file import write_csv
 from wsaios.tables.output.table import Table
 
 TableWriter = Callable[[Table, Path], list[str]]
@@ -34,6 +33,8 @@ def writer_for(path: Path, rows: int = 0, columns: int = 0) -> TableWriter | Non
     """
     match path.suffix.lower():
         case ".csv":
+            from wsaios.tables.output.csv_file import write_csv  # noqa: PLC0415  # not needed at start-up
+
             return write_csv
         case ".xlsx":
             try:

@@ -1,15 +1,12 @@
 """The rows that a format's writer receives."""
 
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import CancelledError
 from typing import IO, Any, Final
 
 import msgspec
 
-RESULT_COLUMNS: Final = ("id", "result")
-TRUNCATED: Final = "truncated"
-"""The column that marks results which the token limit cut off. It exists only if there are any."""
 _CHUNK_BYTES: Final = 1 << 18
 _decode: Final = msgspec.json.Decoder(dict[str, Any]).decode
 _encode: Final = msgspec.json.Encoder().encode
@@ -18,13 +15,20 @@ _encode: Final = msgspec.json.Encoder().encode
 class Table:
     """A file of JSON lines, read as a table as often as needed. Setting `stop` interrupts the reader.
 
-    `defaults` are the values of columns that a row lacks.
+    `defaults` are the values of columns that a row lacks. `fields` maps columns to the keys of a row's ``result`` that
+    fill them.
     """
 
     def __init__(
-        self, columns: Sequence[str], lines: IO[bytes], stop: threading.Event, defaults: Mapping[str, Any] | None = None
+        self,
+        columns: Sequence[str],
+        lines: IO[bytes],
+        stop: threading.Event,
+        defaults: Mapping[str, Any] | None = None,
+        fields: Mapping[str, str] | None = None,
     ) -> None:
         self.columns = columns
+        self.fields = fields or {}
         self._lines = lines
         self._stop = stop
         self._defaults = defaults
@@ -39,7 +43,9 @@ class Table:
         while lines := self._lines.readlines(_CHUNK_BYTES):
             if self._stop.is_set():
                 raise CancelledError
-            rows = map(_decode, lines)
+            rows: Iterable[dict[str, Any]] = map(_decode, lines)
+            if self.fields:
+                rows = map(self._with_fields, rows)
             yield [{**self._defaults, **row} for row in rows] if self._defaults else list(rows)
 
     def rows(self) -> Iterator[list[Any]]:
@@ -47,6 +53,11 @@ class Table:
         for chunk in self.chunks():
             for row in chunk:
                 yield list(map(row.get, self.columns))
+
+    def _with_fields(self, row: dict[str, Any]) -> dict[str, Any]:
+        result = row.get("result")
+        found = result if isinstance(result, dict) else {}
+        return row | {column: found.get(key) for column, key in self.fields.items()}
 
 
 def json_text(value: object) -> str:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer
+from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer, schema_fields
 
 SCHEMA = {"type": "object", "required": ["a"]}
 
@@ -36,3 +36,17 @@ def test_an_answer_that_was_cut_off_counts_only_if_its_json_is_complete():
     assert parse_answer('{"a": 1} and th', SCHEMA, cut_off=True) == {"a": 1}
     with pytest.raises(Mismatch):
         parse_answer("12", {"type": "integer"}, cut_off=True)
+
+
+@pytest.mark.parametrize(
+    "schema, fields",
+    [
+        ({"properties": {"b": {"properties": {"inner": {}}}, "a": {}}}, ("b", "a")),
+        ({"$ref": "#/$defs/a~1b", "$defs": {"a/b": {"properties": {"a": {}}, "$ref": "#/$defs/a~1b"}}}, ("a",)),
+        ({"anyOf": [{"properties": {"a": {}}}, True, {"properties": {"b": {}, "a": {}}}]}, ("a", "b")),
+        ({"type": "array", "items": {"properties": {"a": {}}}}, ()),
+        (None, ()),
+    ],
+)
+def test_the_fields_are_the_top_level_properties_in_order(schema, fields):
+    assert schema_fields(schema) == fields

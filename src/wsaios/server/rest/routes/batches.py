@@ -30,6 +30,7 @@ from wsaios.server.rest.parameters import (
     wait_for,
 )
 from wsaios.server.rest.routing import Call, Routes
+from wsaios.tables.output.layout import ResultLayout
 
 routes: Final = Routes("batches")
 Format = Literal["jsonl", "csv", "xlsx", "parquet"]
@@ -114,12 +115,15 @@ async def download_batch_results(call: Call, batch_id: str, format: Format = "js
         headers = {"Content-Disposition": f'attachment; filename="{name}"'}
         return StreamingResponse(_lines(call, batch, number), headers=headers, media_type=_MEDIA_TYPES[format])
     columns = ("input_id", *_COLUMNS) if ID_COLUMN in batch.meta else _COLUMNS
+    last = batch.then[-1].handler if batch.then else batch.handler
+    fields = await call.guard.ask(requests.BatchFields(number))
+    layout = ResultLayout.of(columns, fields=call.gateway.declared_fields(last) if fields is None else fields)
     folder = TemporaryDirectory(prefix="wsaios-")
     try:
         with Path(folder.name, "rows").open("w+b") as lines:  # noqa: ASYNC230  # a new local file
             async for chunk in _lines(call, batch, number):
                 await asyncio.to_thread(lines.write, chunk)
-            await asyncio.to_thread(call.gateway.write_table, columns, lines, Path(folder.name, name))
+            await asyncio.to_thread(call.gateway.write_table, layout, lines, Path(folder.name, name))
     except BaseException:
         folder.cleanup()
         raise
