@@ -74,7 +74,12 @@ def test_a_bad_line_is_refused_before_any_call(second, reason):
 
 @pytest.mark.parametrize(
     "options, flag",
-    [({"out": "out.csv"}, "--out"), ({"keep_columns": True}, "--keep-columns"), ({"id_column": "url"}, "--id")],
+    [
+        ({"out": "out.csv"}, "--out"),
+        ({"keep_columns": True}, "--keep-columns"),
+        ({"keep_failed": True}, "--keep-failed"),
+        ({"id_column": "url"}, "--id"),
+    ],
 )
 def test_options_that_cannot_apply_to_a_batch_file_are_refused(options, flag):
     with pytest.raises(InvalidInput, match=f"{flag}.*OpenAI Batch format"):

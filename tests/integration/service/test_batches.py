@@ -33,6 +33,16 @@ def test_a_csv_download_keeps_text_from_becoming_a_formula(http):
     assert [row["result"] for row in csv.DictReader(text.splitlines())] == ["'=1+1"]
 
 
+def test_a_download_has_an_error_column_on_request(http):
+    batch = ok(http.post("/batches", json={"handler": "fail", "rows": [{}]}), 201)
+    assert results(http, batch) == [None]
+    path = f"/batches/{batch['id']}/download"
+    assert list(ok(http.get(path))) == ["row", "id", "state", "result", "failure"]
+    assert ok(http.get(path, params={"keep_failed": True}))["error"] == "ValueError: no luck"
+    text = http.get(path, params={"format": "csv", "keep_failed": True}).content.decode("utf-8-sig")
+    assert [row["error"] for row in csv.DictReader(text.splitlines())] == ["ValueError: no luck"]
+
+
 def test_wrong_rows_are_all_named_and_none_is_accepted(http):
     tenant, rows = unique(), [{"a": 1}, {"a": "x"}, *[{"a": 1}] * 1000, {}]
     found = problem(http.post("/batches", json={"handler": "add", "rows": rows, "tenant": tenant}), 422)

@@ -37,6 +37,9 @@ def run(
     keep_columns: Annotated[
         bool, typer.Option("--keep-columns", help="Copy the input's columns into the results file.")
     ] = False,
+    keep_failed: Annotated[
+        bool, typer.Option("--keep-failed", help="Keep failed rows in the results file too, with an error column.")
+    ] = False,
     handler: Annotated[
         str | None, typer.Option("--handler", metavar="MODULE:FUNCTION", help="Function to call with each row.")
     ] = None,
@@ -242,6 +245,7 @@ def run(
         resume=resume,
         fresh=fresh,
         keep_columns=keep_columns,
+        keep_failed=keep_failed,
         outage_timeout_s=outage_timeout_s,
         keep_going=keep_going,
         cache=cache,

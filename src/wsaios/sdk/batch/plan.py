@@ -71,6 +71,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     resume: bool = False
     fresh: bool = False
     keep_columns: bool = False
+    keep_failed: bool = False
     outage_timeout_s: float = 600.0
     keep_going: bool = False
     reading: TableOptions = TableOptions()
@@ -251,7 +252,7 @@ def prepare(
             on_note(note)
     kept = KeptColumns(table, intake, checked) if request.keep_columns else None
     fields = answer_fields((request.callee, *request.then), prompts, models.served)
-    layout = ResultLayout.of(inputs=() if kept is None else kept.names, fields=fields)
+    layout = ResultLayout.of(inputs=() if kept is None else kept.names, fields=fields, keep_failed=request.keep_failed)
     paths.check_format(checked.rows, layout)
     key = _key(request, columns, checked, {"reading": table.reading(), **_model_fingerprints(prompts, models)})
     return BatchPlan(
@@ -267,6 +268,7 @@ def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRe
     if lines is None:
         return request, None
     options = {"--system": prompt.system, "--schema": prompt.schema, "--id": request.id_column not in {None, ID_FIELD}}
+    options["--keep-failed"] = request.keep_failed
     refuse_options(request.out, options | {"--then": request.then, "--keep-columns": request.keep_columns})
     return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines
 

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO, Final, TypeVar
+from typing import IO, Any, Final, TypeVar
 
 import msgspec
 
@@ -20,7 +20,7 @@ from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.kept_columns import KeptColumns
 from wsaios.tables.output.formats import check_extension, writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
-from wsaios.tables.output.layout import ResultLayout
+from wsaios.tables.output.layout import ResultLayout, error_text
 from wsaios.tables.output.table import Table
 
 _BUFFER_BYTES: Final = 1 << 20
@@ -111,12 +111,9 @@ class ResultFiles:
         if self._openai_format:
             self._add_openai_line(str(row_id), outcome, result)
             return
-        kept = None if self._inputs is None else next(self._inputs, None)
+        more = {} if self._inputs is None else next(self._inputs, {})
         if outcome.state == _SUCCEEDED:
-            more = b"," + _encode(kept)[1:-1] if kept else b""
-            if truncated:
-                more = b',"%b":true%b' % (self._layout.truncated.encode(), more)
-            self._results.write(b'{"id":%b,"result":%b%b}\n' % (_encode(row_id), result, more))
+            self._add_result(row_id, result, {self._layout.truncated: True, **more} if truncated else more, None)
             return
         failure, word = outcome.failure, State(outcome.state).word
         kind = failure.kind if failure is not None else word.capitalize()
@@ -126,6 +123,14 @@ class ResultFiles:
             error["handler"] = self._stages[-1 - len(outcome.body.then)]
         self._errors.write(_encode(error) + b"\n")
         self._failed = True
+        if self._layout.error is not None:
+            self._add_result(row_id, b"null", more, error_text(kind, message))
+
+    def _add_result(self, row_id: RowId, result: bytes, more: dict[str, Any], error: str | None) -> None:
+        if self._layout.error is not None:
+            more[self._layout.error] = error
+        rest = b"," + _encode(more)[1:-1] if more else b""
+        self._results.write(b'{"id":%b,"result":%b%b}\n' % (_encode(row_id), result, rest))
 
     def _add_openai_line(self, custom_id: str, outcome: Outcome, result: bytes) -> None:
         if outcome.state == _SUCCEEDED:
@@ -181,8 +186,9 @@ class ResultFiles:
         _fsync(self._paths.results.parent)
 
     def _table(self, layout: ResultLayout) -> Table:
-        as_lines = self._write_table is None
-        return layout.table(self._results, self._stop, any_truncated=self.truncated > 0, as_lines=as_lines)
+        """Return the results in this layout. One without an error column has no failed rows."""
+        as_lines, skip = self._write_table is None, self._layout.error if layout.error is None else None
+        return layout.table(self._results, self._stop, any_truncated=self.truncated > 0, as_lines=as_lines, skip=skip)
 
     async def _in_thread(self, work: Callable[[], _T]) -> _T:
         """Run a conversion, which can take minutes, while the loop renews the lease and handles signals."""

@@ -22,42 +22,63 @@ class ResultLayout(msgspec.Struct, frozen=True):
         truncated: The column that marks results which the token limit cut off. It exists only if there are any.
         inputs: The columns that are copied from the input.
         fields: The keys of a result that get a column each, except in JSON Lines.
+        error: The column that says why a row has no result, or None if the file has no such column.
     """
 
     own: tuple[str, ...]
     truncated: str
     inputs: tuple[str, ...]
     fields: tuple[str, ...]
+    error: str | None
 
     @classmethod
     def of(
-        cls, own: Sequence[str] = RESULT_COLUMNS, inputs: Sequence[str] = (), fields: Sequence[str] = ()
+        cls,
+        own: Sequence[str] = RESULT_COLUMNS,
+        inputs: Sequence[str] = (),
+        fields: Sequence[str] = (),
+        *,
+        keep_failed: bool = False,
     ) -> "ResultLayout":
         """Return the layout with these columns. `inputs` must differ from `own`."""
-        return cls(tuple(own), free_name("truncated", inputs, _RESULT_PREFIX), tuple(inputs), tuple(fields))
+        truncated, error = (free_name(name, inputs, _RESULT_PREFIX) for name in ("truncated", "error"))
+        return cls(tuple(own), truncated, tuple(inputs), tuple(fields), error if keep_failed else None)
 
     @property
     def width(self) -> int:
         """The number of columns in a table without truncated results."""
-        return len(self.own) + len(self.inputs) + len(self.fields)
+        return len(self.own) + len(self.inputs) + len(self.fields) + (self.error is not None)
 
-    def table(self, lines: IO[bytes], stop: threading.Event, *, any_truncated: bool, as_lines: bool = False) -> Table:
+    def table(
+        self,
+        lines: IO[bytes],
+        stop: threading.Event,
+        *,
+        any_truncated: bool,
+        as_lines: bool = False,
+        skip: str | None = None,
+    ) -> Table:
         """Return the table of these JSON lines, which have the marker only where it is true and lack the fields.
 
-        With `as_lines` the table is for JSON Lines again, so it gets neither.
+        With `as_lines` the table is for JSON Lines again, so it gets neither. For `skip`, see `Table`.
         """
         marker = {self.truncated: False} if any_truncated else {}
-        columns = (*self.own, *marker, *self.inputs)
+        first, last = (*self.own, *marker, *self.inputs), () if self.error is None else (self.error,)
         if as_lines:
-            return Table(columns, lines, stop)
-        fields = {column: field for field, column in free_names(self.fields, columns, _RESULT_PREFIX).items()}
-        return Table((*columns, *fields), lines, stop, marker, fields)
+            return Table((*first, *last), lines, stop, skip=skip)
+        fields = {column: key for key, column in free_names(self.fields, (*first, *last), _RESULT_PREFIX).items()}
+        return Table((*first, *fields, *last), lines, stop, marker, fields=fields, skip=skip)
 
     def narrower(self) -> Iterator["ResultLayout"]:
-        """Yield each layout that lacks some of the optional groups of columns."""
-        for inputs, fields in product({self.inputs, ()}, {self.fields, ()}):
-            if (other := msgspec.structs.replace(self, inputs=inputs, fields=fields)) != self:
+        """Yield each layout that lacks some of the optional columns."""
+        for inputs, fields, error in product({self.inputs, ()}, {self.fields, ()}, {self.error, None}):
+            if (other := msgspec.structs.replace(self, inputs=inputs, fields=fields, error=error)) != self:
                 yield other
+
+
+def error_text(kind: str, message: str) -> str:
+    """Return the value of the error column: ``kind: message``, or whichever of them is not empty."""
+    return ": ".join(part for part in (kind, message) if part)
 
 
 def free_name(name: str, taken: Collection[str], prefix: str) -> str:

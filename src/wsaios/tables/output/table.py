@@ -16,7 +16,7 @@ class Table:
     """A file of JSON lines, read as a table as often as needed. Setting `stop` interrupts the reader.
 
     `defaults` are the values of columns that a row lacks. `fields` maps columns to the keys of a row's ``result`` that
-    fill them.
+    fill them. Rows that have a value under the key `skip` are left out.
     """
 
     def __init__(
@@ -25,12 +25,15 @@ class Table:
         lines: IO[bytes],
         stop: threading.Event,
         defaults: Mapping[str, Any] | None = None,
+        *,
         fields: Mapping[str, str] | None = None,
+        skip: str | None = None,
     ) -> None:
         self.columns = columns
         self.fields = fields or {}
         self._lines = lines
         self._stop = stop
+        self._skip = skip
         self._defaults = defaults
 
     def chunks(self) -> Iterator[list[dict[str, Any]]]:
@@ -44,6 +47,8 @@ class Table:
             if self._stop.is_set():
                 raise CancelledError
             rows: Iterable[dict[str, Any]] = map(_decode, lines)
+            if self._skip is not None:
+                rows = (row for row in rows if row.get(self._skip) is None)
             if self.fields:
                 rows = map(self._with_fields, rows)
             yield [{**self._defaults, **row} for row in rows] if self._defaults else list(rows)

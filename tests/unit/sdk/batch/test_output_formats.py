@@ -32,6 +32,28 @@ async def test_results_and_errors_have_the_format_of_the_extension(bench, extens
     assert (summary.errors, hidden_files(bench)) == (str(errors), [])
 
 
+@every_format
+async def test_failed_rows_are_kept_in_place_on_request_also_in_an_existing_copy(bench, extension):
+    await bench.run(bench.plan("picky"))
+    bench.out = bench.folder / f"again{extension}"
+    await bench.run(bench.plan("picky"))
+    summary = await bench.run(bench.plan("picky", keep_failed=True, keep_columns=True))
+    null = "" if extension == ".csv" else None
+    assert read_back(bench.out) == [
+        ["id", "result", "name", "text", "error"],
+        ["n-a", "a", "n-a", "a", null],
+        ["n-b", null, "n-b", "b", "ValueError: b"],
+        ["n-c", "c", "n-c", "c", null],
+    ]
+    assert (summary.ran, summary.errors) == (0, str(bench.folder / f"again.errors{extension}"))
+
+
+async def test_an_input_column_named_error_keeps_its_name(bench):
+    bench.source.write_text("name,text,error\nn,b,mine\n")
+    await bench.run(bench.plan("picky", keep_failed=True, keep_columns=True))
+    assert [row[-2:] for row in read_back(bench.out)] == [["error", "result_error"], ["mine", "ValueError: b"]]
+
+
 async def test_the_errors_of_several_stages_name_the_handler(bench):
     bench.out = bench.folder / "r.csv"
     await bench.run(bench.plan("picky", then=("rows_of_test:shout",)))

@@ -30,7 +30,7 @@ from wsaios.server.rest.parameters import (
     wait_for,
 )
 from wsaios.server.rest.routing import Call, Routes
-from wsaios.tables.output.layout import ResultLayout
+from wsaios.tables.output.layout import ResultLayout, error_text
 
 routes: Final = Routes("batches")
 Format = Literal["jsonl", "csv", "xlsx", "parquet"]
@@ -106,22 +106,35 @@ async def list_batch_results(call: Call, batch_id: str, cursor: Cursor = "", lim
 
 
 @routes.add("GET", "/batches/{batch_id}/download", Role.VIEWER, produces=dict.fromkeys(_MEDIA_TYPES.values(), bytes))
-async def download_batch_results(call: Call, batch_id: str, format: Format = "jsonl") -> Response:  # noqa: A002  # the query parameter
-    """Download all rows of a batch with their results, in input order."""
+async def download_batch_results(
+    call: Call,
+    batch_id: str,
+    format: Format = "jsonl",  # noqa: A002  # the query parameter
+    *,
+    keep_failed: bool = False,
+) -> Response:
+    """Download all rows of a batch with their results, in input order.
+
+    Failed rows always keep their place. `keep_failed` adds the column `error`, which has their `failure` as text.
+    """
     number = number_in_path(batch_id, "batch")
     batch = await call.guard.ask(requests.BatchStatusOf(number))
     name = f"{batch_id}.{format}"
     if format == "jsonl":
         headers = {"Content-Disposition": f'attachment; filename="{name}"'}
-        return StreamingResponse(_lines(call, batch, number), headers=headers, media_type=_MEDIA_TYPES[format])
+        return StreamingResponse(
+            _lines(call, batch, number, keep_failed), headers=headers, media_type=_MEDIA_TYPES[format]
+        )
     columns = ("input_id", *_COLUMNS) if ID_COLUMN in batch.meta else _COLUMNS
     last = batch.then[-1].handler if batch.then else batch.handler
     fields = await call.guard.ask(requests.BatchFields(number))
-    layout = ResultLayout.of(columns, fields=call.gateway.declared_fields(last) if fields is None else fields)
+    layout = ResultLayout.of(
+        columns, fields=call.gateway.declared_fields(last) if fields is None else fields, keep_failed=keep_failed
+    )
     folder = TemporaryDirectory(prefix="wsaios-")
     try:
         with Path(folder.name, "rows").open("w+b") as lines:  # noqa: ASYNC230  # a new local file
-            async for chunk in _lines(call, batch, number):
+            async for chunk in _lines(call, batch, number, keep_failed):
                 await asyncio.to_thread(lines.write, chunk)
             await asyncio.to_thread(call.gateway.write_table, layout, lines, Path(folder.name, name))
     except BaseException:
@@ -148,11 +161,17 @@ class _TemporaryFileResponse(FileResponse):
             await super().__call__(scope, receive, send)
 
 
-async def _lines(call: Call, batch: BatchView, number: int) -> AsyncIterator[bytes]:
+async def _lines(call: Call, batch: BatchView, number: int, keep_failed: bool) -> AsyncIterator[bytes]:  # noqa: FBT001  # private
     encoder, after = msgspec.json.Encoder(), 0
     while rows := await _rows(call, batch, number, after, _DOWNLOAD_PAGE):
-        yield encoder.encode_lines(rows)
+        yield encoder.encode_lines(map(_with_error, rows) if keep_failed else rows)
         after = rows[-1].row
+
+
+def _with_error(row: Row) -> dict[str, object]:
+    values = {name: value for name, value in msgspec.structs.asdict(row).items() if value is not msgspec.UNSET}
+    failure = row.failure
+    return values | {"error": failure and error_text(failure.kind or row.state.capitalize(), failure.message)}
 
 
 async def _rows(call: Call, batch: BatchView, number: int, after: int, limit: int) -> list[Row]:
