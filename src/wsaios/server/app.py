@@ -7,6 +7,7 @@ from functools import partial
 
 from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
+from wsaios.inference.serving.chains import check_chain
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
 from wsaios.sdk.batch.kept_columns import declared_fields
@@ -61,6 +62,7 @@ class Server:
             role=view.role,
             read_table=partial(UploadedRows, registry.handlers, models=registry.models.served),
             write_table=write_table,
+            check_chain=partial(check_chain, "then", registry.handlers),
             declared_fields=partial(declared_fields, registry.models.served),
             input_ids=InputIds(responder),
             log=view.log,

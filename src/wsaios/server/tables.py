@@ -7,11 +7,15 @@ from itertools import accumulate
 from pathlib import Path
 from typing import IO, Any, Final
 
+from msgspec.structs import replace
+
 from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handlers
+from wsaios.inference.formats.batch_lines import ID_FIELD
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
 from wsaios.kernel.task import MODEL
+from wsaios.sdk.batch.openai_file import request_lines
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import RowSelection, check, entries, text_column, wanted_columns
@@ -19,6 +23,7 @@ from wsaios.sdk.batch.rows.typed_cells import TypedCells
 from wsaios.server.rest.input_ids import MAX_ID_LENGTH
 from wsaios.tables.content import Content
 from wsaios.tables.formats.mapping import ColumnMapping
+from wsaios.tables.formats.rows import Findings
 from wsaios.tables.options import TableOptions
 from wsaios.tables.output.formats import writer_for
 from wsaios.tables.output.layout import ResultLayout
@@ -32,6 +37,9 @@ class UploadedRows:
     """The arguments of each row of an uploaded file. Every iteration reads the file from its start.
 
     Creating it and iterating both block, and raise `InputError` for a file that cannot become a batch.
+
+    Attributes:
+        id_column: the column that was asked for, or ``custom_id`` in a file in the OpenAI Batch format.
     """
 
     def __init__(  # the fields of the form
@@ -55,19 +63,33 @@ class UploadedRows:
         prompts = _prompts(PromptOptions(template=prompt, system=system), model, mapping)
         content = Content(file, name)
         _check_expanded_size(content)
+        if prompts is not None and prompt is None and not mapping.pairs:
+            prompts = replace(prompts, lines=request_lines(content, options, model_given=True))
+            if prompts.lines is not None:
+                if system is not None:
+                    raise InvalidInput("system", "does not apply to a file in the OpenAI Batch format")
+                id_column = id_column or ID_FIELD
+        self.id_column = id_column
+        self._findings = Findings()
+        accepted = found.accepts if prompts is None else prompts.accepted
         required = frozenset(() if found.batched else found.required)
         wanted = wanted_columns(mapping, id_column, required, found.accepts, prompts)
         self._table = Table(content, name, options, wanted=wanted, text_column=text_column(wanted, id_column))
         self._selection = RowSelection(
-            name, self._table.kind, mapping, id_column, required=required, accepted=found.accepts, prompts=prompts
+            name, self._table.kind, mapping, id_column, required=required, accepted=accepted, prompts=prompts
         )
         taken = arguments_taken(found.function, found.context, batched=found.batched)
         row = row_type(found.function) if found.batched else Any
         self._cells = TypedCells(taken, row, spreadsheet=self._table.kind == "xlsx")
 
+    @property
+    def notes(self) -> list[str]:
+        """What the user should know about the rows read so far, such as a column that is not sent to the model."""
+        return [] if self._selection.prompts is None else list(self._findings.notes.values())
+
     def __iter__(self) -> Iterator[dict[str, Any]]:
         name, count = self._table.name, 0
-        for count, entry in enumerate(entries(self._table.rows(), self._selection), 1):
+        for count, entry in enumerate(entries(self._table.rows(), self._selection, self._findings), 1):
             if count > MAX_ROWS:
                 raise InputError(name, "", f"an upload may have at most {MAX_ROWS:,} rows")
             try:
@@ -91,14 +113,15 @@ class UploadedRows:
 
 def _prompts(options: PromptOptions, model: ServedModel | None, mapping: ColumnMapping) -> Prompts | None:
     """Return how rows become prompts, or None to pass their columns. Errors name the form's field, not the flag."""
-    if not options.given:
-        return None
     if model is None:
+        if not options.given:
+            return None
         raise InvalidInput(min(options.given).removeprefix("--"), "applies only to a model")
     try:
-        return prompts_of(options, model, Path(), mapped=bool(mapping.pairs))
+        prompts = prompts_of(options, model, Path(), mapped=bool(mapping.pairs))
     except InvalidInput as error:
         raise InvalidInput(error.field.removeprefix("--"), error.reason) from error
+    return prompts and replace(prompts, task_rows=not options.given)
 
 
 def _check_expanded_size(content: Content) -> None:

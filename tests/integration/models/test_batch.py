@@ -66,7 +66,7 @@ def test_a_template_inserts_cells_verbatim(row, template, prompt):
 @pytest.mark.parametrize(
     "row, options, expected",
     [
-        ({"prompt": "{x}", "system": "ignored"}, {}, {"prompt": "{x}"}),
+        ({"prompt": "{x}", "other": "ignored"}, {}, {"prompt": "{x}"}),
         ({"messages": MESSAGES}, {}, {"messages": MESSAGES}),
         ({"prompt": "", "messages": json.dumps(MESSAGES)}, {}, {"messages": MESSAGES}),
         ({"question": "tea"}, {"mapping": ("prompt=question",)}, {"prompt": "tea"}),
@@ -92,7 +92,7 @@ def test_parameters_are_json_if_possible():
     "row, options, reason",
     [
         ({"a": 1}, {"template": "{b}"}, "no column 'b'; available columns: 'a'"),
-        ({"a": 1}, {"template": "{a.__class__}"}, "no column 'a.__class__'"),
+        ({"a": 1}, {"template": "{a.__class__}"}, "{a.__class__} has no value: 'a' is a number"),
         ({"a": 1}, {"template": "{a} }"}, "for literal braces"),
         ({"a": 1}, {"template": "{{a}}"}, "every row would get the same prompt"),
         ({"a": 1}, {"template": "{a}", "file": "p.txt"}, "either --prompt or --prompt-file"),

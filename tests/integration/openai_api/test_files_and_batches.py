@@ -83,6 +83,12 @@ def blocked(server, client, **options):
     return poll(client, batch, lambda now: now.request_counts.completed == 2), server.folder / gate
 
 
+@pytest.mark.parametrize("endpoint", [CHAT, "/chat/completions"])
+def test_the_urls_of_azure_are_accepted(client, endpoint):
+    batch = poll(client, create(client, [chat("a") | {"url": "/chat/completions"}], endpoint=endpoint))
+    assert (batch.status, batch.endpoint, batch.request_counts.completed) == ("completed", CHAT, 1)
+
+
 def test_models_are_listed_and_retrieved(client):
     assert {each.id for each in client.models.list()} - {"all-MiniLM-L6-v2"} == {"echo", "org/lengths"}
     assert client.models.retrieve("org/lengths").id == "org/lengths"

@@ -24,6 +24,14 @@ def test_an_upload_builds_prompts_from_a_template(http):
     assert finished(http, f"/batches/{batch['id']}")["ended"] == {"succeeded": 2}
 
 
+def test_an_upload_without_a_template_runs_and_keeps_its_notes(http):
+    file = {"file": ("in.csv", b"id,prompt,tools\n1,one,search\n")}
+    batch = ok(http.post("/batches/upload", data={"handler": "model/upper"}, files=file), 201)
+    assert ["'tools' is not sent" in note for note in batch["notes"]] == [True]
+    view = finished(http, f"/batches/{batch['id']}")
+    assert (view["ended"], view["meta"]["notes"]) == ({"succeeded": 1}, batch["notes"])
+
+
 @pytest.mark.parametrize(
     "form, words",
     [
@@ -36,6 +44,12 @@ def test_an_upload_builds_prompts_from_a_template(http):
 def test_an_unusable_template_is_refused(http, form, words):
     response = http.post("/batches/upload", data={"handler": "model/upper"} | form, files=FILE)
     assert words in problem(response, 422)["detail"]
+
+
+def test_a_batch_whose_chain_cannot_work_is_refused(http):
+    rows = [{"prompt": "one", "schema": {"type": "object"}}, {"prompt": "two"}]
+    response = http.post("/batches", json={"handler": "model/upper", "rows": rows, "then": ["fail"]})
+    assert "model/upper answers with text, but fail takes" in problem(response, 422)["detail"]
 
 
 def upload(http, ids, column="ticket", **options):

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.inference.formats.requests import check_request
+from wsaios.inference.formats.requests import INPUT_FIELDS, check_request
 from wsaios.inference.formats.responses import error_response
 from wsaios.kernel.errors import InvalidInput, InvalidLine
 from wsaios.kernel.ids import encode
@@ -13,6 +13,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
 
 ID_FIELD: Final = "custom_id"
+_AZURE_URLS: Final = {url.removeprefix("/v1"): url for url in INPUT_FIELDS}
 _CODES: Final = {"url": "invalid_url", "body.stream": "streaming_unsupported"}
 _NOT_RUN: Final = {
     State.CANCELLED: ("batch_cancelled", "The request was cancelled before it finished."),
@@ -34,6 +35,11 @@ def is_batch_line(values: Mapping[str, Any]) -> bool:
     return isinstance(values.get("body"), dict) and not values.keys().isdisjoint({ID_FIELD, "method"})
 
 
+def standard_url(url: str) -> str:
+    """Return the URL of a line or a batch as OpenAI writes it. Azure leaves out the ``/v1``."""
+    return _AZURE_URLS.get(url, url)
+
+
 def parse_line(values: Mapping[str, Any], *, url: str | None = None, model: str | None = None) -> BatchLine:
     """Validate a decoded line, which must have this `url` and `model` if they are given. Ids may repeat.
 
@@ -47,10 +53,11 @@ def parse_line(values: Mapping[str, Any], *, url: str | None = None, model: str 
         raise InvalidLine("invalid_request", ID_FIELD, "must be a non-empty string")
     if values["method"] != "POST":
         raise InvalidLine("invalid_request", "method", 'must be "POST"')
-    if url is not None and values["url"] != url:
+    given = standard_url(values["url"]) if isinstance(values["url"], str) else values["url"]
+    if url is not None and given != url:
         raise InvalidLine("invalid_url", "url", f"must be {url} in every line of this batch")
     try:
-        request = check_request(values["url"], values["body"])
+        request = check_request(given, values["body"])
     except InvalidInput as error:
         raise InvalidLine(_CODES.get(error.field, "invalid_request"), error.field, error.reason) from None
     named = request.body.get("model")

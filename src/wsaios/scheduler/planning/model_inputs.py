@@ -11,9 +11,15 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import ModelInput
 from wsaios.scheduler.planning.json_schema import check_schema, with_instruction
 
+TOKEN_LIMITS: Final = ("max_tokens", "max_completion_tokens")
+GENERATION_ARGUMENTS: Final = ("prompt", "messages", "system", "params", "schema")
 _RESERVED: Final = ("model", "messages", "prompt", "input")
-_GENERATION_ARGUMENTS: Final = ("prompt", "messages", "system", "params", "schema")
 _SYSTEM_ROLES: Final = ("system", "developer")
+_SHAREGPT_ROLES: Final = {
+    "system": "system",
+    **dict.fromkeys(("human", "user"), "user"),
+    **dict.fromkeys(("gpt", "assistant", "chatgpt", "bing", "bard", "model"), "assistant"),
+}
 _ASCII_PER_TOKEN: Final = 4
 _TOKENS_PER_MESSAGE: Final = 4
 
@@ -38,8 +44,8 @@ def model_input(
     merged = {**params, **check_params("params", row.get("params", {}))}
     if embeds:
         return ModelInput([{"role": "user", "content": check_text("text", row.get("text"))}], merged)
-    if unknown := row.keys() - _GENERATION_ARGUMENTS:
-        raise InvalidInput(min(unknown), f"no such argument; a model takes {', '.join(_GENERATION_ARGUMENTS)}")
+    if unknown := row.keys() - GENERATION_ARGUMENTS:
+        raise InvalidInput(min(unknown), f"no such argument; a model takes {', '.join(GENERATION_ARGUMENTS)}")
     if ("prompt" in row) == ("messages" in row):
         raise InvalidInput("arguments", "give either `prompt` or `messages`")
     if "prompt" in row:
@@ -55,9 +61,14 @@ def model_input(
 
 def with_system(messages: list[dict[str, Any]], system: object) -> list[dict[str, Any]]:
     """Return the messages after a system message, unless `system` is empty or they start with one."""
-    if system and messages[0]["role"] not in _SYSTEM_ROLES:
+    if system and not starts_with_system(messages):
         return [{"role": "system", "content": check_text("system", system)}, *messages]
     return messages
+
+
+def starts_with_system(messages: list[dict[str, Any]]) -> bool:
+    """Return whether the first message is a system or developer message."""
+    return messages[0]["role"] in _SYSTEM_ROLES
 
 
 def check_text(field: str, value: object) -> str:
@@ -72,6 +83,29 @@ def check_messages(field: str, value: object) -> list[dict[str, Any]]:
     if isinstance(value, list) and value and all(isinstance(each, dict) and each.get("role") for each in value):
         return value
     raise InvalidInput(field, 'must be a list of messages such as [{"role": "user", "content": "Hello"}]')
+
+
+def conversation_of(field: str, value: object) -> list[dict[str, Any]]:
+    """Return a conversation as messages. Its turns may be messages, or have ShareGPT's `from` and `value`.
+
+    Raises:
+        InvalidInput: it is not a conversation, or a turn has an unknown speaker or no text.
+    """
+    if isinstance(value, list):
+        value = [
+            _message_of(f"{field}[{at}]", each)
+            if isinstance(each, dict) and "from" in each and not each.get("role")
+            else each
+            for at, each in enumerate(value)
+        ]
+    return check_messages(field, value)
+
+
+def _message_of(field: str, turn: dict[str, Any]) -> dict[str, Any]:
+    role = _SHAREGPT_ROLES.get(str(turn["from"]).lower())
+    if role is None:
+        raise InvalidInput(f"{field}.from", f"must be one of {', '.join(_SHAREGPT_ROLES)}, not {turn['from']!r:.40}")
+    return {"role": role, "content": check_text(f"{field}.value", turn.get("value"))}
 
 
 def check_params(field: str, params: object) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import files_of
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
+from wsaios.tables.formats.mapping import listed
 
 _SEALED: Final = "sealed"
 _META_LABELS: Final = (
@@ -83,10 +84,17 @@ def unless_outdated(plan: BatchPlan, found: Batch | None, note: Callable[[str], 
     """Return the batch with the plan's key, or None if its results must not be reused. Reports changes to `note`.
 
     After a change to a handler's source or a server's address, the batch continues only with its own output file. That
-    allows fixing a bug and resuming, while a new file never gets old results.
+    allows fixing a bug and resuming, while a new file never gets old results. The same holds for a batch that an
+    earlier release started without columns that are sent now.
     """
     if found is None or found.state != BatchState.SEALED or plan.request.fresh:
         return found
+    if unsent := [name for name in plan.sent_columns if name not in found.meta.get("sent_columns", ())]:
+        what = f"an earlier release started {encode(found.id, 'batch')} without sending {listed(unsent)}"
+        if not owns_out(plan, found):
+            note(f"{what}, so its results are not reused")
+            return None
+        note(f"{what}; none of its answers has that, also in rows that run now (use --fresh to send it for all rows)")
     changed = changes(found.meta.get("revisions", {}), plan.revisions)
     if not changed:
         return found

@@ -6,8 +6,8 @@ from typing import Final
 
 from wsaios.inference.formats.batch_lines import is_batch_line, parse_line
 from wsaios.kernel.errors import InputError, InvalidInput, InvalidLine
-from wsaios.sdk.batch.input_file import InputFile
 from wsaios.sdk.batch.rows.prompts import RequestLines
+from wsaios.tables.content import Content
 from wsaios.tables.formats.rows import Row
 from wsaios.tables.options import TableOptions
 from wsaios.tables.output.formats import writer_for
@@ -16,13 +16,13 @@ from wsaios.tables.table import Table
 _PROMPT_COLUMNS: Final = ("prompt", "messages", "text")
 
 
-def request_lines(file: InputFile, options: TableOptions, *, model_given: bool) -> RequestLines | None:
+def request_lines(content: Content, options: TableOptions, *, model_given: bool) -> RequestLines | None:
     """Return what all lines must share with the first one, or None if the file has another format.
 
     Raises:
         InputError: the first line is invalid, or neither it nor the command names a model.
     """
-    source, first = file.source, _first_row(file, options)
+    source, first = content.name, _first_row(content, options)
     if first is None or not is_batch_line(first.values) or not first.values.keys().isdisjoint(_PROMPT_COLUMNS):
         return None
     try:
@@ -43,9 +43,9 @@ def refuse_options(out: str, options: Mapping[str, object]) -> None:
         raise InvalidInput("--out", "a file in the OpenAI Batch format gives JSON Lines; name a .jsonl file")
 
 
-def _first_row(file: InputFile, options: TableOptions) -> Row | None:
+def _first_row(content: Content, options: TableOptions) -> Row | None:
     try:
-        table = Table(file.content, file.source, options)
+        table = Table(content, content.name, options)
         return next(table.rows(), None) if table.kind in {"json", "jsonl"} else None
     except InputError:
         return None  # the check of the whole input reports it

@@ -36,7 +36,7 @@ from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
 from wsaios.sdk.batch.result_files import Paths, RowId
 from wsaios.sdk.batch.rows.batch_key import batch_key
-from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines
+from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
 from wsaios.sdk.registry import Registry
@@ -132,6 +132,11 @@ class BatchPlan(msgspec.Struct, frozen=True):
         return self.intake.prompts is not None and self.intake.prompts.lines is not None
 
     @property
+    def sent_columns(self) -> list[str]:
+        """The columns that rows send beside their prompt. Release 0.2.0 sent none, so they are not part of `key`."""
+        return sent_columns(self.table.findings)
+
+    @property
     def remote(self) -> dict[str, RemoteLane]:
         """The batch's lane by its name, if that lane is remote."""
         lanes, request = _remote_lane(self.request, self.models), self.request
@@ -158,6 +163,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "way": request.way,
             "revisions": self.revisions,
             **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
+            "sent_columns": self.sent_columns,
             **_model_fingerprints(self.intake.prompts, self.models),
         }
 
@@ -228,6 +234,10 @@ def prepare(
     stages_of(request.callee, request.way or (), "--then")
     for stage in request.then:
         _add_stage(stage, _attempt_options(request), registry, folder)
+    if request.then:
+        from wsaios.inference.serving.chains import check_chain  # noqa: PLC0415  # most runs have no chain
+
+        check_chain("--then", handlers, (request.callee, *request.then), [{} if prompts is None else prompts.shared])
     specs = tuple(registry.specs.values())
     request.budget.check(request.model, models, handlers)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts)
@@ -264,7 +274,7 @@ def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRe
     """Fill in the model and the id column if the input is in the OpenAI Batch format and is not read as plain rows."""
     prompt = request.prompt
     plain = request.handler is not None or request.mapping or prompt.template is not None or prompt.file is not None
-    lines = None if plain else request_lines(file, request.reading, model_given=request.model is not None)
+    lines = None if plain else request_lines(file.content, request.reading, model_given=request.model is not None)
     if lines is None:
         return request, None
     options = {"--system": prompt.system, "--schema": prompt.schema, "--id": request.id_column not in {None, ID_FIELD}}
@@ -337,7 +347,7 @@ def _add_callee(
         if whole_requests and isinstance(served.backend, OpenAiModel):
             size = size or 1  # each line is a request of its own, even for embeddings
         handler = registry.install_model(served, options, lane=lane, batch_size=size)
-        return handler, frozenset(), frozenset({"text"} if served.embeds else {"prompt", "messages"})
+        return handler, frozenset(), Prompts(served.embeds).accepted
     model = resolve(request.model)
     handler = registry.add_handler(
         request.callee, model.function, options, lane=lane or model.lane, batch_size=size or model.batch_size

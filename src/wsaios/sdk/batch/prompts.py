@@ -79,7 +79,9 @@ def prompts_of(
         if options.params:
             raise InvalidInput("--param", "the built-in model takes no parameters")
         return None if template is None else Prompts(embeds=True, template=template)
-    return Prompts(embeds, template, _shared(options, folder), lines)
+    # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
+    limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"
+    return Prompts(embeds, template, _shared(options, folder), lines, limit)
 
 
 def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None) -> Preview:

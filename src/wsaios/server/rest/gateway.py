@@ -1,7 +1,7 @@
 """What the routes need from the process that serves them."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -25,6 +25,12 @@ WriteTable = Callable[[ResultLayout, IO[bytes], Path], None]
 
 class Upload(Protocol):
     """The rows of an uploaded file. Both methods read the file, and block."""
+
+    id_column: str | None
+
+    @property
+    def notes(self) -> list[str]:
+        """What the user should know about the rows read so far, such as a column that is not sent."""
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
         """Yield the handler's arguments for each row."""
@@ -97,6 +103,7 @@ class Gateway:
 
     Attributes:
         role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
+        check_chain: Raises `InvalidInput` if these rows cannot pass through the handlers with these names. Blocks.
         online_wait_s: Returns how long an online call of a model's handler may wait to start.
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
         model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
@@ -110,6 +117,7 @@ class Gateway:
     role: Callable[[], str | None]
     read_table: ReadTable
     write_table: WriteTable
+    check_chain: Callable[[Sequence[str], Iterable[Mapping[str, Any]]], None]
     declared_fields: Callable[[str], Sequence[str]]
     log: Log
     online: OnlineCalls

@@ -1,16 +1,35 @@
 """Build the arguments of a model task from a row of an input file."""
 
-from contextlib import suppress
-from typing import Any
+import re
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Any, Final
 
 import msgspec
 
 from wsaios.inference.formats.batch_lines import parse_line
+from wsaios.inference.formats.requests import CHAT, is_request
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.scheduler.planning.model_inputs import check_messages, check_text
-from wsaios.sdk.batch.rows.template import Template
+from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS, check_text, conversation_of, starts_with_system
+from wsaios.sdk.batch.rows.template import Template, decoded
+from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.formats.mapping import missing_column
-from wsaios.tables.formats.rows import Row
+from wsaios.tables.formats.rows import Findings, Row
+
+_CONVERSATIONS: Final = ("messages", "conversations", "conversation")
+_SENT: Final = {"system": "its system text", "max_tokens": "its token limit"}
+_USE_PARAM: Final = "--param sets it for all rows, and a file in the OpenAI Batch format for each"
+_NOT_SENT: Final = {
+    **dict.fromkeys(
+        ("tools", "tool_choice", "functions"),
+        "a row's result is text; to get tool calls, use a file in the OpenAI Batch format",
+    ),
+    **dict.fromkeys(("temperature", "top_p", "max_completion_tokens", "response_format", "params"), _USE_PARAM),
+}
+# Programs write a column of integers as 100.0 if some of its cells are empty.
+_COUNT: Final = re.compile(r"\s*([0-9]{1,9})(?:[.,]00?)?\s*")
+
+_Note = Callable[[str, str], None]
 
 
 class RequestLines(msgspec.Struct, frozen=True):
@@ -30,52 +49,158 @@ class Prompts(msgspec.Struct, frozen=True):
 
     Attributes:
         embeds: whether the model takes `text`, rather than `prompt` or `messages`.
-        template: the template, or None to use the column that is named like the argument.
+        template: the template, or None to use the columns that are named like the arguments.
         shared: `system`, `params` and `schema`, if given. Every task stores them, so that any scheduler asks the same.
         lines: set if each row is a whole request. The `params` in `shared` then override those of its body.
+        token_limit: the parameter that gets the column `max_tokens`.
+        task_rows: whether a row may also have a task's other arguments: `params` and `schema`, or `url` and `body`.
     """
 
     embeds: bool
     template: Template | None = None
     shared: dict[str, Any] = {}
     lines: RequestLines | None = None
+    token_limit: str = "max_tokens"  # noqa: S105  # not a password
+    task_rows: bool = False
 
-    def arguments(self, row: Row, source: str) -> dict[str, Any]:
+    @property
+    def accepted(self) -> frozenset[str]:
+        """The names to which a column can be mapped."""
+        names = {"text"} if self.embeds else {"prompt", "messages", *_SENT}
+        return frozenset(names | {"params", "schema", "url", "body"} if self.task_rows else names)
+
+    @property
+    def fixed(self) -> set[str]:
+        """The columns whose place `shared` takes."""
+        has_limit = not self.shared.get("params", {}).keys().isdisjoint(TOKEN_LIMITS)
+        return self.shared.keys() & {"system"} | ({"max_tokens"} if has_limit else set())
+
+    def arguments(self, row: Row, source: str, findings: Findings | None = None) -> dict[str, Any]:
         """Return the task's arguments. Columns that the prompt does not use are left out.
+
+        `findings` gets a note on each column that is named like a field of a request, saying whether it is sent.
 
         Raises:
             InputError: a column is missing or has the wrong type.
         """
-        if self.lines is not None:
-            return self._request(row, source, self.lines)
-        main = "text" if self.embeds else "prompt"
         if self.template is not None:
-            return {main: self.template.render(row, source), **self.shared}
-        text, messages = row.values.get(main), None if self.embeds else row.values.get("messages")
-        if not messages and main not in row.values and (self.embeds or messages is None):
+            return {"text" if self.embeds else "prompt": self.template.render(row, source), **self.shared}
+
+        def note(topic: str, text: str) -> None:
+            if findings is not None and topic not in findings.notes:
+                findings.add(topic, text)
+
+        try:
+            if self.lines is not None:
+                arguments = parse_line(row.values, url=self.lines.url, model=self.lines.model).arguments
+                body = arguments["body"] | self.shared.get("params", {})
+                _note_last_turn(body["messages"] if self.lines.url == CHAT else None, row, note)
+                return arguments | {"body": body}
+            if self.task_rows and is_request(row.values):
+                return row.values
+            arguments = self._input(row, source) | self.shared
+        except InvalidInput as error:
+            raise InputError(source, row.place, f"{error.field!r} {error.reason}") from None
+        if self.task_rows:
+            arguments |= _task_arguments(row.values, embeds=self.embeds)
+        if not self.embeds:
+            _note_last_turn(arguments.get("messages"), row, note)
+            self._add_columns(arguments, row, note)
+        return arguments
+
+    def note_unmapped(self, row: Row, mapped: Row, used: set[str], findings: Findings) -> None:
+        """Note the columns that would be sent or noted without a mapping, which uses only the columns `used`."""
+        for name, column in () if self.embeds else _request_columns(tuple(row.values)):
+            if column not in used and name not in mapped.values and not _is_empty(row.values[column]):
+                reason = _NOT_SENT.get(name) or f"only mapped columns are; to send it, add --map {name}={column}"
+                findings.add(f"unsent {name}", f"the column {column!r} is not sent: {reason}")
+
+    def _input(self, row: Row, source: str) -> dict[str, Any]:
+        values, main = row.values, "text" if self.embeds else "prompt"
+        text, column = values.get(main), "messages"
+        if not self.embeds and not text and not values.get(column):
+            found = {name: each for each, name in wanted_names(values, _CONVERSATIONS).items()}
+            names = (found.get(name, name) for name in _CONVERSATIONS)
+            column = next((name for name in names if values.get(name)), column)
+            # Beside a prompt, another column of such a name may hold anything.
+            if main in values and not isinstance(decoded(values.get(column)), list):
+                column = "messages"
+        messages = None if self.embeds else values.get(column)
+        if messages is None and main not in values:
             hint = f"; give a template with --prompt, or choose a column with --map {main}=COLUMN"
             raise missing_column(row, main, source, hint)
         if text and messages:
             reason = "both 'prompt' and 'messages' have a value; choose one with --map, such as --map prompt=prompt"
             raise InputError(source, row.place, reason)
-        try:
-            if messages or main not in row.values:
-                return {"messages": check_messages("messages", _decoded(messages)), **self.shared}
-            return {main: check_text(main, text), **self.shared}
-        except InvalidInput as error:
-            raise InputError(source, row.place, f"{error.field!r} {error.reason}") from None
+        if messages or main not in values:
+            return {"messages": conversation_of(column, decoded(messages))}
+        return {main: check_text(main, text)}
 
-    def _request(self, row: Row, source: str, lines: RequestLines) -> dict[str, Any]:
-        try:
-            arguments = parse_line(row.values, url=lines.url, model=lines.model).arguments
-        except InvalidInput as error:
-            raise InputError(source, row.place, f"{error.field!r} {error.reason}") from None
-        return arguments | {"body": arguments["body"] | self.shared.get("params", {})}
+    def _add_columns(self, arguments: dict[str, Any], row: Row, note: _Note) -> None:
+        """Add the row's system text and token limit. Another value is only noted, since the column may be data."""
+        for name, column in _request_columns(tuple(row.values)):
+            value = row.values[column]
+            if _is_empty(value) or (name == "params" and self.task_rows and isinstance(value, dict)):
+                continue
+            if name in _NOT_SENT:
+                problem: str | None = f": {_NOT_SENT[name]}"
+            elif name == "system":
+                problem = self._add_system(arguments, value, row)
+            else:
+                problem = self._add_token_limit(arguments, value, row)
+            if problem is None:
+                note(f"sent {name}", f"a row's value in the column {column!r} is sent as {_SENT[name]}")
+            else:
+                note(f"unsent {name}", f"the column {column!r} is not sent{problem}")
+
+    def _add_system(self, arguments: dict[str, Any], value: object, row: Row) -> str | None:
+        if "system" in self.shared:
+            return ": --system replaces it"
+        if not isinstance(value, str):
+            return f" where it is not text, as in {row.place}"
+        if "messages" in arguments and starts_with_system(arguments["messages"]):
+            return f" where the conversation starts with a system message, as in {row.place}"
+        arguments["system"] = value
+        return None
+
+    def _add_token_limit(self, arguments: dict[str, Any], value: object, row: Row) -> str | None:
+        params = arguments.get("params", {})
+        if not params.keys().isdisjoint(TOKEN_LIMITS):
+            return f": the parameter {min(params.keys() & TOKEN_LIMITS)} replaces it"
+        count = _COUNT.fullmatch(str(value))
+        if count is None or not int(count[1]):
+            return f" where it is not a whole number above 0 in plain digits, as in {row.place}: {value!r:.40}"
+        arguments["params"] = params | {self.token_limit: int(count[1])}
+        return None
 
 
-def _decoded(cell: object) -> object:
-    """Decode a cell that holds JSON text, which is the only way to put a list in a CSV file."""
-    if isinstance(cell, str):
-        with suppress(msgspec.MsgspecError):
-            return msgspec.json.decode(cell)
-    return cell
+def sent_columns(findings: Findings) -> list[str]:
+    """Return which of `system` and `max_tokens` any row has sent, given the findings of `Prompts.arguments`."""
+    return [name for name in _SENT if f"sent {name}" in findings.notes]
+
+
+@lru_cache(maxsize=64)
+def _request_columns(columns: tuple[str, ...]) -> tuple[tuple[str, str], ...]:
+    """Return each field of a request that a column is named like, and that column."""
+    fields = (*_SENT, *_NOT_SENT)
+    spelled = wanted_names(columns, fields)
+    return tuple((spelled.get(each, each), each) for each in columns if spelled.get(each, each) in fields)
+
+
+def _task_arguments(values: dict[str, Any], *, embeds: bool) -> dict[str, Any]:
+    """Return the values that can be a task's arguments as they are. An empty one turns off the model's default."""
+    kinds: dict[str, Any] = {"params": dict} | ({} if embeds else {"schema": dict | None, "system": str | None})
+    return {name: values[name] for name, kind in kinds.items() if name in values and isinstance(values[name], kind)}
+
+
+def _is_empty(value: object) -> bool:
+    return value.strip() in {"", "[]"} if isinstance(value, str) else value in (None, [], {})
+
+
+def _note_last_turn(messages: list[dict[str, Any]] | None, row: Row, note: _Note) -> None:
+    if messages and messages[-1]["role"] == "assistant":
+        note(
+            "last turn",
+            f"a conversation ends with an assistant's turn, first in {row.place}; it is sent as it is, so the model "
+            "may continue that turn or answer nothing; to have the question answered anew, remove the turn",
+        )

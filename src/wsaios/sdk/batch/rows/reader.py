@@ -81,7 +81,7 @@ def wanted_columns(
             accepted or required, key=lambda name: (name not in required, name not in {"prompt", "text"}, name)
         )
     elif prompts.template is not None:
-        names = list(prompts.template.columns)
+        names = list(prompts.template.wanted)
     else:
         names = ["text" if prompts.embeds else "prompt"]
     return tuple(dict.fromkeys(names if id_column is None else [*names, id_column]))
@@ -96,7 +96,8 @@ def text_column(wanted: Sequence[str], id_column: str | None) -> str:
 def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | None = None) -> Iterator[InputEntry]:
     """Yield an entry for each row up to the limit. Ids are not checked for duplicates.
 
-    Without a mapping, columns that the handler does not take are left out and noted in `findings`.
+    Without a mapping, columns that the handler does not take are left out and noted in `findings`. For a model, the
+    notes say which columns are sent.
 
     Raises:
         InputError: a column or id is missing, the arguments do not match the handler, or they exceed 1 MiB of JSON.
@@ -111,7 +112,7 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
     for row in islice(rows, selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
         if selection.prompts is not None:
-            arguments = selection.prompts.arguments(_prompt_row(row, selection), source)
+            arguments = _prompt_arguments(row, selection.prompts, selection, findings)
         elif mapping.pairs:
             arguments = mapping.apply(row, source=source)
         else:
@@ -166,12 +167,15 @@ def _typed(arguments: dict[str, Any], cells: TypedCells, row: Row, selection: Ro
         raise InputError(selection.source, place, error.reason) from None
 
 
-def _prompt_row(row: Row, selection: RowSelection) -> Row:
+def _prompt_arguments(row: Row, prompts: Prompts, selection: RowSelection, findings: Findings | None) -> dict[str, Any]:
     values = selection.mapping.apply(row, source=selection.source)
     if selection.kind == "xlsx":
         # A spreadsheet stores a prompt such as 2024 as a number.
         values = {name: value if type(value) is bool else str(value) for name, value in values.items()}
-    return Row(row.number, row.line, values)
+    mapped = Row(row.number, row.line, values)
+    if selection.mapping.pairs and findings is not None:
+        prompts.note_unmapped(row, mapped, {column for _, column in selection.mapping.pairs}, findings)
+    return prompts.arguments(mapped, selection.source, findings)
 
 
 def _refuse_repeat(rows: Iterable[Row], selection: RowSelection, suspects: set[int]) -> None:
@@ -186,6 +190,8 @@ def _check_arguments(mapping: ColumnMapping, selection: RowSelection) -> None:
     lacking = sorted(selection.required - given)
     if lacking:
         raise InvalidInput("--map", f"the handler also needs {listed(lacking)}; map a column to each")
+    if selection.prompts is not None and (replaced := sorted(given & selection.prompts.fixed)):
+        raise InvalidInput("--map", f"another option sets {listed(replaced)} for all rows; give only one of the two")
     unknown = [] if selection.accepted is None else sorted(given - selection.accepted)
     if unknown:
         raise InvalidInput(

@@ -1,15 +1,20 @@
-"""Prompt templates with ``{column}`` placeholders."""
+"""Prompt templates with ``{column}`` placeholders, which may have a path: ``{turns[0]}``, ``{meta.lang}``."""
 
 import re
+from contextlib import suppress
+from functools import lru_cache
 from typing import Final
 
 import msgspec
 
-from wsaios.kernel.errors import InvalidInput
-from wsaios.tables.formats.mapping import missing_column
+from wsaios.kernel.codec.json_errors import json_type_name
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.tables.formats.mapping import listed, missing_column
 from wsaios.tables.formats.rows import Row
 
 _TOKEN: Final = re.compile(r"(\{\{|\}\}|\{[^{}]+\}|[{}])")
+_STEP: Final = re.compile(r"""\.([^.\[\]]+)|\["([^"]*)"\]|\['([^']*)'\]|\[([^\[\]]+)\]""")
+_INDEX: Final = re.compile(r"-?[0-9]{1,9}")
 _BRACES: Final = "write {{ and }} for literal braces"
 
 
@@ -22,7 +27,7 @@ class Template(msgspec.Struct, frozen=True):
 
     @classmethod
     def parse(cls, text: str, option: str) -> "Template":
-        """Parse a template. Everything between a pair of braces is a column name; there are no format options.
+        """Parse a template. Between a pair of braces is a column name or a path; there are no format options.
 
         Raises:
             InvalidInput: a brace is unmatched, or there is no placeholder. The error names `option`.
@@ -44,18 +49,79 @@ class Template(msgspec.Struct, frozen=True):
             raise InvalidInput(option, "it has no {column} placeholder, so every row would get the same prompt")
         return cls(text, tuple(literals), tuple(columns))
 
+    @property
+    def wanted(self) -> tuple[str, ...]:
+        """The columns to look for: each placeholder as it is written, then the column at which each path starts."""
+        return (*self.columns, *(steps[0].before for each in self.columns if (steps := _steps(each))))
+
     def render(self, row: Row, source: str) -> str:
         """Insert the row's values verbatim. Null is inserted as nothing, and any other non-string as JSON.
 
         Raises:
-            InputError: the row lacks a column.
+            InputError: the row lacks a column or a path.
         """
         parts = [self.literals[0]]
         for column, literal in zip(self.columns, self.literals[1:], strict=True):
-            if column not in row.values:
-                raise missing_column(row, column, source, f"; check the placeholder in the prompt, or {_BRACES}")
-            value = row.values[column]
+            value = row.values[column] if column in row.values else _follow(column, row, source)
             if not isinstance(value, str):
                 value = "" if value is None else msgspec.json.encode(value).decode()
             parts += (value, literal)
         return "".join(parts)
+
+
+class _Step(msgspec.Struct, frozen=True):
+    """One key or index of a path. `before` is the part of the path that leads to it."""
+
+    before: str
+    key: str
+
+
+def decoded(cell: object) -> object:
+    """Decode a cell that holds JSON text, which is the only way to put a list or an object in a CSV file."""
+    if isinstance(cell, str):
+        with suppress(msgspec.MsgspecError, RecursionError):
+            return msgspec.json.decode(cell)
+    return cell
+
+
+@lru_cache(maxsize=256)
+def _steps(placeholder: str) -> tuple[_Step, ...]:
+    """Return the keys and indexes with which a placeholder ends; nothing if it is not a path."""
+    steps: list[_Step] = []
+    end = len(placeholder)
+    for found in reversed(list(_STEP.finditer(placeholder, 1))):
+        if found.end() != end:
+            break
+        end = found.start()
+        steps.insert(0, _Step(placeholder[:end], next(each for each in found.groups() if each is not None)))
+    return tuple(steps)
+
+
+def _follow(placeholder: str, row: Row, source: str) -> object:
+    """Return the value at a path, which starts at the longest column name that it begins with."""
+    steps = _steps(placeholder)
+    start = max((at for at, step in enumerate(steps) if step.before in row.values), default=None)
+    if start is None:
+        hint = f"; a path needs the column {steps[0].before!r}" if steps else ""
+        raise missing_column(row, placeholder, source, f"{hint}; check the placeholder in the prompt, or {_BRACES}")
+    value = row.values[steps[start].before]
+    for step in steps[start:]:
+        value = decoded(value)
+        if isinstance(value, dict) and step.key in value:
+            value = value[step.key]
+        elif isinstance(value, list) and _INDEX.fullmatch(step.key) and -len(value) <= int(step.key) < len(value):
+            value = value[int(step.key)]
+        else:
+            reason = f"the placeholder {{{placeholder}}} has no value: {step.before!r} {_described(value)}"
+            raise InputError(source, row.place, reason)
+    return value
+
+
+def _described(value: object) -> str:
+    if isinstance(value, dict):
+        return f"has the keys {listed(value)}" if value else "is an empty object"
+    if isinstance(value, list):
+        return f"is a list of length {len(value)}, whose indexes start at [0]" if value else "is an empty list"
+    if value is None or value == "":
+        return "is empty"
+    return "is text, not a list or an object in JSON" if isinstance(value, str) else f"is {json_type_name(value)}"

@@ -7,6 +7,7 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
+from wsaios.inference.formats.batch_lines import standard_url
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput
 from wsaios.kernel.ports.trace_context import current_trace
 from wsaios.server.access.identity import Role
@@ -34,7 +35,9 @@ class BatchRequest(msgspec.Struct):
     """A batch to create. `completion_window` is ``24h``, or a shorter time such as ``90m`` or ``30s``."""
 
     input_file_id: str
-    endpoint: Literal["/v1/chat/completions", "/v1/completions", "/v1/embeddings"]
+    endpoint: Literal[
+        "/v1/chat/completions", "/v1/completions", "/v1/embeddings", "/chat/completions", "/completions", "/embeddings"
+    ]
     completion_window: str
     metadata: Metadata | None = None
     output_expires_after: ExpiresAfter | None = None
@@ -95,8 +98,9 @@ async def _create(call: Call, body: BatchRequest, token: str, digest: str) -> Ba
     file = await file_of(call, body.input_file_id, "input_file_id")
     if file.purpose != "batch":
         raise InvalidInput("input_file_id", f"must be a file with the purpose 'batch', not {file.purpose!r}")
+    endpoint = standard_url(body.endpoint)
     batch = BatchObject(
-        new_id(BATCH), body.endpoint, file.id, body.completion_window, int(now), int(now) + window_s, body.metadata
+        new_id(BATCH), endpoint, file.id, body.completion_window, int(now), int(now) + window_s, body.metadata
     )
     kept_s = body.output_expires_after.seconds if body.output_expires_after else KEPT_S
     span = current_trace()

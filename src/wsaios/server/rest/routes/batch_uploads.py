@@ -39,7 +39,10 @@ _FORM: Final[dict[str, Any]] = {
         "file": {"type": "string", "format": "binary", "description": "A table, in a format that `batch run` reads."},
         "handler": {"type": "string"},
         "map": {"type": "array", "items": {"type": "string"}, "description": "`argument=column`, once for each."},
-        "prompt": {"type": "string", "description": "For a model: a template with `{column}` placeholders."},
+        "prompt": {
+            "type": "string",
+            "description": "For a model: a template with `{column}` or `{a.b[0]}` placeholders.",
+        },
         "system": {"type": "string", "description": "For a model: the system text of every row."},
         "id": {"type": "string", "description": "The column that identifies each row; `input_id` in the results."},
         "options": {"type": "string", "description": "A JSON object: `name`, `keep`, and the options of a task."},
@@ -62,10 +65,11 @@ class NewBatch(BatchOptions, kw_only=True):
     rows: Annotated[list[dict[str, Any]], msgspec.Meta(max_length=MAX_JSON_ROWS)]
 
 
-class AcceptedBatch(Accepted):
-    """A batch that is on disk. `url` is the path that gives its state."""
+class AcceptedBatch(Accepted, omit_defaults=True):
+    """A batch that is on disk. `url` is the path that gives its state. `notes` say how an uploaded file was used."""
 
     rows: int
+    notes: tuple[str, ...] = ()
 
 
 _OPTIONS: Final = bodies.BodyType(BatchOptions)
@@ -94,7 +98,6 @@ async def upload_batch(call: Call) -> AcceptedBatch:
             raise UnknownHandler(handler)
         options = _OPTIONS.decode("".join(_texts(form, "options")[-1:]).encode(errors="replace"))
         mapping = ColumnMapping.parse(_texts(form, "map"))
-        id_column = _prose(form, "id")
         rows = await asyncio.to_thread(
             call.gateway.read_table,
             file.file,
@@ -104,11 +107,11 @@ async def upload_batch(call: Call) -> AcceptedBatch:
             _reading(form),
             prompt=_prose(form, "prompt"),
             system=_prose(form, "system"),
-            id_column=id_column,
+            id_column=_prose(form, "id"),
         )
         await asyncio.to_thread(call.gateway.catalog.check_rows, handler, rows)
-        ids = await asyncio.to_thread(rows.ids) if id_column else []
-        return await _submit(call, handler, options, rows, id_column, ids)
+        ids = await asyncio.to_thread(rows.ids) if rows.id_column else []
+        return await _submit(call, handler, options, rows, rows.id_column, ids, notes=rows.notes)
     finally:
         await form.close()
 
@@ -137,12 +140,19 @@ async def _submit(
     rows: Iterable[Mapping[str, Any]],
     id_column: str | None = None,
     ids: Sequence[str | int] = (),
+    *,
+    notes: Sequence[str] = (),
 ) -> AcceptedBatch:
     """Submit rows, which can be iterated more than once, unless the Idempotency-Key already has its batch."""
     options = given.given("handler", "rows", "name", "keep")
-    meta = {"name": given.name} if given.name else {}
+    chain = [handler, *(each if isinstance(each, str) else each.handler for each in given.then or ())]
+    if given.then and all(map(call.guard.offers, chain)):
+        await asyncio.to_thread(call.gateway.check_chain, chain, rows)
+    meta: dict[str, Any] = {"name": given.name} if given.name else {}
     if id_column:
         meta[ID_COLUMN] = id_column
+    if notes:
+        meta["notes"] = list(notes)
     key = token_of(call, "batch")
     if key:
         meta[_DIGEST] = await asyncio.to_thread(_digest, handler, rows, ids)
@@ -154,7 +164,7 @@ async def _submit(
         raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
     if ids:
         await call.gateway.input_ids.store(batch.id, ids)
-    return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows)
+    return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows, tuple(notes))
 
 
 async def upload_once(call: Call, opening: requests.BatchOpen, chunks: Iterator[list[bytes]]) -> Batch:

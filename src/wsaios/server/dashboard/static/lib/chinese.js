@@ -102,6 +102,7 @@ export const CHINESE = {
   "Progress": "进度",
   "Prompt template": "提示词模板",
   "Put a column's name in braces, as in “Summarize: {text}”.": "用花括号引用列名，例如“请总结：{text}”。",
+  "Without a template, the columns “prompt” or “messages”, “system” and “max_tokens” are sent.": "不填模板时，将发送“prompt”或“messages”列，以及“system”和“max_tokens”列。",
   "Queue length": "队列长度",
   "Queue length above its forecast": "队列长度高于预测",
   "Replay": "重新执行",

@@ -90,7 +90,8 @@ export function batchPage({ root, id, query, signal }) {
         failed > 0 && action(t("Replay failed rows"), `${path}/replay`),
         !batch.finished && batch.state === "sealed" && controls(path, batch.paused)),
       card(null, bar(batch.ended, batch.rows), facts(
-        [t("Batch"), batch.id], [t("Handler"), batch.handler], [t("Tenant"), batch.tenant], [t("Submitted"), moment(batch.created_at)])),
+        [t("Batch"), batch.id], [t("Handler"), batch.handler], [t("Tenant"), batch.tenant], [t("Submitted"), moment(batch.created_at)]),
+        Array.isArray(batch.meta.notes) && batch.meta.notes.map((each) => note(text(each)))),
       tiles(
         [t("Rows"), `${number(batch.done)} / ${number(batch.rows)}`, `#/tasks?batch=${id}`],
         [t("Succeeded"), number(batch.ended.succeeded ?? 0), `#/tasks?batch=${id}&state=succeeded`],

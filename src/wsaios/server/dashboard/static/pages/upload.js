@@ -23,8 +23,9 @@ export async function uploadPage({ root, query }) {
     note(t("CSV, Excel, JSON Lines, Parquet, or text with one prompt on each line. Each row becomes one task.")),
     h("label", {}, t("Model"), h("select", { name: "handler" }, models.map(({ name, handler }) =>
       h("option", { value: handler, selected: name === query.get("model") }, name)))),
-    h("label", {}, t("Prompt template"), h("textarea", { name: "prompt", rows: 5 }, "{prompt}")),
+    h("label", {}, t("Prompt template"), h("textarea", { name: "prompt", rows: 5 })),
     note(t("Put a column's name in braces, as in “Summarize: {text}”.")),
+    note(t("Without a template, the columns “prompt” or “messages”, “system” and “max_tokens” are sent.")),
     h("label", {}, t("System text (optional)"), h("textarea", { name: "system", rows: 2 })),
     h("label", {}, t("ID column (optional)"), h("input", { name: "id" })),
     note(t("The download has this column's values as “input_id”. They must be unique.")),
