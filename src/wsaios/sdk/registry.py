@@ -15,7 +15,7 @@ from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.inference.serving.registry import Models, declaration, is_served
+from wsaios.inference.serving.registry import Models, completed, declaration, is_served
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler
 from wsaios.kernel.ports.log import Log
@@ -84,7 +84,7 @@ class Registry:
     def start(self) -> None:
         """Start to load the models that have `preload` set, including those that are added before `stop`."""
         self._started = True
-        self.models.preload()
+        self.models.start()
 
     async def stop(self) -> None:
         """Unload all models."""
@@ -144,15 +144,32 @@ class Registry:
         self.specs[spec.name] = spec
         self._on_change(spec)
 
-    def add_model(self, name: str, config: ModelConfig, source: object = None, *, implicit: bool = False) -> None:
+    def add_model(
+        self, name: str, config: ModelConfig, source: object = None, *, implicit: bool = False, replaces: bool = False
+    ) -> None:
         """Register a model as the handler ``model/NAME``. `source` replaces the class that `config` names.
+
+        With `replaces`, it takes the place of a model of that name, unless the configuration file declares that.
 
         Raises:
             InvalidInput: a setting is invalid, or the name is in use.
         """
-        if check_name("name", f"{MODEL}{name}") in self.handlers:
+        models = self.models
+        if check_name("name", f"{MODEL}{name}") not in self.handlers:
+            self.install_model(models.add(name, config, source), implicit=implicit)
+        elif replaces and name in models.served and name not in models.config.models:
+            model = models.build(name, completed(name, config, models.config), source)
+            self.put_model(model, self.reserved_share(model))
+        else:
             raise InvalidInput("name", f"the model {name!r} is already declared, in code or in the configuration file")
-        self.install_model(self.models.add(name, config, source), implicit=implicit)
+
+    def put_model(self, model: ServedModel, share: float) -> None:
+        """Register a built model with its `reserved_share`. An earlier one of its name finishes its calls."""
+        self.models.retire(model.name)
+        self.models.served[model.name] = model
+        self.handlers.put_back(MODEL + model.name, None)
+        self.install_model(model)
+        model.limits.reserve(share)
 
     def install_model(
         self,

@@ -30,6 +30,21 @@ def arguments_schema(handler: Handler) -> dict[str, Any]:
 
 
 def _schema(annotation: Any, definitions: dict[str, Any]) -> dict[str, Any]:
+    options = members(annotation)
+    if len(options) > 1:
+        return {"anyOf": [_schema(each, definitions) for each in options]}
+    try:
+        return type_schema(annotation, definitions)
+    except Exception:  # noqa: BLE001  # this evaluates the annotations of the user's classes
+        return {}
+
+
+def type_schema(annotation: Any, definitions: dict[str, Any]) -> dict[str, Any]:
+    """Return the JSON Schema of a type that is not a union, and add the classes that it refers to to `definitions`.
+
+    It evaluates the annotations of those classes, and passes on their errors.
+    """
+
     def of_class(annotation: Any) -> dict[str, Any]:
         kind = get_origin(annotation) or annotation
         if is_pydantic_model(kind) and hasattr(kind, "model_json_schema"):
@@ -41,14 +56,8 @@ def _schema(annotation: Any, definitions: dict[str, Any]) -> dict[str, Any]:
         # msgspec takes an empty schema for a missing one.
         return {"type": ["array", "object"]} if can_build(kind) else {"description": "any value"}
 
-    options = members(annotation)
-    if len(options) > 1:
-        return {"anyOf": [_schema(each, definitions) for each in options]}
-    try:
-        if can_build(options[0]):
-            return of_class(options[0])
-        (schema,), named = msgspec.json.schema_components([annotation], schema_hook=of_class, ref_template=_REFERENCE)
-    except Exception:  # noqa: BLE001  # this evaluates the annotations of the user's classes
-        return {}
+    if can_build(bare := members(annotation)[0]):
+        return of_class(bare)
+    (schema,), named = msgspec.json.schema_components([annotation], schema_hook=of_class, ref_template=_REFERENCE)
     definitions.update(named)
     return schema

@@ -111,7 +111,8 @@ class Models:
         self._log = log
         self._budget = MemoryBudget(config.model_pool.memory_mib)
         self._preloading: dict[str, asyncio.Task[None]] = {}
-        self._retired: dict[ServedModel, asyncio.Task[None]] = {}
+        self._retired: dict[ServedModel, asyncio.Task[None] | None] = {}
+        self._loop: asyncio.AbstractEventLoop | None = None
 
     @property
     def cache_hits(self) -> int | None:
@@ -155,9 +156,18 @@ class Models:
     def retire(self, name: str) -> None:
         """Remove a model if it exists, and unload it when its calls have finished."""
         model = self.served.pop(name, None)
-        if model is not None:
-            model.limits.detach()
-            self._retired[model] = asyncio.create_task(self._unload_when_idle(model, self._preloading.pop(name, None)))
+        if model is None:
+            return
+        model.limits.detach()
+        self._retired[model], preloading = None, self._preloading.pop(name, None)
+
+        def begin() -> None:
+            if model in self._retired:
+                self._retired[model] = asyncio.create_task(self._unload_when_idle(model, preloading))
+
+        # At an interpreter's prompt the loop may not be running. Before the start there is none, and nothing is loaded.
+        if self._loop is not None and not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(begin)
 
     def find(self, name: str, base_url: str | None, running: int | None = None, **settings: Any) -> ServedModel | None:
         """Add and return the model that a command names; None if it is built in. The keywords override its settings.
@@ -183,6 +193,11 @@ class Models:
             if name != skip:
                 await model.pool.load()
 
+    def start(self) -> None:
+        """Take the running loop as the one on which retired models are unloaded, and `preload`."""
+        self._loop = asyncio.get_running_loop()
+        self.preload()
+
     def preload(self) -> None:
         """Start to load the models that have `preload` set. A failure is logged, and the first task tries again."""
         # From another thread, a model can be added but not loaded.
@@ -197,7 +212,7 @@ class Models:
         while self._preloading:
             self._preloading.popitem()[1].cancel()
         retired, self._retired = self._retired, {}
-        for task in retired.values():
+        for task in filter(None, retired.values()):
             task.cancel()
         for model in (*retired, *self.served.values()):
             await model.pool.unload()

@@ -2,7 +2,6 @@
 
 import asyncio
 import signal
-import sys
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from contextvars import ContextVar
@@ -13,6 +12,7 @@ from weakref import WeakSet
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.local.slot_release import CALL
 from wsaios.ledger.location import Location
+from wsaios.sdk.embedded.interactive import is_interactive
 from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.embedded.signals import Signals, end_by_sigterm
@@ -127,7 +127,7 @@ class LifecycleMixin(ABC):
 
         A notebook cell that runs again rebinds the only name of the earlier scheduler, so the user cannot stop it.
         """
-        if not (hasattr(sys, "ps1") or sys.flags.interactive):
+        if not is_interactive():
             return
         for other in list(STARTED):
             if other is not self and other.home.is_bound() and other._location.is_same(self._location):  # noqa: SLF001

@@ -3,11 +3,13 @@
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from wsaios.inference.answer_schema import answer_schema
 from wsaios.inference.serving.registry import declaration
 from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.planning.calls import (
     check_name,
 )
+from wsaios.sdk.embedded.interactive import is_interactive
 from wsaios.sdk.registry import Registry
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -83,6 +85,9 @@ class Registration:
         text, or with a schema its JSON. A task of an embedding model gives `text`, and its result is the vector. A task
         that gives an OpenAI request as `url` and `body` gets the whole response.
 
+        In a notebook or an interactive interpreter, this replaces a model that was added under the same name. Calls in
+        progress finish on the earlier model.
+
         Args:
             name: also the default for `model`, the name that the server or the Hugging Face Hub knows it by.
             backend: ``"openai"`` for any OpenAI-compatible server, ``"transformers"`` for a model on this machine, or
@@ -91,8 +96,12 @@ class Registration:
                 `unload` are optional.
             **options: the keys of a ``[models.NAME]`` table, such as `model`, `base_url`, `system`, `params`,
                 `running`, `price`, `batch_size`, `pool_size`, `preload`, and `options` for a class's constructor.
+                `schema` may also be a pydantic class or a dataclass; the result is still plain JSON.
 
         Raises:
             InvalidInput: an option is invalid, or the name is in use.
         """
-        self._registry.add_model(check_name("name", name), *declaration(name, backend, options))
+        if not isinstance(options.get("schema"), str | None):  # a string names a file
+            options["schema"] = answer_schema(options["schema"])
+        declared = declaration(check_name("name", name), backend, options)
+        self._registry.add_model(name, *declared, replaces=is_interactive())

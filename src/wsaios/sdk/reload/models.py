@@ -47,11 +47,7 @@ class ModelChanges:
             if self._wanted(MODEL + name):
                 self._remove(name)
         for model, share in zip(built, shares, strict=True):
-            models.retire(model.name)
-            models.served[model.name] = model
-            registry.handlers.put_back(MODEL + model.name, None)
-            registry.install_model(model)
-            model.limits.reserve(share)
+            registry.put_model(model, share)
         for name, config in settings.items():
             # A new price alone is no reason to load a model again.
             models.served[name].config = config

@@ -1,0 +1,63 @@
+"""Turn the class that describes a model's answers into a JSON Schema."""
+
+import dataclasses
+from collections.abc import Mapping
+from typing import Any, Final, is_typeddict
+
+import msgspec
+
+from wsaios.engines.invoke.schema import type_schema
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.codec.library_values import is_pydantic_model
+from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.planning.json_schema import check_schema
+
+_DEFINITIONS: Final = ("$defs", "definitions")
+
+
+def answer_schema(given: object, field: str = "schema") -> dict[str, Any]:
+    """Return the JSON Schema of a pydantic class, a dataclass, a `TypedDict` or a msgspec `Struct`, or check a schema.
+
+    Raises:
+        InvalidInput: it is none of these, or has no valid schema. The error names `field`.
+        MissingExtra: jsonschema-rs is not installed.
+    """
+    if isinstance(given, Mapping):
+        return check_schema(field, dict(given))
+    if not (isinstance(given, type) and _has_fields(given)):
+        found = f"the class {given.__name__}" if isinstance(given, type) else f"an instance of {type(given).__name__}"
+        raise InvalidInput(field, f"must be a pydantic class, a dataclass or a JSON Schema as a dict, not {found}")
+    try:
+        schema = _of_class(given)
+    except Exception as error:  # this evaluates the annotations of the user's classes
+        reason = f"{type(error).__name__}: {error}".partition("\n")[0]
+        raise InvalidInput(field, f"{given.__name__} cannot be described as a JSON Schema ({reason})") from error
+    return check_schema(field, checked(_with_object_at_root(schema), field))
+
+
+def _has_fields(kind: type) -> bool:
+    is_record = dataclasses.is_dataclass(kind) or is_typeddict(kind) or issubclass(kind, msgspec.Struct)
+    return is_record or is_pydantic_model(kind)
+
+
+def _of_class(kind: Any) -> dict[str, Any]:
+    if is_pydantic_model(kind):
+        return dict(kind.model_json_schema() if hasattr(kind, "model_json_schema") else kind.schema())
+    if hasattr(kind, "__pydantic_core_schema__"):
+        from pydantic import TypeAdapter  # noqa: PLC0415  # installed, since this is one of its dataclasses
+
+        return TypeAdapter(kind).json_schema()
+    definitions: dict[str, Any] = {}
+    return type_schema(kind, definitions) | {"$defs": definitions}
+
+
+def _with_object_at_root(schema: dict[str, Any]) -> dict[str, Any]:
+    """Replace a reference at the root by its target, because providers want ``"type": "object"`` there."""
+    for section in _DEFINITIONS:
+        reference, prefix = schema.get("$ref", ""), f"#/{section}/"
+        if reference.startswith(prefix):
+            definitions, name = dict(schema[section]), reference.removeprefix(prefix)
+            is_recursive = msgspec.json.encode(reference) in msgspec.json.encode(definitions)
+            root: dict[str, Any] = definitions[name] if is_recursive else definitions.pop(name)
+            return root | {section: definitions} if definitions else root
+    return schema
