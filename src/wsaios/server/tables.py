@@ -76,7 +76,14 @@ class UploadedRows:
         wanted = wanted_columns(mapping, id_column, required, found.accepts, prompts)
         self._table = Table(content, name, options, wanted=wanted, text_column=text_column(wanted, id_column))
         self._selection = RowSelection(
-            name, self._table.kind, mapping, id_column, required=required, accepted=accepted, prompts=prompts
+            name,
+            self._table.kind,
+            mapping,
+            id_column,
+            required=required,
+            accepted=accepted,
+            prompts=prompts,
+            decimal_comma=self._table.decimal_comma,
         )
         taken = arguments_taken(found.function, found.context, batched=found.batched)
         row = row_type(found.function) if found.batched else Any

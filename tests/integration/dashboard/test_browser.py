@@ -62,6 +62,16 @@ def test_a_viewer_signs_in_and_sees_each_empty_page_in_both_languages(served, pa
     expect(page.get_by_label("API 密钥")).to_be_visible()
 
 
+def test_a_file_runs_without_a_template_and_its_notes_are_shown(page, key, tmp_path):
+    (tmp_path / "in.csv").write_text("prompt,tools\nhello,search\n")
+    sign_in(page, key, "#/upload")
+    page.get_by_label("Model").select_option("model/echo")
+    page.get_by_label("File").set_input_files(tmp_path / "in.csv")
+    press(page, "Start batch")
+    shows_state(page, "succeeded")
+    expect(page.locator("main")).to_contain_text("the column 'tools' is not sent")
+
+
 def test_a_file_of_prompts_becomes_answers_and_its_html_stays_text(page, key, tmp_path):
     (tmp_path / "<i>in.csv").write_text(f"id,text\na,{HTML}\nb,你好\n", encoding="utf-8")
     sign_in(page, key, "#/upload")

@@ -38,10 +38,11 @@ def planned(rows, **options):
     return list(plan(rows, notes, **options).arguments()), "\n".join(notes)
 
 
-async def run(rows, listener=None, **options):
-    listener = listener or Listener()
-    await BatchRun(plan(rows, **options), listener, ledger="sqlite:///work.db").go()
-    return "\n".join(listener.notes)
+async def run(rows, **options):
+    """Run a batch, and return the notes that even --quiet shows."""
+    notes = []
+    await BatchRun(plan(rows, notes, **options), Listener(), ledger="sqlite:///work.db").go()
+    return "\n".join(notes)
 
 
 @pytest.mark.parametrize(
@@ -80,6 +81,11 @@ async def test_the_system_text_and_the_token_limit_of_each_row_are_sent(service)
     bodies = {each.body["messages"][-1]["content"]: each.body for each in service.requests}
     assert bodies["tea"] == {"model": "small", "messages": [SYSTEM, ASK], "max_tokens": 5, "seed": 1}
     assert bodies["milk"] == {"model": "small", "messages": [{"role": "user", "content": "milk"}], "seed": 1}
+
+
+@pytest.mark.parametrize("line", ['tea,"1,200"', "tea,1.2e3", "tea;1.200", "tea;1 200,0"])
+def test_a_token_limit_is_read_as_spreadsheets_write_it(line):
+    assert planned(f"prompt{line[3]}max_tokens\n{line}\n")[0][0]["params"] == {"max_tokens": 1200}
 
 
 def test_a_token_limit_replaces_the_default_of_the_model_under_its_name():
@@ -149,10 +155,10 @@ async def test_an_azure_batch_file_runs(service):
 async def test_a_batch_that_sent_no_system_text_is_continued_only_for_its_own_file(service, monkeypatch):
     rows = [{"prompt": "tea", "system": "Be brief."}]
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr(Prompts, "_add_columns", lambda *_: None)
+        earlier_release.setattr(Prompts, "_add_columns", lambda *_, **__: None)
         await run(rows)
-    assert "without sending 'system'; none of its answers has that" in await run(rows)
+    assert "without sending 'system', and it stays that way" in await run(rows)
     assert [each.body["messages"] for each in service.requests] == [[ASK]]
-    assert "its results are not reused" in await run(rows, out="new.jsonl")
+    await run(rows, out="new.jsonl")
     assert "earlier release" not in await run(rows, out="new.jsonl")
     assert [each.body["messages"] for each in service.requests] == [[ASK], [SYSTEM, ASK]]

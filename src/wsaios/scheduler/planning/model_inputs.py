@@ -102,7 +102,7 @@ def conversation_of(field: str, value: object) -> list[dict[str, Any]]:
 
 
 def _message_of(field: str, turn: dict[str, Any]) -> dict[str, Any]:
-    role = _SHAREGPT_ROLES.get(str(turn["from"]).lower())
+    role = _SHAREGPT_ROLES.get(str(turn["from"]).strip().lower())
     if role is None:
         raise InvalidInput(f"{field}.from", f"must be one of {', '.join(_SHAREGPT_ROLES)}, not {turn['from']!r:.40}")
     return {"role": role, "content": check_text(f"{field}.value", turn.get("value"))}

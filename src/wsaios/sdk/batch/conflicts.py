@@ -94,7 +94,7 @@ def unless_outdated(plan: BatchPlan, found: Batch | None, note: Callable[[str], 
         if not owns_out(plan, found):
             note(f"{what}, so its results are not reused")
             return None
-        note(f"{what}; none of its answers has that, also in rows that run now (use --fresh to send it for all rows)")
+        plan.warn(f"{what}, and it stays that way for all its rows; use --fresh to ask again")
     changed = changes(found.meta.get("revisions", {}), plan.revisions)
     if not changed:
         return found

@@ -105,6 +105,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         revisions: a fingerprint of each handler's source or server address, by handler name.
         kept: the input columns to copy into the results, or None without ``--keep-columns``.
         layout: the columns of the results.
+        warn: shows a note on how the input is used, also with ``--quiet``.
     """
 
     request: BatchRequest
@@ -120,6 +121,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     revisions: dict[str, str]
     kept: KeptColumns | None = None
     layout: ResultLayout = ResultLayout.of()
+    warn: Callable[[str], None] = lambda _: None
 
     @property
     def models(self) -> Models:
@@ -265,8 +267,9 @@ def prepare(
     layout = ResultLayout.of(inputs=() if kept is None else kept.names, fields=fields, keep_failed=request.keep_failed)
     paths.check_format(checked.rows, layout)
     key = _key(request, columns, checked, {"reading": table.reading(), **_model_fingerprints(prompts, models)})
+    revisions = _revisions(handlers)
     return BatchPlan(
-        request, file, table, intake, checked, paths, registry, specs, key, folder, _revisions(handlers), kept, layout
+        request, file, table, intake, checked, paths, registry, specs, key, folder, revisions, kept, layout, on_note
     )
 
 

@@ -14,6 +14,7 @@ from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS, check_text, con
 from wsaios.sdk.batch.rows.template import Template, decoded
 from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.formats.mapping import missing_column
+from wsaios.tables.formats.numbers import plain_number
 from wsaios.tables.formats.rows import Findings, Row
 
 _CONVERSATIONS: Final = ("messages", "conversations", "conversation")
@@ -26,8 +27,8 @@ _NOT_SENT: Final = {
     ),
     **dict.fromkeys(("temperature", "top_p", "max_completion_tokens", "response_format", "params"), _USE_PARAM),
 }
-# Programs write a column of integers as 100.0 if some of its cells are empty.
-_COUNT: Final = re.compile(r"\s*([0-9]{1,9})(?:[.,]00?)?\s*")
+_MAX_TOKENS: Final = 10**9
+_MAYBE_THOUSANDS: Final = re.compile(r"[-+]?\d{1,3}\.\d{3}")
 
 _Note = Callable[[str, str], None]
 
@@ -75,7 +76,9 @@ class Prompts(msgspec.Struct, frozen=True):
         has_limit = not self.shared.get("params", {}).keys().isdisjoint(TOKEN_LIMITS)
         return self.shared.keys() & {"system"} | ({"max_tokens"} if has_limit else set())
 
-    def arguments(self, row: Row, source: str, findings: Findings | None = None) -> dict[str, Any]:
+    def arguments(
+        self, row: Row, source: str, findings: Findings | None = None, *, decimal_comma: bool = False
+    ) -> dict[str, Any]:
         """Return the task's arguments. Columns that the prompt does not use are left out.
 
         `findings` gets a note on each column that is named like a field of a request, saying whether it is sent.
@@ -105,7 +108,7 @@ class Prompts(msgspec.Struct, frozen=True):
             arguments |= _task_arguments(row.values, embeds=self.embeds)
         if not self.embeds:
             _note_last_turn(arguments.get("messages"), row, note)
-            self._add_columns(arguments, row, note)
+            self._add_columns(arguments, row, note, decimal_comma=decimal_comma)
         return arguments
 
     def note_unmapped(self, row: Row, mapped: Row, used: set[str], findings: Findings) -> None:
@@ -136,7 +139,7 @@ class Prompts(msgspec.Struct, frozen=True):
             return {"messages": conversation_of(column, decoded(messages))}
         return {main: check_text(main, text)}
 
-    def _add_columns(self, arguments: dict[str, Any], row: Row, note: _Note) -> None:
+    def _add_columns(self, arguments: dict[str, Any], row: Row, note: _Note, *, decimal_comma: bool) -> None:
         """Add the row's system text and token limit. Another value is only noted, since the column may be data."""
         for name, column in _request_columns(tuple(row.values)):
             value = row.values[column]
@@ -147,7 +150,7 @@ class Prompts(msgspec.Struct, frozen=True):
             elif name == "system":
                 problem = self._add_system(arguments, value, row)
             else:
-                problem = self._add_token_limit(arguments, value, row)
+                problem = self._add_token_limit(arguments, _count(value, decimal_comma=decimal_comma), row)
             if problem is None:
                 note(f"sent {name}", f"a row's value in the column {column!r} is sent as {_SENT[name]}")
             else:
@@ -163,14 +166,13 @@ class Prompts(msgspec.Struct, frozen=True):
         arguments["system"] = value
         return None
 
-    def _add_token_limit(self, arguments: dict[str, Any], value: object, row: Row) -> str | None:
+    def _add_token_limit(self, arguments: dict[str, Any], count: int | None, row: Row) -> str | None:
         params = arguments.get("params", {})
         if not params.keys().isdisjoint(TOKEN_LIMITS):
             return f": the parameter {min(params.keys() & TOKEN_LIMITS)} replaces it"
-        count = _COUNT.fullmatch(str(value))
-        if count is None or not int(count[1]):
-            return f" where it is not a whole number above 0 in plain digits, as in {row.place}: {value!r:.40}"
-        arguments["params"] = params | {self.token_limit: int(count[1])}
+        if count is None:
+            return f" where it is not a whole number above 0, as in {row.place}"
+        arguments["params"] = params | {self.token_limit: count}
         return None
 
 
@@ -191,6 +193,17 @@ def _task_arguments(values: dict[str, Any], *, embeds: bool) -> dict[str, Any]:
     """Return the values that can be a task's arguments as they are. An empty one turns off the model's default."""
     kinds: dict[str, Any] = {"params": dict} | ({} if embeds else {"schema": dict | None, "system": str | None})
     return {name: values[name] for name, kind in kinds.items() if name in values and isinstance(values[name], kind)}
+
+
+def _count(value: object, *, decimal_comma: bool) -> int | None:
+    """Return a cell as a whole number above 0, or None. Text such as 1.000 is never read as 1."""
+    text = plain_number(str(value), decimal_comma=decimal_comma)
+    try:
+        number = float(text)
+    except ValueError:
+        return None
+    is_count = 0 < number <= _MAX_TOKENS and number.is_integer() and not _MAYBE_THOUSANDS.fullmatch(text)
+    return int(number) if is_count else None
 
 
 def _is_empty(value: object) -> bool:

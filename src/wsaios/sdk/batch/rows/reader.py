@@ -175,7 +175,7 @@ def _prompt_arguments(row: Row, prompts: Prompts, selection: RowSelection, findi
     mapped = Row(row.number, row.line, values)
     if selection.mapping.pairs and findings is not None:
         prompts.note_unmapped(row, mapped, {column for _, column in selection.mapping.pairs}, findings)
-    return prompts.arguments(mapped, selection.source, findings)
+    return prompts.arguments(mapped, selection.source, findings, decimal_comma=selection.decimal_comma)
 
 
 def _refuse_repeat(rows: Iterable[Row], selection: RowSelection, suspects: set[int]) -> None:
