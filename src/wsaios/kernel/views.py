@@ -136,6 +136,9 @@ class RowResult(msgspec.Struct, frozen=True):
         row: Its 1-based position.
         state: The state in which its task finished, ``"unfinished"`` or ``"pruned"``.
         result: The result as JSON; empty unless the task succeeded.
+        truncated: Whether the token limit cut off the result.
+        input_id: Its value in the id column of an upload. Only `BatchRowsOf` gives it.
+        arguments: Its arguments as JSON, if `BatchRowsOf` asked for them and the ledger has them; otherwise empty.
     """
 
     row: int
@@ -143,6 +146,9 @@ class RowResult(msgspec.Struct, frozen=True):
     state: str
     result: bytes
     failure: Failure | None
+    truncated: bool = False
+    input_id: str | int | None = None
+    arguments: bytes = b""
 
 
 class RunView(msgspec.Struct, frozen=True):

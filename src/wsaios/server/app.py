@@ -10,7 +10,7 @@ from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.inference.serving.chains import check_chain
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
-from wsaios.sdk.batch.kept_columns import declared_fields
+from wsaios.sdk.batch.export import BatchExport
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.server.access.gate import Access
@@ -18,7 +18,7 @@ from wsaios.server.models import model_api, online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
 from wsaios.server.rest.input_ids import InputIds
 from wsaios.server.rest.online_calls import OnlineCalls
-from wsaios.server.tables import UploadedRows, write_table
+from wsaios.server.tables import UploadedRows
 
 try:
     from wsaios.server.access.catalog import Catalog, HandlerView
@@ -61,9 +61,8 @@ class Server:
             feed=view.change_feed,
             role=view.role,
             read_table=partial(UploadedRows, registry.handlers, models=registry.models.served),
-            write_table=write_table,
+            open_export=partial(BatchExport.open, models=registry.models.served),
             check_chain=partial(check_chain, "then", registry.handlers),
-            declared_fields=partial(declared_fields, registry.models.served),
             input_ids=InputIds(responder),
             log=view.log,
             endpoint_health=registry.models.endpoint_health,

@@ -1,6 +1,5 @@
-"""Read uploaded tables and write result files, with the readers and writers of `batch run`."""
+"""Read uploaded tables with the readers of `batch run`."""
 
-import threading
 import zipfile
 from collections.abc import Iterator, Mapping
 from itertools import accumulate
@@ -25,8 +24,6 @@ from wsaios.tables.content import Content
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.formats.rows import Findings
 from wsaios.tables.options import TableOptions
-from wsaios.tables.output.formats import writer_for
-from wsaios.tables.output.layout import ResultLayout
 from wsaios.tables.table import Table
 
 MAX_ROWS: Final = 1_000_000
@@ -143,16 +140,3 @@ def _check_expanded_size(content: Content) -> None:
                 return
     if too_large:
         raise InputError(content.name, "", f"an upload may expand to at most {MAX_EXPANDED_BYTES >> 20} MiB")
-
-
-def write_table(layout: ResultLayout, lines: IO[bytes], path: Path) -> None:
-    """Write a JSON Lines file as a table, in the format of the path's extension.
-
-    Raises:
-        MissingExtra: the format's library is not installed.
-        InvalidInput: the format cannot hold that many rows.
-    """
-    lines.seek(0)
-    write = writer_for(path, sum(1 for _ in lines), layout.width)
-    assert write is not None  # noqa: S101  # JSON Lines is streamed instead
-    write(layout.table(lines, threading.Event(), any_truncated=False), path)

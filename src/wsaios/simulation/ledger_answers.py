@@ -25,6 +25,7 @@ from wsaios.kernel.ports.ledger import (
     IdempotencyOf,
     LiveAfter,
     PausedKeys,
+    Payload,
     Query,
     ReadyAfter,
     RecordsBetween,
@@ -254,6 +255,11 @@ class SimReads:
             (row, tables.results[row.id].data if row.id in tables.results else b"", tables.shards[row.shard].handler)
             for row in found
         ], [number for number in ids if number not in tables.live and number not in tables.outcomes]
+
+    def payloads(self, ids: Sequence[int]) -> dict[int, Payload]:
+        """Return the arguments of those of these tasks that exist, by id."""
+        stored = self._read().payloads
+        return {number: stored[number] for number in ids if number in stored}
 
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
         """Return the id and state of each outcome with an id from `first` to `last`."""

@@ -33,6 +33,12 @@ def test_a_view_of_a_live_task_has_everything(owner: LedgerOwner) -> None:
     assert view == TaskView(shard(1), live=stored(one), payload=arguments(7), spilled=["[[1,1,1,null]]"])
 
 
+def test_arguments_are_read_for_live_and_ended_tasks_that_exist(owner: LedgerOwner) -> None:
+    _mixed(owner)
+    assert owner.ledger.reads().payloads([2, 7, 99]) == {2: arguments(2), 7: arguments(7)}
+    assert owner.ledger.reads().payloads([99]) == {}
+
+
 def test_a_view_of_an_ended_task_has_arguments_and_result(owner: LedgerOwner) -> None:
     (one,) = owner.add(task(7))
     gone = outcome(one, codec=1)

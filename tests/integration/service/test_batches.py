@@ -43,6 +43,25 @@ def test_a_download_has_an_error_column_on_request(http):
     assert [row["error"] for row in csv.DictReader(text.splitlines())] == ["ValueError: no luck"]
 
 
+def test_only_a_submitter_downloads_an_unfinished_upload_with_its_arguments(served):
+    tenant = unique()
+    submitter, viewer = (served.client(served.new_key(tenant, role)) for role in ("submitter", "viewer"))
+    fields = {"handler": "echo", "id": "key", "options": '{"delay_s": 3600}'}
+    batch = ok(upload(submitter, "a.csv", "key,state,text\nk1,NY,=1+1\n", **fields), 201)
+    path = f"/batches/{batch['id']}/download"
+    text = submitter.get(path, params={"format": "csv", "keep_columns": True}).content.decode("utf-8-sig")
+    (row,) = csv.DictReader(text.splitlines())
+    assert [row[name] for name in ("input_id", "state", "input_state", "text")] == ["k1", "unfinished", "NY", "'=1+1"]
+    problem(viewer.get(path, params={"keep_columns": True}), 403)
+    assert "text" not in ok(viewer.get(path))
+
+
+def test_the_arguments_of_a_batch_with_stages_cannot_be_downloaded(http):
+    batch = ok(http.post("/batches", json={"handler": "echo", "rows": [{"a": 1}], "then": ["add"]}), 201)
+    response = http.get(f"/batches/{batch['id']}/download", params={"keep_columns": True})
+    assert "stages" in problem(response, 409)["detail"]
+
+
 def test_wrong_rows_are_all_named_and_none_is_accepted(http):
     tenant, rows = unique(), [{"a": 1}, {"a": "x"}, *[{"a": 1}] * 1000, {}]
     found = problem(http.post("/batches", json={"handler": "add", "rows": rows, "tenant": tenant}), 422)

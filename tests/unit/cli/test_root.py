@@ -16,7 +16,7 @@ COMMANDS = [
     ("ledger",),
     ("doctor",),
     ("workflow",),
-    *(("batch", verb) for verb in ("run", "list", "status", "cancel", "pause", "resume", "replay", "errors")),
+    *(("batch", verb) for verb in ("run", "list", "status", "cancel", "pause", "resume", "replay", "errors", "export")),
     *(("task", verb) for verb in ("list", "show", "history", "why", "cancel", "pause", "resume", "replay")),
     *(
         ("workflow", verb)

@@ -369,6 +369,27 @@ def errors(
             print_lines(error_lines(view, found, ids))
 
 
+@batch.command()
+def export(
+    batch_id: BatchArgument,
+    *,
+    out: Annotated[str, typer.Option("--out", help="File to write: .jsonl, .csv, .xlsx or .parquet.")],
+    keep_columns: Annotated[bool, typer.Option("--keep-columns", help="Add the input's columns.")] = False,
+    keep_failed: Annotated[
+        bool, typer.Option("--keep-failed", help="Add an error column. Failed rows always keep their place.")
+    ] = False,
+    overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace the --out file if it exists.")] = False,
+    ledger: LedgerOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Write every row of a batch, finished or not, with its state and result, in input order. Nothing is run."""
+    from wsaios.cli.batch.export import export_batch
+
+    export_batch(
+        batch_id, out, ledger, keep_columns=keep_columns, keep_failed=keep_failed, overwrite=overwrite, as_json=as_json
+    )
+
+
 def _print_state(batch_id: str, state: str, *, as_json: bool) -> None:
     if as_json:
         print_json({"id": batch_id, "state": state})

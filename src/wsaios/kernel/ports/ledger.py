@@ -488,6 +488,9 @@ class Reads(Protocol):
     def ends(self, ids: Sequence[int]) -> Ends:
         """Return the outcomes of the finished tasks among `ids`, and the ids that match no task."""
 
+    def payloads(self, ids: Sequence[int]) -> dict[int, Payload]:
+        """Return the arguments of those of these tasks that exist, by id. Tasks in the intake are omitted."""
+
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
         """Return the (id, state) of the outcomes with `first` ≤ id ≤ `last`, by id."""
 

@@ -91,6 +91,11 @@ async def ends(session: Session, ids: Sequence[int]) -> Ends:
     )
 
 
+async def payloads(session: Session, ids: Sequence[int]) -> dict[int, Payload]:
+    """Return the arguments of those of these tasks that have left the intake, by id."""
+    return await PostgresLookups(session).payloads("payloads_of", list(ids))
+
+
 async def ended_ids(session: Session, first: int, last: int, limit: int) -> list[tuple[int, int]]:
     """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""
     return [(number, state) for number, state in await session.rows("ended_ids", first=first, last=last, limit=limit)]

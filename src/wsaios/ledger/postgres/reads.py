@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
-from wsaios.kernel.ports.ledger import Answer, Ends, Query, TaskView, Totals
+from wsaios.kernel.ports.ledger import Answer, Ends, Payload, Query, TaskView, Totals
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.ledger.postgres import async_reads
 from wsaios.ledger.postgres.driver.address import PostgresAddress
@@ -76,6 +76,10 @@ class PostgresReads:
     def ends(self, ids: Sequence[int]) -> Ends:
         """Return (outcome, result, handler) for the finished tasks among `ids`, and the ids that belong to no task."""
         return self._run(lambda session: async_reads.ends(session, ids))
+
+    def payloads(self, ids: Sequence[int]) -> dict[int, Payload]:
+        """Return the arguments of those of these tasks that have left the intake, by id."""
+        return self._run(lambda session: async_reads.payloads(session, ids))
 
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
         """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""

@@ -144,6 +144,11 @@ class SqliteReads:
                 return ended, []
             return ended, _NUMBERS.decode(connection.execute(self._sql["unknown_ids"], {"ids": as_json(list(ids))}).get)
 
+    def payloads(self, ids: Sequence[int]) -> dict[int, Payload]:
+        """Return the arguments of those of these tasks that exist, by id."""
+        with self._snapshot():
+            return self._lookups.payloads("payloads_of", ids)
+
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
         """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""
         return _PAIRS.decode(self._one("ended_ids", {"first": first, "last": last, "limit": limit}))

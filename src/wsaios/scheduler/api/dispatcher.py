@@ -29,6 +29,7 @@ from wsaios.scheduler.api.requests import (
     BatchRelease,
     BatchResults,
     BatchRows,
+    BatchRowsOf,
     BatchSeal,
     BatchStatusOf,
     CallComponent,
@@ -84,7 +85,7 @@ from wsaios.scheduler.api.requests import (
 from wsaios.scheduler.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.scheduler.planning.calls import check_integer, check_name
 from wsaios.scheduler.service.alerts import list_alerts
-from wsaios.scheduler.service.batch_results import result_fields, results_page
+from wsaios.scheduler.service.batch_results import result_fields, results_page, with_arguments, with_input_ids
 from wsaios.scheduler.service.inspect import task_arguments
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.usage import usage_rows
@@ -151,6 +152,7 @@ class Dispatcher:
             LimitBy: lambda request: service.settings.limit(request.limits),
             BatchStatusOf: lambda request: inspector.batch(request.batch),
             BatchResults: self._batch_results,
+            BatchRowsOf: self._batch_rows,
             BatchFields: self._batch_fields,
             BatchEnd: self.wait,
             FollowOpen: self._follow_open,
@@ -273,6 +275,14 @@ class Dispatcher:
     async def _batch_results(self, request: BatchResults) -> list[RowResult]:
         limit = check_integer("limit", request.limit, 1, _MAX_LIST)
         return await results_page(self._service.waits, await self._service.batch(request.batch), request.after, limit)
+
+    async def _batch_rows(self, request: BatchRowsOf) -> list[RowResult]:
+        service, limit = self._service, check_integer("limit", request.limit, 1, _MAX_LIST)
+        batch = await service.batch(request.batch)
+        page = await results_page(service.waits, batch, request.after, limit)
+        if request.arguments:
+            page = await with_arguments(service.inspector, batch, page)
+        return await with_input_ids(service.records, batch, page)
 
     async def _batch_fields(self, request: BatchFields) -> list[str] | None:
         return await result_fields(self._service.inspector, await self._service.batch(request.batch))

@@ -412,6 +412,15 @@ class BatchResults(Read[list[RowResult]], frozen=True, tag="batch_results"):
     limit: int
 
 
+class BatchRowsOf(Read[list[RowResult]], frozen=True, tag="batch_rows_of"):
+    """Return rows as `BatchResults` does, with their ids in an upload and, if asked, their `arguments`."""
+
+    batch: Number
+    after: Number
+    limit: int
+    arguments: bool = False
+
+
 class BatchFields(Read[list[str] | None], frozen=True, tag="batch_fields"):
     """Return the fields of the schema that a batch's results fit, or None if the ledger does not say."""
 

@@ -1,46 +1,87 @@
-"""Read the outcomes of a batch a page at a time, in input order, and the fields that its results have."""
+"""Read the rows of a batch a page at a time, in input order: their outcomes, ids, arguments and fields."""
 
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from wsaios.kernel.errors import UnknownTask
-from wsaios.kernel.ids import IdRange, encode, walk
+from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, Failure
+from wsaios.kernel.task import MODEL, Batch, BatchState, Failure
 from wsaios.kernel.views import RowResult
 from wsaios.scheduler.planning.json_schema import schema_fields
-from wsaios.scheduler.service.inspect import Inspector, task_arguments
+from wsaios.scheduler.service.inspect import Inspector, arguments_json, task_arguments
+from wsaios.scheduler.service.records import RecordService
 from wsaios.scheduler.service.wait import WaitService
 
 FIELDS: Final = "fields"
 """The key under which `batch run` stores the names in a batch's `meta`."""
+ID_COLUMN: Final = "id_column"
+"""The key, in the `meta` of an upload that named an id column, of that column's name."""
+INPUT_IDS: Final = "input_ids"
+"""The collection of records that holds such ids, `IDS_PER_RECORD` under each key ``BATCH/ROWS_BEFORE``."""
+IDS_PER_RECORD: Final = 1000
 _PAGE_BYTES: Final = 8 << 20
+_ARGUMENT_BYTES: Final = 4 << 20
+_ARGUMENTS_PER_QUERY: Final = 100
+_decode_ids: Final = msgspec.json.Decoder(list[str | int | None]).decode
 
 
 async def results_page(waits: WaitService, batch: Batch, after: int, limit: int) -> list[RowResult]:
     """Return up to `limit` rows that follow the first `after`; fewer once their results exceed 8 MiB."""
     window = list(_window(batch, after, limit))
-    found: dict[int, tuple[str, bytes, Failure | None]] = {}
+    found: dict[int, tuple[str, bytes, Failure | None, bool]] = {}
     size_bytes, last = 0, 0
     async for outcome, result in waits.outcomes([(part.first, part.length) for part in window]):
         state = State(outcome.state)
         failure = None if state == State.SUCCEEDED else outcome.failure or Failure("", outcome.body.reason or "")
-        found[outcome.id] = (state.word, result, failure)
+        truncated = failure is None and outcome.body.spend is not None and outcome.body.spend.truncated > 0
+        found[outcome.id] = (state.word, result, failure, truncated)
         size_bytes += len(result)
         if size_bytes > _PAGE_BYTES:
             last = outcome.id
             break
-    absent = ("pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished", b"", None)
+    absent = ("pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished", b"", None, False)
     page = []
     for row, number in enumerate(walk(window), after + 1):
         page.append(RowResult(row, encode(number), *found.get(number, absent)))
         if number == last:
             break
     return page
+
+
+async def with_input_ids(records: RecordService, batch: Batch, page: list[RowResult]) -> list[RowResult]:
+    """Return the rows of a page with their ids in an upload's id column, as far as it has stored them."""
+    if not page or ID_COLUMN not in batch.meta:
+        return page
+    after = page[0].row - 1
+    skipped = after % IDS_PER_RECORD
+    keys = [f"{batch.id}/{start}" for start in range(after - skipped, after + len(page), IDS_PER_RECORD)]
+    stored = {record.key: _decode_ids(record.value) for record in await records.get(INPUT_IDS, keys)}
+    ids = [each for key in keys for each in stored.get(key, [None] * IDS_PER_RECORD)]
+    return [replace(row, input_id=each) for row, each in zip(page, ids[skipped : skipped + len(page)], strict=True)]
+
+
+async def with_arguments(inspector: Inspector, batch: Batch, page: list[RowResult]) -> list[RowResult]:
+    """Return the rows of a page with their arguments; fewer rows once those exceed 4 MiB."""
+    rows, size_bytes = [], 0
+    for first in range(0, len(page), _ARGUMENTS_PER_QUERY):
+        part = {decode(row.id): row for row in page[first : first + _ARGUMENTS_PER_QUERY]}
+        payloads = await inspector.payloads(list(part))
+        for number, row in part.items():
+            payload = payloads.get(number)
+            if payload is None and row.state == "unfinished" and batch.state != BatchState.ABORTED:
+                with suppress(UnknownTask):
+                    payload = (await inspector.view(number)).payload  # it is still in the intake
+            rows.append(row if payload is None else replace(row, arguments=arguments_json(payload)))
+            size_bytes += len(rows[-1].arguments)
+            if size_bytes > _ARGUMENT_BYTES:
+                return rows
+    return rows
 
 
 def _window(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:

@@ -52,6 +52,11 @@ class Inspector:
         assert isinstance(view, TaskView)
         return view
 
+    async def payloads(self, numbers: Sequence[int]) -> dict[int, Payload]:
+        """Return the stored arguments of these tasks by id, apart from those that are still in the intake."""
+        found: dict[int, Payload] = await self._read(self._reads.payloads, numbers)
+        return found
+
     async def status(self, number: int) -> Status:
         """Return the status of a task."""
         return await self.status_of(await self.view(number))

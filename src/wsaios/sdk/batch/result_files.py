@@ -141,7 +141,7 @@ class ResultFiles:
 
     async def finish(self) -> list[str]:
         """Call `sync` without blocking the event loop."""
-        return await self._in_thread(self.sync)
+        return await in_thread(self.sync, self._stop)
 
     def sync(self) -> list[str]:
         """Complete the temporary files and flush them to disk. Return warnings for the user.
@@ -162,7 +162,7 @@ class ResultFiles:
             if self._write_table is not None:
                 found = self._write_table(table, temp_path(path))
                 warnings += [f"{path.name}: {warning}" for warning in found]
-            _fsync(temp_path(path))
+            fsync(temp_path(path))
         return warnings
 
     def differ(self) -> bool:
@@ -174,7 +174,7 @@ class ResultFiles:
 
         That includes the files of releases that gave a schema's fields no columns.
         """
-        return await self._in_thread(self._equal_with_fewer_columns)
+        return await in_thread(self._equal_with_fewer_columns, self._stop)
 
     def install(self, failpoint: Failpoint) -> None:
         """Move both files into place, errors first, so that results never exist without their errors."""
@@ -183,23 +183,12 @@ class ResultFiles:
         else:
             self._paths.errors.unlink(missing_ok=True)
         _replace(self._paths.results, failpoint)
-        _fsync(self._paths.results.parent)
+        fsync(self._paths.results.parent)
 
     def _table(self, layout: ResultLayout) -> Table:
         """Return the results in this layout. One without an error column has no failed rows."""
         as_lines, skip = self._write_table is None, self._layout.error if layout.error is None else None
         return layout.table(self._results, self._stop, any_truncated=self.truncated > 0, as_lines=as_lines, skip=skip)
-
-    async def _in_thread(self, work: Callable[[], _T]) -> _T:
-        """Run a conversion, which can take minutes, while the loop renews the lease and handles signals."""
-        future = asyncio.get_running_loop().run_in_executor(None, work)
-        try:
-            return await asyncio.shield(future)
-        except asyncio.CancelledError:
-            # The thread must end before its files are closed and deleted.
-            self._stop.set()
-            await asyncio.gather(future, return_exceptions=True)
-            raise
 
     def _equal_with_fewer_columns(self) -> bool:
         if not (self._paths.results.exists() and self._errors_equal()):
@@ -251,6 +240,18 @@ def result_files(
                 temp_path(path).unlink(missing_ok=True)
 
 
+async def in_thread(work: Callable[[], _T], stop: threading.Event) -> _T:
+    """Run a conversion, which can take minutes, without blocking the event loop. Cancelling this sets `stop`."""
+    future = asyncio.get_running_loop().run_in_executor(None, work)
+    try:
+        return await asyncio.shield(future)
+    except asyncio.CancelledError:
+        # The thread must end before its files are closed and deleted.
+        stop.set()
+        await asyncio.gather(future, return_exceptions=True)
+        raise
+
+
 def errors_beside(results: Path) -> Path:
     """Return the path of the errors file for a results file."""
     return results.with_name(f"{results.stem}.errors{results.suffix}")
@@ -268,7 +269,8 @@ def _open_lines(path: Path) -> IO[bytes]:
     return tempfile.TemporaryFile(buffering=_BUFFER_BYTES, dir=path.parent)
 
 
-def _fsync(path: Path) -> None:
+def fsync(path: Path) -> None:
+    """Flush a file or a folder to disk."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)

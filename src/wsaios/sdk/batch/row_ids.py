@@ -1,6 +1,6 @@
-"""Look up the ids that rows have in a batch's output files: the ``--id`` column, or else the row number."""
+"""Read the input file of an earlier ``batch run`` again, for the ids and the columns that the ledger does not have."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 import msgspec
@@ -13,20 +13,48 @@ from wsaios.tables.formats.mapping import row_id
 from wsaios.tables.options import TableOptions
 
 
+class OriginalInput:
+    """The first `count` rows of the file that a batch's `meta` names. `id_column` is its ``--id``, or None."""
+
+    def __init__(self, meta: Mapping[str, Any], count: int) -> None:
+        """Check the file's content.
+
+        Raises:
+            InputError: the input is missing, or has changed since the batch ran.
+        """
+        self._source, column = str(meta.get("input")), meta.get("id")
+        if self._source == STANDARD_INPUT:
+            raise InputError("standard input", "", "it was not kept; the ids are in the errors file")
+        self.id_column = column if isinstance(column, str) else None
+        options = msgspec.convert(meta.get("reading") or {}, TableOptions)
+        wanted = meta.get("wanted", [] if self.id_column is None else [self.id_column])
+        self._table = InputTable(InputFile(self._source), options, wanted, text_column(wanted, self.id_column))
+        self._table.verify(str(meta.get("digest")))
+        self._count = count
+
+    def columns(self) -> list[str]:
+        """Return the columns in order of first appearance, without one named ``id`` that is the id column."""
+        found = {name: None for _, values in self.rows() for name in values}
+        return [name for name in found if not name == self.id_column == "id"]
+
+    def rows(self) -> Iterator[tuple[RowId, Mapping[str, Any]]]:
+        """Yield the id and the values of each row. Without an id column, the id is the row's number.
+
+        Raises:
+            InputError: after the last row, if the file has changed.
+        """
+        column = self.id_column
+        for row in self._table.verified_rows(self._count):
+            yield row.number if column is None else row_id(row, column, source=self._source), row.values
+
+
 def ids_of(meta: Mapping[str, Any], rows: Collection[int]) -> dict[int, RowId]:
     """Return the ids of these data rows (counted from 1); with an id column, this reads the input again.
 
     Raises:
         InputError: the input is missing, or has changed since the batch ran.
     """
-    column, source = meta.get("id"), meta.get("input")
-    if not isinstance(column, str) or not isinstance(source, str) or not rows:
+    if not isinstance(meta.get("id"), str) or not isinstance(meta.get("input"), str) or not rows:
         return {number: number for number in rows}
-    if source == STANDARD_INPUT:
-        raise InputError("standard input", "", "it was not kept; the ids are in the errors file")
-    options = msgspec.convert(meta.get("reading") or {}, TableOptions)
-    wanted = meta.get("wanted", [column])
-    table = InputTable(InputFile(source), options, wanted, text_column(wanted, column))
-    table.verify(str(meta.get("digest")))
-    found = (row for row in table.verified_rows(max(rows)) if row.number in rows)
-    return {row.number: row_id(row, column, source=source) for row in found}
+    found = enumerate(OriginalInput(meta, max(rows)).rows(), 1)
+    return {number: each for number, (each, _) in found if number in rows}

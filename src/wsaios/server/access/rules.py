@@ -57,6 +57,13 @@ async def _usage(caller: Caller, request: requests.GetUsage) -> Any:
     return await caller.forward(replace(request, tenant=caller.tenant_filter(request.tenant or "") or None))
 
 
+async def _batch_rows(caller: Caller, request: requests.BatchRowsOf) -> Any:
+    if request.arguments:
+        caller.require(Role.SUBMITTER)
+    await caller.check_batch(request.batch)
+    return await caller.forward(request)
+
+
 async def _lock(caller: Caller, request: requests.LockAct) -> Any:
     if caller.tenant_filter(request.tenant) == SERVER_TENANT:
         raise Forbidden(f"the locks of the tenant {SERVER_TENANT!r} are not available over the network")
@@ -111,6 +118,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchStatusOf: Rule(Role.VIEWER, lambda caller, request: caller.status("batch", request.batch)),
     requests.BatchEnd: Rule(Role.VIEWER, owned("batch")),
     requests.BatchResults: Rule(Role.VIEWER, owned("batch")),
+    requests.BatchRowsOf: Rule(Role.VIEWER, _batch_rows),
     requests.BatchFields: Rule(Role.VIEWER, owned("batch")),
     requests.ListBatches: Rule(Role.VIEWER, of_tenant),
     requests.RunStart: Rule(Role.SUBMITTER, workflows.start),

@@ -1,7 +1,7 @@
 """What the routes need from the process that serves them."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -9,6 +9,8 @@ from typing import IO, Any, Protocol
 
 from wsaios.config.mqtt import MqttConfig
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.views import BatchView
+from wsaios.scheduler.api.requests import Request
 from wsaios.scheduler.api.updates import FeedSource
 from wsaios.server.access.catalog import Catalog
 from wsaios.server.access.gate import Access
@@ -17,10 +19,25 @@ from wsaios.server.rest.online_calls import OnlineCalls
 from wsaios.server.rest.openai_jobs.runner import BatchRunner
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
-from wsaios.tables.output.layout import ResultLayout
 
-WriteTable = Callable[[ResultLayout, IO[bytes], Path], None]
-"""Writes these columns of a JSON Lines file to a path, in the format of its extension. Blocks."""
+
+class Export(Protocol):
+    """The rows of a batch with their results, in input order."""
+
+    def lines(self) -> AsyncIterator[bytes]:
+        """Yield the rows as JSON Lines."""
+
+    async def write(self, path: Path) -> list[str]:
+        """Write the rows in the format of the path's extension, and return warnings."""
+
+
+class OpenExport(Protocol):
+    """Prepares the download of a batch."""
+
+    async def __call__(
+        self, ask: Callable[[Request[Any]], Awaitable[Any]], batch: BatchView, *, keep_columns: bool, keep_failed: bool
+    ) -> Export:
+        """Find the columns. Everything is read through `ask`, which checks the caller's rights."""
 
 
 class Upload(Protocol):
@@ -107,7 +124,6 @@ class Gateway:
         online_wait_s: Returns how long an online call of a model's handler may wait to start.
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
         model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
-        declared_fields: Returns the fields of the schema in a model's settings, by the name of its handler.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
 
@@ -116,9 +132,8 @@ class Gateway:
     feed: FeedSource
     role: Callable[[], str | None]
     read_table: ReadTable
-    write_table: WriteTable
+    open_export: OpenExport
     check_chain: Callable[[Sequence[str], Iterable[Mapping[str, Any]]], None]
-    declared_fields: Callable[[str], Sequence[str]]
     log: Log
     online: OnlineCalls
     online_wait_s: Callable[[str], float]

@@ -15,9 +15,9 @@ from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible,
 from wsaios.kernel.ids import encode
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.scheduler.api import requests
+from wsaios.scheduler.service.batch_results import ID_COLUMN
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
-from wsaios.server.rest.input_ids import ID_COLUMN
 from wsaios.server.rest.models import Accepted, TaskOptions
 from wsaios.server.rest.parameters import Name, idempotency_key, token_of
 from wsaios.server.rest.routing import Call, Routes

@@ -1,7 +1,5 @@
 """List and inspect batches, and read their results."""
 
-import asyncio
-from collections.abc import AsyncIterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Annotated, Final, Literal
@@ -13,9 +11,9 @@ from starlette.types import Receive, Scope, Send
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler.api import requests
+from wsaios.scheduler.service.batch_results import ID_COLUMN
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
-from wsaios.server.rest.input_ids import ID_COLUMN
 from wsaios.server.rest.models import NULL, Error, error_of
 from wsaios.server.rest.parameters import (
     PAGE_SIZE,
@@ -30,7 +28,6 @@ from wsaios.server.rest.parameters import (
     wait_for,
 )
 from wsaios.server.rest.routing import Call, Routes
-from wsaios.tables.output.layout import ResultLayout, error_text
 
 routes: Final = Routes("batches")
 Format = Literal["jsonl", "csv", "xlsx", "parquet"]
@@ -40,8 +37,6 @@ _MEDIA_TYPES: Final = {
     "xlsx": "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet",
     "parquet": "application/vnd.apache.parquet",
 }
-_COLUMNS: Final = ("row", "id", "state", "result", "failure")
-_DOWNLOAD_PAGE: Final = 1000
 _RowCursor = Annotated[int, msgspec.Meta(ge=0, le=requests.MAX_NUMBER)]
 
 
@@ -101,7 +96,8 @@ async def list_batch_results(call: Call, batch_id: str, cursor: Cursor = "", lim
     except msgspec.ValidationError as error:
         raise InvalidInput("cursor", "must be the `next` of the previous page") from error
     batch = await call.guard.ask(requests.BatchStatusOf(number))
-    rows = await _rows(call, batch, number, after, limit)
+    found = await call.guard.ask(requests.BatchRowsOf(number, after, limit))
+    rows = [_row(each, has_ids=ID_COLUMN in batch.meta) for each in found]
     return Page(rows, str(rows[-1].row) if rows and rows[-1].row < batch.rows else None)
 
 
@@ -111,32 +107,23 @@ async def download_batch_results(
     batch_id: str,
     format: Format = "jsonl",  # noqa: A002  # the query parameter
     *,
+    keep_columns: bool = False,
     keep_failed: bool = False,
 ) -> Response:
-    """Download all rows of a batch with their results, in input order.
+    """Download all rows of a batch, finished or not, with their results, in input order.
 
-    Failed rows always keep their place. `keep_failed` adds the column `error`, which has their `failure` as text.
+    `keep_columns` adds the rows' arguments as columns, and needs the role submitter. Failed rows always keep their
+    place; `keep_failed` adds the column `error`, which has their `failure` as text.
     """
-    number = number_in_path(batch_id, "batch")
-    batch = await call.guard.ask(requests.BatchStatusOf(number))
+    batch = await call.guard.ask(requests.BatchStatusOf(number_in_path(batch_id, "batch")))
+    rows = await call.gateway.open_export(call.guard.ask, batch, keep_columns=keep_columns, keep_failed=keep_failed)
     name = f"{batch_id}.{format}"
     if format == "jsonl":
         headers = {"Content-Disposition": f'attachment; filename="{name}"'}
-        return StreamingResponse(
-            _lines(call, batch, number, keep_failed), headers=headers, media_type=_MEDIA_TYPES[format]
-        )
-    columns = ("input_id", *_COLUMNS) if ID_COLUMN in batch.meta else _COLUMNS
-    last = batch.then[-1].handler if batch.then else batch.handler
-    fields = await call.guard.ask(requests.BatchFields(number))
-    layout = ResultLayout.of(
-        columns, fields=call.gateway.declared_fields(last) if fields is None else fields, keep_failed=keep_failed
-    )
+        return StreamingResponse(rows.lines(), headers=headers, media_type=_MEDIA_TYPES[format])
     folder = TemporaryDirectory(prefix="wsaios-")
     try:
-        with Path(folder.name, "rows").open("w+b") as lines:  # noqa: ASYNC230  # a new local file
-            async for chunk in _lines(call, batch, number, keep_failed):
-                await asyncio.to_thread(lines.write, chunk)
-            await asyncio.to_thread(call.gateway.write_table, layout, lines, Path(folder.name, name))
+        await rows.write(Path(folder.name, name))
     except BaseException:
         folder.cleanup()
         raise
@@ -161,31 +148,11 @@ class _TemporaryFileResponse(FileResponse):
             await super().__call__(scope, receive, send)
 
 
-async def _lines(call: Call, batch: BatchView, number: int, keep_failed: bool) -> AsyncIterator[bytes]:  # noqa: FBT001  # private
-    encoder, after = msgspec.json.Encoder(), 0
-    while rows := await _rows(call, batch, number, after, _DOWNLOAD_PAGE):
-        yield encoder.encode_lines(map(_with_error, rows) if keep_failed else rows)
-        after = rows[-1].row
-
-
-def _with_error(row: Row) -> dict[str, object]:
-    values = {name: value for name, value in msgspec.structs.asdict(row).items() if value is not msgspec.UNSET}
-    failure = row.failure
-    return values | {"error": failure and error_text(failure.kind or row.state.capitalize(), failure.message)}
-
-
-async def _rows(call: Call, batch: BatchView, number: int, after: int, limit: int) -> list[Row]:
-    rows = [_row(each) for each in await call.guard.ask(requests.BatchResults(number, after, limit))]
-    if rows and ID_COLUMN in batch.meta:
-        for row, input_id in zip(rows, await call.gateway.input_ids.read(number, after, len(rows)), strict=True):
-            row.input_id = input_id
-    return rows
-
-
 def _batch(view: BatchView) -> Batch:
     return Batch(**msgspec.structs.asdict(view), done=view.done, finished=view.finished)
 
 
-def _row(found: RowResult) -> Row:
+def _row(found: RowResult, *, has_ids: bool) -> Row:
     result = msgspec.Raw(found.result) if found.result else NULL
-    return Row(found.row, found.id, found.state, result, error_of(found.failure))
+    input_id = found.input_id if has_ids else msgspec.UNSET
+    return Row(found.row, found.id, found.state, result, error_of(found.failure), input_id)

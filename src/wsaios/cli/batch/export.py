@@ -1,0 +1,89 @@
+"""``wsaios batch export``: write the rows of any batch to a file, atomically."""
+
+import asyncio
+from collections import Counter
+from contextlib import suppress
+from pathlib import Path
+
+from wsaios.cli.errors import reporting_errors
+from wsaios.cli.terminal.output import print_json, print_lines, printable
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.views import BatchView, amount
+from wsaios.ledger.location import files_of, is_service, locate
+from wsaios.sdk.batch.export import BatchExport
+from wsaios.sdk.batch.result_files import Paths, fsync, temp_path
+from wsaios.sdk.batch.row_ids import OriginalInput
+from wsaios.sdk.remote.client import AsyncClient
+
+
+def export_batch(  # the options of the command
+    batch_id: str,
+    out: str,
+    ledger: str | None,
+    *,
+    keep_columns: bool,
+    keep_failed: bool,
+    overwrite: bool,
+    as_json: bool,
+) -> None:
+    """Write the file, and print how many rows it has in each state."""
+
+    async def export(path: Path) -> Counter[str]:
+        async with AsyncClient(ledger) as client:
+            batch = await client.batch_status(batch_id)
+            _refuse_existing(path, client.url, batch, overwrite=overwrite)
+            original = _original_input(batch, keep_columns=keep_columns)
+            rows = await BatchExport.open(
+                client.asked, batch, keep_columns=keep_columns, keep_failed=keep_failed, original=original
+            )
+            await _write(rows, path)
+            return rows.states
+
+    with reporting_errors(as_json=as_json):
+        path = Paths.of(out).results
+        states = asyncio.run(export(path))
+    if as_json:
+        print_json({"id": batch_id, "rows": states.total(), "states": states, "out": str(path)})
+    else:
+        counts = "".join(f", {count:,} {state}" for state, count in states.most_common())
+        print_lines([f"{batch_id}: {amount(states.total(), 'row')}{counts}", f"results: {path}"])
+
+
+def _refuse_existing(path: Path, url: str, batch: BatchView, *, overwrite: bool) -> None:
+    ledger = None if is_service(url) else locate(url).path
+    if ledger is not None and path in files_of(ledger):
+        raise InvalidInput("--out", f"{path} is a file of the ledger; name another")
+    if isinstance(source := batch.meta.get("input"), str) and path == Path(source).resolve():
+        raise InvalidInput("--out", f"{path} is the input of this batch; name another")
+    if path.exists() and not overwrite:
+        raise InvalidInput("--out", f"{path} exists; name another, or add --overwrite")
+
+
+def _original_input(batch: BatchView, *, keep_columns: bool) -> OriginalInput | None:
+    """Return the input of a batch from ``batch run``, if it has something to add and is still as it was."""
+    if not isinstance(batch.meta.get("input"), str) or not (keep_columns or batch.meta.get("id")):
+        return None
+    try:
+        return OriginalInput(batch.meta, batch.rows)
+    except InputError as error:
+        effects = ["there is no column input_id"] if batch.meta.get("id") else []
+        effects += ["the rows' arguments take the place of its columns"] if keep_columns and not batch.then else []
+        effect = f", so {' and '.join(effects)}" if effects else ""
+        print_stderr(printable(f"wsaios: the batch's input cannot be used{effect}: {error}"))
+        return None
+
+
+async def _write(rows: BatchExport, path: Path) -> None:
+    # A `batch run` with the same --out uses `temp_path(path)`.
+    temporary = temp_path(path.with_name(f"{path.name}.export"))
+    try:
+        for warning in await rows.write(temporary, path):
+            print_stderr(f"{path.name}: {warning}")
+        fsync(temporary)
+        temporary.replace(path)
+    except OSError as error:
+        raise InvalidInput("--out", f"{path} cannot be written: {error.strerror or error}") from error
+    finally:
+        with suppress(OSError):
+            temporary.unlink(missing_ok=True)

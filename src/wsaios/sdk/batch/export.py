@@ -1,0 +1,169 @@
+"""Write the rows of any batch, finished or not, for ``batch export`` and for the service's download."""
+
+import asyncio
+import tempfile
+import threading
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import IO, Any, Final, Self
+
+import msgspec
+
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.kernel.errors import NotPossible
+from wsaios.kernel.ids import decode
+from wsaios.kernel.views import BatchView, RowResult
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.service.batch_results import ID_COLUMN
+from wsaios.sdk.batch.kept_columns import declared_fields
+from wsaios.sdk.batch.result_files import in_thread
+from wsaios.sdk.batch.row_ids import OriginalInput
+from wsaios.tables.output.formats import writer_for
+from wsaios.tables.output.layout import INPUT_PREFIX, ResultLayout, error_text, free_names
+
+Ask = Callable[[requests.Request[Any]], Awaitable[Any]]
+_COLUMNS: Final = ("row", "id", "state", "result", "failure")
+_INPUT_ID: Final = "input_id"
+_PAGE_ROWS: Final = 1000
+_encode_lines: Final = msgspec.json.Encoder().encode_lines
+_decode_arguments: Final = msgspec.json.Decoder(dict[str, Any] | None).decode
+
+
+class BatchExport:
+    """The rows of one batch in input order, read a page at a time. Create it with `open`, and write it once.
+
+    `states` counts the rows that have been read so far, by state.
+    """
+
+    def __init__(
+        self, ask: Ask, batch: BatchView, layout: ResultLayout, names: Mapping[str, str], original: OriginalInput | None
+    ) -> None:
+        """`names` maps the input's columns to theirs in `layout`."""
+        self._ask = ask
+        self._batch = batch
+        self._layout = layout
+        self._names = names
+        self._original = original
+        self._any_truncated = False
+        self.states: Counter[str] = Counter()
+
+    @classmethod
+    async def open(
+        cls,
+        ask: Ask,
+        batch: BatchView,
+        *,
+        keep_columns: bool = False,
+        keep_failed: bool = False,
+        models: Mapping[str, ServedModel] | None = None,
+        original: OriginalInput | None = None,
+    ) -> Self:
+        """Find the columns.
+
+        Args:
+            ask: answers requests, and checks the caller's rights.
+            batch: the batch to write.
+            keep_columns: add the input's columns: those of `original`, or else the rows' arguments.
+            keep_failed: add a column with each row's error as text.
+            models: the declared models by name, whose schema applies to a batch that has none.
+            original: the input file of a batch from ``batch run``.
+
+        Raises:
+            Forbidden: the caller may not read arguments.
+            NotPossible: the arguments are needed, but later stages have replaced them.
+        """
+        fields = await ask(requests.BatchFields(decode(batch.id, "batch")))
+        if fields is None:
+            fields = declared_fields(models or {}, batch.then[-1].handler if batch.then else batch.handler)
+        has_ids = ID_COLUMN in batch.meta or (original is not None and original.id_column is not None)
+        own = (_INPUT_ID, *_COLUMNS) if has_ids else _COLUMNS
+        inputs: Sequence[str] = ()
+        if keep_columns:
+            inputs = await (_argument_names(ask, batch) if original is None else asyncio.to_thread(original.columns))
+        names = free_names(inputs, own, INPUT_PREFIX)
+        layout = ResultLayout.of(own, tuple(names.values()), fields, keep_failed=keep_failed)
+        return cls(ask, batch, layout, names, original)
+
+    async def lines(self) -> AsyncIterator[bytes]:
+        """Yield the rows as JSON Lines, a page at a time.
+
+        Raises:
+            InputError: the input file has changed in the meantime.
+        """
+        originals = None if self._original is None else self._original.rows()
+        async for page in _pages(self._ask, self._batch, arguments=bool(self._names) and originals is None):
+            inputs: list[tuple[str | int | None, Mapping[str, Any]]]
+            if originals is None:
+                inputs = [(row.input_id, _arguments(row)) for row in page]
+            else:
+                inputs = await asyncio.to_thread(list, islice(originals, len(page)))
+            self.states.update(row.state for row in page)
+            self._any_truncated |= any(row.truncated for row in page)
+            yield _encode_lines([self._line(row, *given) for row, given in zip(page, inputs, strict=False)])
+        if originals is not None:
+            await asyncio.to_thread(next, originals, None)  # reading past the last row verifies the file
+
+    async def write(self, path: Path, name: Path | None = None) -> list[str]:
+        """Write the rows to `path`, in the format of the extension of `name` or else its own. Return warnings.
+
+        Raises:
+            MissingExtra: the format's library is not installed.
+            InvalidInput: the format cannot hold that many rows or columns.
+        """
+        write_table = writer_for(name or path, self._batch.rows, self._layout.width)
+        if write_table is None:
+            with path.open("wb") as file:
+                await self._copy_lines(file)
+            return []
+        with tempfile.TemporaryFile(dir=path.parent) as file:
+            await self._copy_lines(file)
+            stop = threading.Event()
+            table = self._layout.table(file, stop, any_truncated=self._any_truncated)
+            return await in_thread(lambda: write_table(table, path), stop)
+
+    async def _copy_lines(self, file: IO[bytes]) -> None:
+        async for chunk in self.lines():
+            await asyncio.to_thread(file.write, chunk)
+
+    def _line(self, row: RowResult, input_id: str | int | None, inputs: Mapping[str, Any]) -> dict[str, Any]:
+        layout, failure = self._layout, row.failure
+        line: dict[str, Any] = {
+            "row": row.row,
+            "id": row.id,
+            "state": row.state,
+            "result": msgspec.Raw(row.result) if row.result else None,
+            "failure": None if failure is None else msgspec.structs.asdict(failure),
+        }
+        if _INPUT_ID in layout.own:
+            line[_INPUT_ID] = input_id
+        if row.truncated:
+            line[layout.truncated] = True
+        line.update((column, inputs[name]) for name, column in self._names.items() if name in inputs)
+        if layout.error is not None:
+            line[layout.error] = failure and error_text(failure.kind or row.state.capitalize(), failure.message)
+        return line
+
+
+async def _argument_names(ask: Ask, batch: BatchView) -> list[str]:
+    """Return the names of the arguments of all rows, in order of first appearance."""
+    if batch.then:
+        hint = "each stage replaces a row's arguments, so the ledger does not have them"
+        raise NotPossible("add the input's columns to", batch.id, "a batch with stages", hint)
+    found: dict[str, None] = {}
+    async for page in _pages(ask, batch, arguments=True):
+        for row in page:
+            found.update(dict.fromkeys(_arguments(row)))
+    return list(found)
+
+
+async def _pages(ask: Ask, batch: BatchView, *, arguments: bool) -> AsyncIterator[list[RowResult]]:
+    number, after = decode(batch.id, "batch"), 0
+    while page := await ask(requests.BatchRowsOf(number, after, _PAGE_ROWS, arguments)):
+        yield page
+        after = page[-1].row
+
+
+def _arguments(row: RowResult) -> dict[str, Any]:
+    return (_decode_arguments(row.arguments) if row.arguments else None) or {}
