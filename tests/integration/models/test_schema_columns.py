@@ -57,7 +57,7 @@ async def test_each_field_is_a_column_with_a_prefix_where_its_name_is_taken(plan
 
 async def test_json_lines_and_the_results_of_a_later_stage_get_no_fields(plan):
     assert await run(plan("r.jsonl")) == [["id", "result"], [1, ANSWER]]
-    assert plan("r.csv", then=("model/other",)).layout.fields == ()
+    assert plan("r.csv", then=("json:dumps",)).layout.fields == ()
 
 
 async def test_a_file_without_the_fields_gets_them_unless_it_was_edited(plan, service):
