@@ -55,7 +55,8 @@ class ModelService(ThreadingHTTPServer):
     """Answers from `ANSWERS`, or with the prompt in upper case. A text's vector is its length, then 1.
 
     Every `refuses`-th call gets status 429. `script` can replace the reply to any request. A GET is a health check:
-    it is answered with `status`, and its path and key are recorded in `checks`.
+    it is answered with `status`, and its path and key are recorded in `checks`. `bill` has the tokens of each whole
+    answer that was given.
     """
 
     daemon_threads = True
@@ -71,7 +72,12 @@ class ModelService(ThreadingHTTPServer):
         self.refused = 0
         self.status = 200
         self.checks: list[tuple[str, str | None]] = []
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget the requests, the bill and the script."""
         self.requests: list[Request] = []
+        self.bill: list[int] = []
         self.script: Callable[[Request], Reply | None] = lambda _: None
 
     @property
@@ -89,6 +95,13 @@ class ModelService(ThreadingHTTPServer):
 
     def reply(self, request: Request) -> Reply:
         self.requests.append(request)
+        reply = self._reply(request)
+        usage = reply.body.get("usage") if isinstance(reply.body, dict) else None
+        if usage == USAGE:
+            self.bill.append(sum(USAGE.values()))
+        return reply
+
+    def _reply(self, request: Request) -> Reply:
         if scripted := self.script(request):
             return scripted
         if request.headers.get("authorization") != f"Bearer {KEY}":

@@ -54,6 +54,7 @@ def batch_fields(view: BatchView) -> Iterator[str]:
         [
             ("batch", view.id),
             ("state", batch_state(view)),
+            ("stopped", view.stopped and " ".join(str(view.stopped).split())),
             ("name", meta.get("name")),
             ("handler", view.handler),
             ("tenant", view.tenant),

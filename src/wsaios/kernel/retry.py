@@ -14,7 +14,7 @@ MIN_REFUSED_WAIT_S: Final = 1.0
 MAX_REFUSED_WAIT_S: Final = 60.0
 REFUSALS_PER_ATTEMPT: Final = 1000
 OVERLOADS_AN_ATTEMPT: Final = 10
-"""Outside ``batch run``, one overload in this many uses an attempt: a service that names no wait may be gone."""
+"""Unless its batch holds, one overload in this many uses an attempt: a service that names no wait may be gone."""
 _MAX_DOUBLINGS: Final = 6
 LONGEST_WAIT_S: Final = 1e11
 """About 3,000 years; a ledger cannot store much later times."""

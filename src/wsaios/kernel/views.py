@@ -5,6 +5,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from wsaios.kernel.batch_definition import BatchDefinition, Stop
 from wsaios.kernel.limit import Rate
 from wsaios.kernel.stage import Queue
 from wsaios.kernel.task import Failure
@@ -104,6 +105,7 @@ class BatchView(msgspec.Struct, frozen=True):
         ended: Number of finished rows, by state name.
         then: The queue of each pipeline stage.
         paused: Whether the batch itself is paused and unfinished. A paused lane or scheduler does not count.
+        stopped: Why it has stopped by itself; None once it is resumed, or its failed rows are replayed.
     """
 
     id: str
@@ -117,6 +119,8 @@ class BatchView(msgspec.Struct, frozen=True):
     meta: dict[str, Any]
     then: tuple[Queue, ...] = ()
     paused: bool = False
+    definition: BatchDefinition = BatchDefinition()
+    stopped: Stop | None = None
 
     @property
     def done(self) -> int:

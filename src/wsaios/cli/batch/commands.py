@@ -194,7 +194,7 @@ def run(
         ),
     ] = 600.0,
     keep_going: Annotated[
-        bool, typer.Option("--keep-going", help="Fail rows on an outage or account error, instead of stopping.")
+        bool, typer.Option("--keep-going", help="Let rows fail, instead of holding or stopping for the provider.")
     ] = False,
     grace_s: Annotated[
         float,
@@ -211,7 +211,7 @@ def run(
 
     If the command is stopped or killed, run it again without --fresh to resume.
 
-    Exit status: 0 (success), 1 (some rows failed), 2 (bad usage or input, or the provider rejects the account),
+    Exit status: 0 (success), 1 (some rows failed), 2 (bad usage or input, or no call can succeed),
     75 (the provider is down, or --max-cost or --max-tokens is reached), 130 or 143 (stopped by SIGINT or SIGTERM).
     """
     from wsaios.cli.batch.run import run_batch

@@ -20,12 +20,13 @@ from wsaios.cli.terminal.eta import speed
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.progress import progress_for
 from wsaios.cli.terminal.streams import print_stderr
+from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import amount
 from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
 from wsaios.sdk.batch.plan import BatchRequest, prepare
 from wsaios.sdk.batch.run import BatchRun
-from wsaios.sdk.batch.summary import Stop, Summary
+from wsaios.sdk.batch.summary import Summary
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.remote.owner_lookup import refuse_owned
 
@@ -87,15 +88,13 @@ def run_batch(request: BatchRequest, *, ledger: str | None, grace_s: float, quie
 
 def _exit_status(summary: Summary) -> int:
     if summary.stopped is not None:
-        return BAD_USAGE if summary.stopped.reason in {"account", "uncounted"} else TRY_AGAIN
+        return TRY_AGAIN if summary.stopped.reason in {"outage", "cap"} else BAD_USAGE
     return SOME_FAILED if summary.unsuccessful else OK
 
 
 def _stop_message(stop: Stop, request: BatchRequest) -> str:
-    if stop.reason in {"cap", "uncounted"}:
-        return f"wsaios: {stop.message}"
-    if stop.reason == "account":
-        return f"wsaios: the provider rejects every call; check the key, the credit and the model: {stop.message}"
+    if stop.reason != "outage":
+        return f"wsaios: {stop}"
     return f"wsaios: the provider has been down for {request.outage_timeout_s:g} s (--outage-timeout): {stop.message}"
 
 
@@ -150,7 +149,7 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield from _usage_lines(summary)
         reason = "" if summary.stopped is None else summary.stopped.reason
         yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{suffix} to resume"
-        if reason in {"account", "outage"}:
+        if reason in {"account", "outage", "refused", "unusable"}:
             yield "if the error concerns only some rows, add --keep-going to let them fail"
         elif reason == "cap" and summary.succeeded:
             yield f"to write the results so far: wsaios batch cancel {summary.id}, then the same command{suffix}"

@@ -93,6 +93,15 @@ class AbortBatch(msgspec.Struct):
     batch: int
 
 
+class DefineBatch(msgspec.Struct):
+    """Change a sealed batch's definition by validated `options`. With `anew`, all others return to their defaults."""
+
+    token: Token
+    batch: int
+    options: dict[str, Any]
+    anew: bool = False
+
+
 class ReleaseBatch(msgspec.Struct):
     """Clear a batch's `keep`, so that its rows are pruned like any others."""
 
@@ -255,12 +264,10 @@ class Degrade(msgspec.Struct):
 class RestrictToBatch(msgspec.Struct):
     """Start only the tasks of this batch; 0 removes the restriction.
 
-    With `outage_timeout_s`, hold the batch for up to that long while its provider is down, and stop it on an account
-    error. Without it, such errors are ordinary failures. Nothing starts once the batch has used `cap` in this process.
+    Nothing starts once the batch has used `cap` in this process.
     """
 
     batch: int
-    outage_timeout_s: float | None = None
     cap: Cap | None = None
 
 
@@ -313,6 +320,7 @@ Event = (
     | StageRows
     | SealBatch
     | AbortBatch
+    | DefineBatch
     | ReleaseBatch
     | StartRun
     | Publish

@@ -177,6 +177,13 @@ class BatchFind(Read[Batch | None], frozen=True, tag="batch_find"):
     key: Token
 
 
+class BatchDefine(Write[None], frozen=True, tag="batch_define"):
+    """Change options of a batch as a whole."""
+
+    batch: Number
+    options: dict[str, Any]
+
+
 class BatchRelease(Write[None], frozen=True, tag="batch_release"):
     """Let a batch that was opened with `keep` be pruned like any other."""
 

@@ -85,7 +85,7 @@ class Core:
         self._batches = Batches(table, self.reordering)
         self.limit_settings = LimitSettings(table)
         self.limit_settings.recover(opening.facts)
-        self._reports = Reports(table, rng, self.cycle.breakers)
+        self._reports = Reports(table, rng, self.cycle.breakers, self.cycle.first_rows)
         self.spending = self._reports.spending
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
@@ -125,6 +125,7 @@ class Core:
             ev.SealBatch: self._batches.seal,
             ev.AbortBatch: self._batches.abort,
             ev.ReleaseBatch: self._batches.release,
+            ev.DefineBatch: self._batches.define,
             ev.Act: self._act,
             ev.StartRun: self.runs.start,
             ev.Publish: self._catalog.publish,
@@ -429,10 +430,8 @@ class Core:
 
     def _restrict_to_batch(self, event: ev.RestrictToBatch) -> None:
         self.cycle.only = event.batch
-        self.cycle.breakers.watch(event.batch, event.outage_timeout_s)
         self.spending.watch(event.batch, event.cap)
         self.cycle.wake("only")
-        self.cycle.wake("provider")
         free_keys(self.table)
 
     def _timers(self) -> None:
@@ -454,7 +453,7 @@ class Core:
         touched = executor.touched()
         room = executor.room() if touched else 0
         for window in touched:
-            wants = window.needs_refill(room) and window.parked in {"", "fill", "key", "limit"}
+            wants = window.needs_refill(room) and window.parked in {"", "fill", "key", "limit", "stopped"}
             if wants and not self._control.empties(window):
                 window.asked = True
                 query = ReadyAfter(window.shard.id, *window.bound, room // 2)

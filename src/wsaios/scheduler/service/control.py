@@ -3,18 +3,23 @@
 from collections.abc import (
     Awaitable,
     Callable,
+    Mapping,
 )
 from functools import partial
+from typing import Any
 
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import (
     Act,
     Barrier,
+    DefineBatch,
     ReleaseBatch,
     Scope,
     Verb,
 )
 from wsaios.kernel.run import RunState
 from wsaios.kernel.states import State
+from wsaios.scheduler.planning.batch_options import split_options
 from wsaios.scheduler.planning.calls import reason_of
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
@@ -54,6 +59,17 @@ class ControlService:
         if scope.kind == "run":
             return RunState(answer).word
         return State(answer).word if scope.kind == "task" else answer + in_intake
+
+    async def define(self, batch: int, options: Mapping[str, Any], *, anew: bool = False) -> None:
+        """Change options of a batch as a whole. With `anew`, those that are not given return to their defaults.
+
+        Raises:
+            InvalidInput, UnknownBatch: nothing changed.
+        """
+        own, others = split_options(options)
+        if others:
+            raise InvalidInput(min(others), "cannot be changed once a batch is submitted")
+        await self._post(lambda token: DefineBatch(token, batch, own, anew))
 
     async def release(self, batch: int) -> None:
         """Let a batch that was submitted with `keep` be pruned. Raises `UnknownBatch`."""

@@ -8,6 +8,7 @@ from operator import attrgetter
 from statistics import fmean
 from typing import Final, NamedTuple
 
+from wsaios.kernel.batch_definition import stop_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import TOO_MUCH, LimitBlock
 from wsaios.kernel.ports.ledger import TaskView
@@ -34,6 +35,7 @@ _PARKED: Final = {
     "seal": ("seal", "its batch is not sealed yet"),
     "only": ("pause", "this process is restricted to another batch"),
     "provider": ("pause", "its batch is held because the provider fails"),
+    "stopped": ("pause", "its batch has stopped"),
     "fill": ("order", "its micro-batch is still filling"),
 }
 
@@ -217,7 +219,9 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> tuple[str, str] 
     if f"lane:{lane}" in paused:
         return "pause", f"lane {lane!r} is paused"
     if view.shard.batch and f"batch:{view.shard.batch}" in paused:
-        return "pause", f"its batch {encode(view.shard.batch, 'batch')} is paused"
+        batch = core.table.batches.get(view.shard.batch)
+        stop = None if batch is None else stop_of(batch.meta)
+        return "pause", f"its batch {encode(view.shard.batch, 'batch')} is paused{f': {stop}' if stop else ''}"
     if core.cycle.bulk_held and not view.shard.grade:
         return "pause", f"bulk tasks are {core.cycle.bulk_held}"
     return _absent(core, view.shard.handler, lane)

@@ -34,6 +34,7 @@ from wsaios.kernel.ports.events import (
     Submit,
 )
 from wsaios.kernel.task import Batch, HandlerSpec, NewTask
+from wsaios.scheduler.planning.batch_options import split_options, with_definition
 from wsaios.scheduler.planning.callbacks import move_callback_to_batch, refuse_unsigned
 from wsaios.scheduler.planning.calls import TaskBuilder, with_defaults
 from wsaios.scheduler.planning.lanes import check_kind
@@ -184,10 +185,11 @@ class SubmitService:
             raise InvalidInput("rows", f"must be an iterable of mappings, not {type(rows).__name__}")
         kept = self._calls.plain("name", dict(meta or {}))
         spec = self._spec(handler)
+        own, options = split_options(options)
         template = self._calls.build(handler, {}, with_defaults(options, spec), None, self._clock.now_us())
         self._check_lane(template)
         refuse_unsigned(template.callback, signs=self._signs)
-        kept = move_callback_to_batch(template, kept)
+        kept = with_definition(move_callback_to_batch(template, kept), own, template)
         batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)
         number = int(await self._staged(self._post(lambda token: OpenBatch(token, batch)), 0))
         try:

@@ -13,6 +13,7 @@ from wsaios.bootstrap.settings import GRACE_S, Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.lanes import local_lanes
 from wsaios.inference.serving.cache import ANSWERS
+from wsaios.kernel.batch_definition import STOP, Stop
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
 from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.ports.events import Hold, RestrictToBatch, Scope
@@ -35,11 +36,11 @@ from wsaios.sdk.batch.conflicts import (
     replaced_batches,
     unless_outdated,
 )
-from wsaios.sdk.batch.error_counts import ErrorCount
+from wsaios.sdk.batch.error_counts import ErrorCount, one_line
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.provider_watch import ProviderWatch
 from wsaios.sdk.batch.result_files import result_files
-from wsaios.sdk.batch.summary import Stop, Summary, summary_of
+from wsaios.sdk.batch.summary import Summary, summary_of
 from wsaios.sdk.batch.usage_watch import UsageWatch
 from wsaios.sdk.working_dir import lanes_from, ledger_from
 
@@ -186,10 +187,10 @@ class BatchRun:
     async def _accept(self) -> Batch:
         plan = self._plan
         self._listener.phase("accept", plan.checked.rows)
-        rows = self._counted(plan.arguments())
+        rows, options = self._counted(plan.arguments()), {"then": plan.request.way, **self._batch_options()}
         try:
             accepted = await self._wiring.service.submissions.submit_many(
-                plan.request.callee, rows, {"then": plan.request.way}, keep=True, key=plan.key, meta=plan.meta()
+                plan.request.callee, rows, options, keep=True, key=plan.key, meta=plan.meta()
             )
         except (Unacknowledged, Interrupted) as error:
             # Whether or not the batch was accepted, the next run finds out by its key.
@@ -197,6 +198,12 @@ class BatchRun:
             raise LedgerUnavailable("--ledger", reason) from error
         # The core counts outcomes in its own record before they are committed.
         return replace(accepted, ended=dict(accepted.ended))
+
+    def _batch_options(self) -> dict[str, object]:
+        request = self._plan.request
+        if request.keep_going:
+            return {"hold": False}
+        return {"hold": True, "outage_timeout_s": request.outage_timeout_s, "on_stop": "pause"}
 
     def _counted(self, rows: Iterator[Mapping[str, object]]) -> Iterator[Mapping[str, object]]:
         for count, row in enumerate(rows, 1):
@@ -206,6 +213,10 @@ class BatchRun:
 
     async def _run(self, batch: Batch) -> None:
         wiring, listener = self._wiring, self._listener
+        # The options of this run replace those of earlier ones, and running the command again ends a stop.
+        await wiring.service.control.define(batch.id, self._batch_options(), anew=True)
+        if STOP in batch.meta:
+            await wiring.service.control.act("resume", Scope("batch", batch.id))
         await refuse_paused(wiring, self._url, self._plan, batch)
         await self._plan.models.load(skip=self._plan.request.model if self._plan.remote else None)
         TUNING.expect_requests(self._plan.models.concurrent_requests)
@@ -218,8 +229,7 @@ class BatchRun:
         usage = UsageWatch(wiring, request.budget, batch.id, self._spent)
         finished = asyncio.ensure_future(wiring.service.waits.batch_end(batch.id))
         listener.phase("run", batch.rows)
-        outage_timeout_s = None if request.keep_going else request.outage_timeout_s
-        wiring.loop.post(RestrictToBatch(batch.id, outage_timeout_s, request.budget.cap(self._spent)))
+        wiring.loop.post(RestrictToBatch(batch.id, request.budget.cap(self._spent)))
         wiring.loop.post(Hold(held=False))
         try:
             await self._report_progress(batch, finished, usage)
@@ -240,9 +250,10 @@ class BatchRun:
     async def _report_progress(self, batch: Batch, finished: "asyncio.Future[BatchView]", usage: UsageWatch) -> None:
         wiring, listener = self._wiring, self._listener
         done, since_s, stall_s, unavailable = -1, time.monotonic(), STALL_S, False
-        provider = ProviderWatch(wiring, self._plan, listener.note)
+        provider = ProviderWatch(wiring, self._plan, batch.id, listener.note)
         while not finished.done():
-            self._stopped = provider.check() or usage.check()
+            provider.check()
+            self._stopped = usage.check()
             if self._stopped is not None:
                 return
             try:
@@ -250,6 +261,9 @@ class BatchRun:
                 self._batch = replace(batch, ended={state: view.ended.get(state.word, 0) for state in ENDED})
                 self._report_usage(usage)
                 listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))
+                if view.stopped is not None and not view.finished:
+                    self._stopped = replace(view.stopped, message=one_line(view.stopped.message))
+                    return
                 if view.done != done or provider.held:
                     done, since_s, stall_s = view.done, time.monotonic(), STALL_S
                 elif time.monotonic() - since_s > stall_s:

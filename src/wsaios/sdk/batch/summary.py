@@ -1,9 +1,10 @@
 """The summary of a batch run."""
 
-from typing import Any, Final, Literal
+from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
@@ -12,13 +13,6 @@ from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.plan import BatchPlan
 
 _TERMINAL_STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
-
-
-class Stop(msgspec.Struct, frozen=True):
-    """Why a run stopped by itself, with the provider's last error or the cap that was reached."""
-
-    reason: Literal["account", "outage", "cap", "uncounted"]
-    message: str
 
 
 class Summary(msgspec.Struct, frozen=True):

@@ -1,9 +1,9 @@
 """Follow the tokens and cost of a batch run, and end it once it has reached its cap."""
 
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.usage import Spend
 from wsaios.sdk.batch.budget import Budget
-from wsaios.sdk.batch.summary import Stop
 
 
 class UsageWatch:

@@ -446,7 +446,9 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             rows: the arguments of each task, as an iterable or async iterable of mappings.
             keep: True to never prune its rows.
             name: a label for display.
-            **options: as for `submit`; `callback` is notified once, when the batch finishes.
+            **options: as for `submit`; `callback` is notified once, when the batch finishes. Also `hold`
+                (True to wait out an outage of the provider; the default for models), `outage_timeout_s` (600), and
+                `on_stop` (``"fail"`` the remaining rows, which is the default, or ``"pause"`` the batch).
 
         Raises:
             InvalidInput: names the invalid row (counted from 1).

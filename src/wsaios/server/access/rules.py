@@ -116,6 +116,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchAbort: Rule(Role.SUBMITTER, tasks.abort_batch),
     requests.BatchFind: Rule(Role.VIEWER, tasks.find_batch),
     requests.BatchStatusOf: Rule(Role.VIEWER, lambda caller, request: caller.status("batch", request.batch)),
+    requests.BatchDefine: Rule(Role.OPERATOR, owned("batch")),
     requests.BatchEnd: Rule(Role.VIEWER, owned("batch")),
     requests.BatchResults: Rule(Role.VIEWER, owned("batch")),
     requests.BatchRowsOf: Rule(Role.VIEWER, _batch_rows),

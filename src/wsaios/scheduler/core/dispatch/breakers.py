@@ -1,14 +1,18 @@
 """Circuit breakers that hold a batch while its provider fails for all rows alike."""
 
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 import msgspec
 
+from wsaios.kernel.batch_definition import Stop, definition_of
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.retry import wait_us
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, Task
+from wsaios.kernel.task import Batch, Failure, Shard, Task
+from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.state.working_set import over
 
 OPENING_FAILURES: Final = 3
 """Consecutive failures that open a breaker."""
@@ -20,6 +24,8 @@ LAST_ROWS: Final = 3
 """How many of those may have begun to fail after the last success. More than that indicates a real outage."""
 _PROBE_DELAYS_US: Final = (1, 250_000, 500_000, 1_000_000, 2_000_000, 4_000_000, 5_000_000)
 """The wait before each probe; the last one repeats."""
+_RECENT_US: Final = 65_000_000
+"""A batch stops at its timeout only if a call has failed this recently, since other work may keep probes waiting."""
 
 
 class ProviderFault(NamedTuple):
@@ -45,7 +51,9 @@ class _Breaker(msgspec.Struct):
     """The state of one shard's provider.
 
     Attributes:
+        shard: The queue of one handler of a batch.
         fault: The latest failure.
+        failed_us: When that was.
         rows: The rows that the provider failed and has not answered since.
         failures: The number of consecutive failures.
         since_us: When those began, or when the last success was, if that is later.
@@ -58,7 +66,9 @@ class _Breaker(msgspec.Struct):
         overloaded_us: When those began.
     """
 
+    shard: Shard
     fault: ProviderFault
+    failed_us: int = 0
     rows: dict[int, _FailedRow] = {}
     failures: int = 0
     since_us: int = 0
@@ -81,7 +91,7 @@ class _Breaker(msgspec.Struct):
 
 
 class Breakers:
-    """One circuit breaker for each handler of the batch that a process is restricted to.
+    """One circuit breaker for each handler of each batch whose definition says to hold.
 
     A row that meets an outage or an account error keeps its attempt and moves to the back of the queue, so probes try
     other rows. While a breaker is open, one row runs at a time. When only failed rows remain and the provider has
@@ -89,56 +99,52 @@ class Breakers:
 
     An overload opens no breaker, since each row waits by itself, but one that lasts for the timeout stops the batch.
 
-    Nothing here is stored. A new core finds the outage again.
+    Only a stop is stored. A new core finds an outage again.
 
     Attributes:
         active: The breakers by shard; empty until a provider fails.
-        stop: Why the batch cannot continue, or None. Nothing starts once it is set.
         again_us: When `run` has to be called again, if no event arrives.
     """
 
-    def __init__(self, table: TaskTable) -> None:
+    def __init__(self, table: TaskTable, stops: Stops, paused: Callable[[Shard], bool]) -> None:
         self._table = table
-        self._batch = 0
-        self._timeout_us = 0
-        self._blamed: dict[tuple[int, int], int] = {}
+        self._stops = stops
+        self._paused = paused
+        self._blamed: dict[int, dict[tuple[int, int], int]] = {}
         self.active: dict[int, _Breaker] = {}
-        self.stop: ProviderFault | None = None
         self.again_us: int | None = None
 
-    def watch(self, batch: int, outage_timeout_s: float | None) -> None:
-        """Protect this batch and no other; with a timeout of None, protect none."""
-        self._batch = 0 if outage_timeout_s is None else batch
-        self._timeout_us = wait_us(outage_timeout_s or 0.0)
-        self._blamed, self.active, self.stop, self.again_us = {}, {}, None, None
-
     def watches(self, task: Task) -> bool:
-        """Return whether a task belongs to the protected batch."""
-        return self._batch != 0 and self._table.shards[task.shard].batch == self._batch
+        """Return whether a task belongs to a batch that holds for the provider of the task's handler."""
+        shard = self._table.shards[task.shard]
+        batch = self._table.batches.get(shard.batch)
+        return batch is not None and definition_of(batch.meta).holds(shard.handler)
 
-    def holding(self) -> ProviderFault | None:
-        """Return the fault of a breaker that is open and has had a probe fail, or None."""
-        return next((breaker.fault for breaker in self.active.values() if breaker.probes), None)
+    def holding(self, batch: int) -> ProviderFault | None:
+        """Return the fault of a breaker of this batch that is open and has had a probe fail, or None."""
+        return next((each.fault for each in self.active.values() if each.probes and each.shard.batch == batch), None)
 
     def failed(self, task: Task, fault: ProviderFault, *, alone: bool) -> bool:
         """Record that the provider failed a running task. Return False if it is blamed or is not protected."""
         if not self.watches(task):
             return False
-        if (task.shard, task.id) in self._blamed:
+        shard = self._table.shards[task.shard]
+        blamed = self._blamed.get(shard.batch, {})
+        if (task.shard, task.id) in blamed:
             # Its earlier failures count too.
-            options = self._table.executor.options(task, self._table.shards[task.shard].handler)
-            task.body.attempts = min(options.max_attempts, task.body.attempts + self._blamed[task.shard, task.id])
-            self._blamed[task.shard, task.id] = 0
+            options = self._table.executor.options(task, shard.handler)
+            task.body.attempts = min(options.max_attempts, task.body.attempts + blamed[task.shard, task.id])
+            blamed[task.shard, task.id] = 0
             return False
         now_us = self._table.now_us
-        breaker = self.active.setdefault(task.shard, _Breaker(fault))
+        breaker = self.active.setdefault(task.shard, _Breaker(shard, fault))
         row = breaker.rows.get(task.id)
         if row is None or row.cause != fault.cause:
             row = breaker.rows[task.id] = _FailedRow(fault.cause, now_us)
         row.failures, row.alone = row.failures + 1, alone
         if not breaker.failures:
             breaker.since_us = now_us
-        breaker.fault = fault
+        breaker.fault, breaker.failed_us = fault, now_us
         breaker.failures += 1
         if _is_probe(task, breaker):
             breaker.probes += 1
@@ -166,7 +172,8 @@ class Breakers:
             breaker.close()
 
     def _overloaded(self, task: Task, fault: ProviderFault) -> None:
-        breaker = self.active.setdefault(task.shard, _Breaker(fault))
+        breaker = self.active.setdefault(task.shard, _Breaker(self._table.shards[task.shard], fault))
+        breaker.failed_us = self._table.now_us
         if not breaker.overloads:
             breaker.overloaded_us = self._table.now_us
         breaker.overloads += 1
@@ -175,8 +182,6 @@ class Breakers:
 
     def rows_allowed(self, shard: int, most: int) -> int:
         """Return how many of `most` rows of a shard may start now: all, one as a probe, or none."""
-        if self.stop is not None:
-            return 0
         breaker = self.active.get(shard)
         if breaker is None or not breaker.opened_us:
             return most
@@ -185,48 +190,67 @@ class Breakers:
         return 0 if any(_is_probe(task, breaker) for task in self._running(shard)) else min(most, 1)
 
     def run(self) -> None:
-        """Blame the last rows or stop the batch, if it is time to, and set `again_us`."""
+        """Blame the last rows or stop a batch, if it is time to, and set `again_us`."""
         self.again_us = None
-        for shard, breaker in self.active.items():
-            if breaker.failures and self.stop is None:
-                self._decide(shard, breaker)
-            overloaded = breaker.overloads >= OPENING_FAILURES and self.stop is None
-            if overloaded and self._reached(breaker.overloaded_us + self._timeout_us):
-                self.stop = breaker.fault
+        for breaker in list(self.active.values()):
+            batch = self._table.batches.get(breaker.shard.batch)
+            needed = breaker.failures or breaker.overloads or breaker.rows
+            if batch is None or not needed or not self._check(batch, breaker):
+                self.active.pop(breaker.shard.id, None)
+        if not self.active:
+            self.again_us = None
 
-    def _decide(self, shard: int, breaker: _Breaker) -> None:
-        only_failed_rows = self._only_failed_rows_remain()
+    def _check(self, batch: Batch, breaker: _Breaker) -> bool:
+        """Act on the state of a breaker, and return whether to keep it."""
+        definition = definition_of(batch.meta)
+        if over(batch) or self._stops.stopped(batch) or not definition.holds(breaker.shard.handler):
+            return False
+        if self._paused(breaker.shard):
+            # No probe can show that the outage is over, so the time must not count.
+            return False
+        timeout_us = wait_us(definition.outage_timeout_s)
+        overloaded = breaker.overloads >= OPENING_FAILURES
+        if (breaker.failures and self._decide(batch, breaker, timeout_us)) or (
+            overloaded and self._timed_out(breaker, breaker.overloaded_us + timeout_us)
+        ):
+            cause, failure = breaker.fault
+            self._stops.stop(batch, Stop("account" if cause == Cause.ACCOUNT else "outage", str(failure)))
+            self.active = {shard: each for shard, each in self.active.items() if each.shard.batch != batch.id}
+        return True
+
+    def _decide(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
+        """Blame the failed rows if they are the cause, and return whether the batch has to stop."""
+        only_failed_rows = self._only_failed_rows_remain(batch)
         if breaker.fault.cause == Cause.ACCOUNT:
             all_tried = only_failed_rows and all(row.alone for row in breaker.rows.values())
             # Calls that began before the credit ran out may still succeed, so only later calls clear the account.
-            if all_tried and self._rows_are_at_fault(breaker, breaker.success_began_us, 1):
-                self._blame(shard, breaker)
-            elif (all_tried or breaker.rejected) and not self._running(shard):
-                self.stop = breaker.fault
+            if all_tried and _rows_are_at_fault(batch, breaker, breaker.success_began_us, 1):
+                self._blame(breaker)
+            elif (all_tried or breaker.rejected) and not self._running(breaker.shard.id):
+                return True
         elif (
             only_failed_rows
-            and self._reached(breaker.since_us + min(LAST_ROWS_WAIT_US, self._timeout_us))
-            and self._rows_are_at_fault(breaker, breaker.success_us, LAST_ROWS)
+            and self._reached(breaker.since_us + min(LAST_ROWS_WAIT_US, timeout_us))
+            and _rows_are_at_fault(batch, breaker, breaker.success_us, LAST_ROWS)
         ):
-            self._blame(shard, breaker)
-        elif breaker.opened_us and self._reached(breaker.since_us + self._timeout_us):
-            self.stop = breaker.fault
+            self._blame(breaker)
+        elif breaker.opened_us and self._timed_out(breaker, breaker.since_us + timeout_us):
+            return True
         if breaker.opened_us:
             self._reached(breaker.probe_us)
+        return False
 
-    def _only_failed_rows_remain(self) -> bool:
-        batch = self._table.batches.get(self._batch)
-        failed = sum(len(breaker.rows) for breaker in self.active.values())
-        return batch is not None and failed >= batch.rows - sum(batch.ended.values())
+    def _timed_out(self, breaker: _Breaker, at_us: int) -> bool:
+        return self._reached(at_us) and self._table.now_us <= breaker.failed_us + _RECENT_US
 
-    def _rows_are_at_fault(self, breaker: _Breaker, served_us: int, most: int) -> bool:
-        """Return whether any row has succeeded, and all but `most` failed rows first failed before `served_us`."""
-        if not self._table.batches[self._batch].ended.get(State.SUCCEEDED):
-            return False
-        return sum(row.first_us >= served_us for row in breaker.rows.values()) <= most
+    def _only_failed_rows_remain(self, batch: Batch) -> bool:
+        failed = sum(len(breaker.rows) for breaker in self.active.values() if breaker.shard.batch == batch.id)
+        return failed >= batch.rows - sum(batch.ended.values())
 
-    def _blame(self, shard: int, breaker: _Breaker) -> None:
-        self._blamed |= {(shard, number): row.failures for number, row in breaker.rows.items()}
+    def _blame(self, breaker: _Breaker) -> None:
+        self._blamed = {batch: rows for batch, rows in self._blamed.items() if batch in self._table.batches}
+        blamed = self._blamed.setdefault(breaker.shard.batch, {})
+        blamed |= {(breaker.shard.id, number): row.failures for number, row in breaker.rows.items()}
         breaker.rows.clear()
         breaker.close()
 
@@ -239,6 +263,13 @@ class Breakers:
     def _running(self, shard: int) -> list[Task]:
         tasks = (self._table.tasks.get(number) for number, _ in self._table.executor.slots)
         return [task for task in tasks if task is not None and task.shard == shard and task.state == State.RUNNING]
+
+
+def _rows_are_at_fault(batch: Batch, breaker: _Breaker, served_us: int, most: int) -> bool:
+    """Return whether any row has succeeded, and all but `most` failed rows first failed before `served_us`."""
+    if not batch.ended.get(State.SUCCEEDED):
+        return False
+    return sum(row.first_us >= served_us for row in breaker.rows.values()) <= most
 
 
 def _is_probe(task: Task, breaker: _Breaker) -> bool:

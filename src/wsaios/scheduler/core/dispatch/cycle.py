@@ -8,13 +8,15 @@ from typing import Final
 from wsaios.kernel.limit import MANY, NEVER
 from wsaios.kernel.ports.engine import AttemptRef, Resumed, Work
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Effective, Flag, Shard, Task
+from wsaios.kernel.task import Effective, Flag, Shard, Task, lane_of
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
 from wsaios.scheduler.core.dispatch.breakers import Breakers
+from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_oversized
+from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.stage_counts import Key
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -59,7 +61,9 @@ class Cycle:
         self.only = 0
         self.first = 0
         self.quarantine = Quarantine(table, self._start_alone, self._resume, self.allows)
-        self.breakers = Breakers(table)
+        self.stops = Stops(table)
+        self.breakers = Breakers(table, self.stops, self._is_paused)
+        self.first_rows = FirstRows(table, self.stops)
         self._halted = self._waits = False
         self._inheritance = PriorityInheritance(table)
         self._limiters, self._arbiter = self._executor.slots.limiters, self._executor.arbiter
@@ -70,13 +74,14 @@ class Cycle:
     def run(self) -> None:
         """Start every task that may start."""
         self._rows, self._checks_left = MANY, _MAX_CHECKS
+        self._check_batches()
         self.first = self.quarantine.run(held=self.held)
         self._halted = self.held or self.first > 0
         self._update_suspended()
         if self._halted:
             return
         executor = self._executor
-        if self._fills or self.breakers.active:
+        if self._fills:
             self._end_waits()
         first = self._lanes_freed()
         if self._limiters.any:
@@ -95,6 +100,18 @@ class Cycle:
         if self._waits and executor.suspended:
             self._reapply_inheritance()
         self._arbiter.defer_checks(self._table.now_us)
+
+    def _check_batches(self) -> None:
+        """Stop the batches that cannot continue, and let those that are held try again."""
+        if self.breakers.active or self.first_rows.series:
+            self.breakers.run()
+            self.first_rows.run()
+            self.wake("provider")
+        if self.stops.failing and not self.held:
+            self.stops.run()
+
+    def _is_paused(self, shard: Shard) -> bool:
+        return not self.allows(shard, lane_of(shard, self._executor.handlers))
 
     def _reapply_inheritance(self) -> None:
         """Apply priority inheritance again: a window parked in this step may wait for what a suspended call holds."""
@@ -382,7 +399,7 @@ class Cycle:
             window.parked = "degraded"
         elif not self._stage_room:
             window.parked = "queue"
-        elif self.breakers.active and self._breaker_holds(shard):
+        elif shard.batch and (self.breakers.active or self.first_rows.series) and self._provider_holds(shard):
             window.parked = "provider"
         elif self._limiters.any and self._key_is_taken(window):
             # Check the key first: checking the limits is expensive when many windows wait.
@@ -401,9 +418,9 @@ class Cycle:
             self._arbiter.left(shard.id)
         return True
 
-    def _breaker_holds(self, shard: Shard) -> bool:
-        """Return whether the shard's circuit breaker lets no row start, and narrow the room to what it does allow."""
-        self._stage_room = self.breakers.rows_allowed(shard.id, self._stage_room)
+    def _provider_holds(self, shard: Shard) -> bool:
+        """Return whether the provider's failures let no row start, and narrow the room to what they do allow."""
+        self._stage_room = 0 if self.first_rows.holds(shard) else self.breakers.rows_allowed(shard.id, self._stage_room)
         return not self._stage_room
 
     def _park_blocked_class(self, lane: str) -> bool:
@@ -595,10 +612,7 @@ class Cycle:
         return True
 
     def _end_waits(self) -> None:
-        """Unpark the windows whose micro-batch has waited long enough, and those that a circuit breaker holds."""
-        if self.breakers.active:
-            self.breakers.run()
-            self.wake("provider")
+        """Unpark the windows whose micro-batch has waited long enough."""
         now = self._table.now_us
         for number in [number for number, until in self._fills.items() if until <= now]:
             del self._fills[number]

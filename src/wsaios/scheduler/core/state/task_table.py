@@ -5,6 +5,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.batch_definition import STOP
 from wsaios.kernel.errors import IllegalTransition
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Resumed
@@ -297,6 +298,8 @@ class TaskTable(WorkingSet):
             self._spill(task)
         if shard.batch:
             self._count(shard, State(outcome.state), -1)
+            if f"batch:{shard.batch}" not in self.paused:
+                self.batches[shard.batch].meta.pop(STOP, None)
         return task
 
     def _withdraw(self, ref: AttemptRef) -> bool:

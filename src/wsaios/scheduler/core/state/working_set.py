@@ -4,6 +4,7 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Any, Final
 
+from wsaios.kernel.batch_definition import STOP, definition_of, pauses, stop_of
 from wsaios.kernel.ids import IdMaker
 from wsaios.kernel.ports.events import Effects, Reply, Token
 from wsaios.kernel.ports.ledger import Commit, Payload, Query, ReadyAfter, RecoveryState
@@ -219,6 +220,9 @@ class WorkingSet:
         """Clear the pause and the parked windows of a finished batch, so that they do not block a replayed row."""
         paused = f"batch:{batch.id}"
         self.paused.discard(paused)
+        stop = stop_of(batch.meta)
+        if stop is not None and pauses(definition_of(batch.meta), stop):
+            del batch.meta[STOP]
         self.commit.facts.append(("pause", paused, None))
         for window in list(self.executor.windows.values()):
             if window.shard.batch == batch.id:

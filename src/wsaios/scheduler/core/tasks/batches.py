@@ -1,13 +1,15 @@
 """Batch submission: a batch is opened, staged in chunks, and then either sealed or aborted and deleted."""
 
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
 import msgspec
 
-from wsaios.kernel.errors import NotPossible, UnknownBatch
+from wsaios.kernel.batch_definition import BatchDefinition, definition_of, handlers_of, put_definition
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownBatch
 from wsaios.kernel.ids import IdRange, encode
-from wsaios.kernel.ports.events import AbortBatch, OpenBatch, ReleaseBatch, SealBatch, StageRows
+from wsaios.kernel.ports.events import AbortBatch, DefineBatch, OpenBatch, ReleaseBatch, SealBatch, StageRows, Token
 from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
@@ -15,6 +17,7 @@ from wsaios.kernel.task import Batch, BatchState
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make
+from wsaios.scheduler.planning.batch_options import changed
 
 STAGED: Final = "waiting for its batch to be sealed"
 _FIRST_RANGE: Final = 4096
@@ -102,20 +105,41 @@ class Batches:
             self.discard(batch)
             self._table.reply(event.token, batch.id)
 
-    def release(self, event: ReleaseBatch, loaded: Answer | None = None) -> None:
-        """Let a kept batch be pruned. A finished one is not in memory, so it is loaded first."""
+    def define(self, event: DefineBatch) -> None:
+        """Change the definition of a batch. A stop stays in effect until the batch is resumed."""
+
+        def change(batch: Batch) -> None:
+            before = BatchDefinition() if event.anew else definition_of(batch.meta)
+            put_definition(batch.meta, changed(before, event.options, handlers_of(batch)))
+
+        self._change(event.token, event.batch, change)
+
+    def release(self, event: ReleaseBatch) -> None:
+        """Let a kept batch be pruned."""
+
+        def change(batch: Batch) -> None:
+            batch.keep = False
+
+        self._change(event.token, event.batch, change)
+
+    def _change(self, token: Token, number: int, change: Callable[[Batch], None], loaded: Answer | None = None) -> None:
+        """Change the record of a sealed batch. A finished one is not in memory, so it is loaded first."""
         table = self._table
-        if event.batch not in table.batches and loaded is None:
-            table.ask(BatchById(event.batch), partial(self.release, event))
+        if number not in table.batches and loaded is None:
+            table.ask(BatchById(number), partial(self._change, token, number, change))
             return
-        batch = table.batches.get(event.batch) or (loaded.batches[0] if loaded and loaded.batches else None)
+        batch = table.batches.get(number) or (loaded.batches[0] if loaded and loaded.batches else None)
         if batch is None or batch.state != BatchState.SEALED:
-            table.reply(event.token, error=UnknownBatch(encode(event.batch, "batch")))
+            table.reply(token, error=UnknownBatch(encode(number, "batch")))
             return
-        batch.keep = False
+        try:
+            change(batch)
+        except InvalidInput as error:
+            table.reply(token, error=error)
+            return
         table.batches[batch.id] = batch
         table.touch_batch(batch)
-        table.reply(event.token, batch.id)
+        table.reply(token, batch.id)
 
     def discard(self, batch: Batch) -> None:
         """Mark an unsealed batch as aborted and schedule the deletion of its rows."""

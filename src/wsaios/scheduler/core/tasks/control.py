@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.batch_definition import STOP
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
 from wsaios.kernel.ids import IdRange, encode, of_ledger
 from wsaios.kernel.ports.events import Act, Scope, Token
@@ -329,6 +330,9 @@ class TaskControl:
             table.paused.discard(key)
         table.commit.facts.append(("pause", key, event.reason or "paused" if event.verb == "pause" else None))
         if event.verb == "resume":
+            batch = table.batches.get(event.scope.number) if event.scope.kind == "batch" else None
+            if batch is not None and batch.meta.pop(STOP, None) is not None:
+                table.touch_batch(batch)
             for window in list(table.executor.windows.values()):
                 if window.parked == "pause":
                     table.executor.unpark(window)

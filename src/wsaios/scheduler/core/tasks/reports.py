@@ -49,6 +49,7 @@ from wsaios.kernel.task import Effective, Failure, Flag, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import HUNG
 from wsaios.scheduler.core.dispatch.breakers import Breakers, ProviderFault
+from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.spending import Spending
 from wsaios.scheduler.core.tasks.stages import Stages
@@ -91,9 +92,10 @@ class Reports:
     `sizes` holds the micro-batch sizes of attempts whose reservations a previous core freed in a commit that failed.
     """
 
-    def __init__(self, table: TaskTable, rng: Rng, breakers: Breakers) -> None:
+    def __init__(self, table: TaskTable, rng: Rng, breakers: Breakers, first_rows: FirstRows) -> None:
         self._table = table
         self._breakers = breakers
+        self._first_rows = first_rows
         self._stages = Stages(table)
         self.spending = Spending(table)
         self._jitter = SharedJitter(rng)
@@ -118,6 +120,7 @@ class Reports:
                 if breakers.active:
                     breakers.answered(task, succeeded=True)
                 if task.body.then:
+                    self._first_rows.clear(table.shards[task.shard])
                     self._stages.pass_on(task, report.result)
                 else:
                     reason = f"Output: {storable(report.output).rstrip()}" if report.output else None
@@ -218,6 +221,7 @@ class Reports:
             self._table.close(task, State.FAILED, f"given up: {failure.message}", failure=failure)
         else:
             self._failed(task, options, failure if report.failure else _SELF_CANCELLED)
+        self._first_rows.ended(task, report, failure)
 
     def _excuse(self, task: Task, report: Ended, failure: Failure) -> bool:
         """Pass an unsuccessful outcome to the circuit breakers, and return whether the task keeps its attempt.

@@ -17,7 +17,16 @@ import msgspec
 from wsaios.bootstrap.clock import SystemClock
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.codec.json_value import checked
-from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, NoOwner, NotRunning, WsaiosError
+from wsaios.kernel.errors import (
+    InvalidInput,
+    LedgerOwned,
+    LedgerUnavailable,
+    NoOwner,
+    NotRunning,
+    UnknownBatch,
+    WrongVersion,
+    WsaiosError,
+)
 from wsaios.ledger.location import locate
 from wsaios.ledger.postgres.async_reads import AsyncReads
 from wsaios.ledger.postgres.connection import SharedConnection
@@ -27,6 +36,7 @@ from wsaios.scheduler.api.messages import Done, Failed, answer_type, encode_requ
 from wsaios.scheduler.api.requests import (
     A,
     AnsweredBy,
+    BatchDefine,
     BatchOpen,
     Flush,
     FollowEnd,
@@ -38,6 +48,7 @@ from wsaios.scheduler.api.requests import (
     ResultOf,
     SubmitOne,
 )
+from wsaios.scheduler.planning.batch_options import split_options, with_definition
 from wsaios.scheduler.planning.callbacks import move_callback_to_batch
 from wsaios.scheduler.planning.calls import TaskBuilder
 from wsaios.scheduler.planning.intake import intake_task, intake_template
@@ -196,17 +207,21 @@ class PostgresClient:
         """Start the upload of a batch.
 
         Raises:
-            InvalidInput: an option is not allowed for a batch.
+            InvalidInput: an option is not allowed for a batch, or the running scheduler is too old for it.
         """
         meta: Any = checked(request.meta, "meta")
-        template = intake_template(self._calls, request.handler, request.options)
+        own, options = split_options(request.options)
+        template = intake_template(self._calls, request.handler, options)
+        meta = with_definition(move_callback_to_batch(template.task, meta), own, template.task)
+        if own:
+            await self._refuse_older_owner(min(own))
         return PostgresBatchUpload(
             self._writer,
             self.name,
             template,
             self._with_ledger,
             keep=request.keep,
-            meta=move_callback_to_batch(template.task, meta),
+            meta=meta,
             key=request.key or None,
         )
 
@@ -229,6 +244,16 @@ class PostgresClient:
         await self._completions.close()
         await self.offline.close()
         await self._link.close()
+
+    async def _refuse_older_owner(self, option: str) -> None:
+        """Raise `InvalidInput` if the running scheduler would admit a batch and ignore its definition."""
+        if await self._with_ledger(partial(self._retry, partial(self._completions.owner, now=True))) is None:
+            return
+        try:
+            with suppress(UnknownBatch):
+                await self.ask(BatchDefine(0, {}))
+        except WrongVersion as error:
+            raise InvalidInput(option, "the running scheduler is too old for this option; upgrade it") from error
 
     async def _submit(self, request: SubmitOne) -> int:
         task = intake_task(self._calls, request.handler, request.arguments, request.options)

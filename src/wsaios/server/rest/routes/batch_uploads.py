@@ -11,6 +11,7 @@ from weakref import WeakValueDictionary
 import msgspec
 from starlette.datastructures import FormData, UploadFile
 
+from wsaios.kernel.batch_definition import OnStop
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.task import Batch, BatchState
@@ -18,7 +19,7 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.service.batch_results import ID_COLUMN
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
-from wsaios.server.rest.models import Accepted, TaskOptions
+from wsaios.server.rest.models import Accepted, Seconds, TaskOptions
 from wsaios.server.rest.parameters import Name, idempotency_key, token_of
 from wsaios.server.rest.routing import Call, Routes
 from wsaios.tables.formats.mapping import ColumnMapping
@@ -45,17 +46,24 @@ _FORM: Final[dict[str, Any]] = {
         },
         "system": {"type": "string", "description": "For a model: the system text of every row."},
         "id": {"type": "string", "description": "The column that identifies each row; `input_id` in the results."},
-        "options": {"type": "string", "description": "A JSON object: `name`, `keep`, and the options of a task."},
+        "options": {"type": "string", "description": "A JSON object: the options of a batch, as for POST /batches."},
         **{name: {"type": "string", "description": "As for `batch run`; detected if left out."} for name in _READING},
     },
 }
 
 
 class BatchOptions(TaskOptions, kw_only=True):
-    """The options of a batch. `name` is a label, and `keep` exempts its rows from pruning."""
+    """The options of a batch. `name` is a label, and `keep` exempts its rows from pruning.
+
+    `hold` keeps rows from failing while their provider is down, for up to `outage_timeout_s`; it is the default for
+    models. `on_stop` says whether a stop fails the remaining rows, which is the default, or pauses the batch.
+    """
 
     name: Name | None = None
     keep: bool = False
+    hold: bool | None = None
+    outage_timeout_s: Seconds | None = None
+    on_stop: OnStop | None = None
 
 
 class NewBatch(BatchOptions, kw_only=True):

@@ -5,12 +5,16 @@ from collections import Counter
 import pytest
 
 from tests.unit.scheduler.rig import NOW_US, Rig
+from wsaios.kernel.batch_definition import Stop, stop_of
+from wsaios.kernel.ids import IdRange
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
-from wsaios.kernel.ports.events import OpenBatch, Reported, RestrictToBatch, SealBatch, StageRows
+from wsaios.kernel.ports.events import Act, OpenBatch, Reported, Scope, SealBatch, StageRows
 from wsaios.kernel.retry import OVERLOADS_AN_ATTEMPT
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.core.dispatch.breakers import ACCOUNT_PROBES, OPENING_FAILURES
+from wsaios.scheduler.core.dispatch.first_rows import FIRST_ROWS
+from wsaios.scheduler.planning.batch_options import with_definition
 
 SLOTS = 4
 CALL_US = 100_000
@@ -18,17 +22,27 @@ FAULTS = pytest.mark.parametrize("cause", [Cause.OUTAGE, Cause.ACCOUNT], ids=["o
 
 
 class Job(Rig):
-    """One batch whose calls take 0.1 s each. `calls` counts them by row number."""
+    """A batch whose calls take 0.1 s each. `calls` counts them by row number."""
 
-    def __init__(self, rows, *, size=1, timeout_s=600.0, options=None):
-        super().__init__((LaneSpec("default", SLOTS), HandlerSpec("ask", "default", size, 10_000)))
-        self.batch = self.ask(lambda token: OpenBatch(token, Batch(0, BatchState.STAGING, "ask", "default", 0)))
-        payloads = [b"{}"] * rows
-        self.ask(lambda token: StageRows(token, self.batch, NewTask("ask", b"", options=options), payloads))
-        self.step(RestrictToBatch(self.batch, timeout_s))
-        self.ask(lambda token: SealBatch(token, self.batch))
+    def __init__(self, rows, *, size=1, timeout_s=600.0, options=None, handler="ask", slots=SLOTS, **definition):
+        super().__init__((LaneSpec("default", slots), HandlerSpec(handler, "default", size, 10_000)))
         self.rows = {}
+        self.stopped_s = None
         self.calls = Counter()
+        if handler == "ask" and timeout_s is not None:
+            definition = {"hold": True, "outage_timeout_s": timeout_s, "on_stop": "pause"} | definition
+        self.batch = self.add(rows, NewTask(handler, b"", options=options), **definition)
+
+    def add(self, rows, template, **definition):
+        meta = with_definition({}, definition, template)
+        record = Batch(0, BatchState.STAGING, template.handler, template.tenant, 0, meta=meta)
+        batch = self.ask(lambda token: OpenBatch(token, record))
+        self.ask(lambda token: StageRows(token, batch, template, [b"{}"] * rows))
+        self.ask(lambda token: SealBatch(token, batch))
+        return batch
+
+    def act(self, verb):
+        return self.ask(lambda token: Act(token, verb, Scope("batch", self.batch)))
 
     @property
     def seconds(self):
@@ -36,7 +50,7 @@ class Job(Rig):
 
     @property
     def stop(self):
-        return self.core.cycle.breakers.stop
+        return stop_of(self.ledger.reads().batch(self.batch).meta)
 
     @property
     def ended(self):
@@ -44,13 +58,14 @@ class Job(Rig):
 
     def run(self, answer):
         """Run until nothing more happens; `answer(row)` is the cause of a failure, or None for a success."""
-        while self.works or (self.stop is None and self.core.wake_us() is not None):
+        while self.works or self.core.wake_us() is not None:
             assert self.seconds < 3600
             works, self.works = self.works, []
             self.now_us = self.now_us + CALL_US if works else max(self.now_us, self.core.wake_us())
-            self.step(Reported(None, [end for work in works for end in self._call(work, answer)]))
+            self.step(Reported(None, [end for work in works for end in self.call(work, answer)]))
+            self.stopped_s = self.stopped_s or (self.stop and self.seconds)
 
-    def _call(self, work, answer):
+    def call(self, work, answer):
         rows = [self.rows.setdefault(each.task, len(self.rows)) for each in work.attempts]
         self.calls.update(rows)
         cause = next(filter(None, map(answer, rows)), None)
@@ -58,6 +73,7 @@ class Job(Rig):
             return [Ended(each.task, each.fence, Verdict.SUCCEEDED, b"1") for each in work.attempts]
         verdict = Verdict.FAILED if len(rows) == 1 else Verdict.FAILED_TOGETHER
         verdict = Verdict.REFUSED if cause == Cause.OVERLOAD else verdict
+        verdict = Verdict.GIVEN_UP if cause == Cause.REQUEST else verdict
         failure = Failure("Error", "from the provider")
         return [Ended(each.task, each.fence, verdict, failure=failure, cause=cause) for each in work.attempts]
 
@@ -86,10 +102,12 @@ def test_repeated_outages_fail_no_row():
 def test_a_long_outage_stops_the_batch_and_the_next_run_finishes_it():
     job = Job(50, timeout_s=60)
     job.run(lambda _: Cause.OUTAGE if job.seconds > 0.25 else None)
-    assert job.stop.cause == Cause.OUTAGE
-    assert 60 < job.seconds < 61
+    assert job.stop.reason == "outage"
+    assert 60 < job.stopped_s < 61
     assert job.ended == {"succeeded": 2 * SLOTS}
     job.restart()
+    assert not job.works
+    job.act("resume")
     job.run(lambda _: None)
     assert job.ended == {"succeeded": 50}
 
@@ -97,10 +115,12 @@ def test_a_long_outage_stops_the_batch_and_the_next_run_finishes_it():
 def test_an_account_error_stops_the_batch_and_leaves_the_other_rows_untried():
     job = Job(100, options=Options(max_attempts=1))
     job.run(lambda _: Cause.ACCOUNT)
-    assert job.stop == (Cause.ACCOUNT, Failure("Error", "from the provider"))
+    assert job.stop == Stop("account", "Error: from the provider")
     assert job.calls.total() == max(SLOTS, OPENING_FAILURES) + ACCOUNT_PROBES
     assert not job.ended
     job.restart()
+    assert not job.works
+    job.act("resume")
     job.run(lambda _: None)
     assert job.ended == {"succeeded": 100}
 
@@ -108,7 +128,7 @@ def test_an_account_error_stops_the_batch_and_leaves_the_other_rows_untried():
 def test_credit_that_runs_out_in_the_last_round_fails_no_row():
     job = Job(SLOTS)
     job.run(lambda row: Cause.ACCOUNT if row >= 2 else None)
-    assert (job.stop.cause, job.ended) == (Cause.ACCOUNT, {"succeeded": 2})
+    assert (job.stop.reason, job.ended) == ("account", {"succeeded": 2})
 
 
 @pytest.mark.parametrize("cause, size", [(Cause.OUTAGE, 1), (Cause.OUTAGE, 8), (Cause.ACCOUNT, 1)])
@@ -133,7 +153,7 @@ def test_a_micro_batch_is_split_to_find_the_one_row_that_is_forbidden(bad):
 def test_at_most_once_rows_are_not_repeated_and_the_others_are_spared(cause):
     job = Job(100, timeout_s=5, options=Options(delivery="at_most_once"))
     job.run(lambda _: cause)
-    assert job.stop.cause == cause
+    assert job.stop.reason == cause.name.lower()
     assert set(job.calls.values()) == {1}
     assert job.ended["failed"] == len(job.calls) < 15
 
@@ -155,8 +175,8 @@ def test_an_overload_uses_no_attempt_in_a_protected_batch():
 def test_an_endless_overload_stops_the_batch_at_the_timeout(rows):
     job = Job(rows, timeout_s=20)
     job.run(lambda _: Cause.OVERLOAD)
-    assert (job.stop.cause, job.ended) == (Cause.OVERLOAD, {})
-    assert 20 < job.seconds < 21
+    assert (job.stop.reason, job.ended) == ("outage", {})
+    assert 20 < job.stopped_s < 21
 
 
 def test_an_overload_that_lets_some_rows_through_does_not_stop_the_batch():
@@ -170,3 +190,85 @@ def test_an_endless_overload_fails_any_other_task_soon():
     job.run(lambda _: Cause.OVERLOAD)
     assert job.ended == {"failed": 1}
     assert job.calls[0] <= 3 * OVERLOADS_AN_ATTEMPT
+
+
+MODEL = "model/chat"
+
+
+def test_a_models_batch_holds_without_being_asked_to():
+    job = Job(100, handler=MODEL)
+    job.run(lambda _: Cause.OUTAGE if job.seconds < 500 else None)
+    assert job.ended == {"succeeded": 100}
+
+
+@FAULTS
+def test_by_default_a_stop_fails_the_other_rows_without_calls_and_a_replay_runs_them(cause):
+    job = Job(5000, handler=MODEL, slots=50, outage_timeout_s=5)
+    job.run(lambda _: cause)
+    assert (job.stop.reason, job.ended) == (cause.name.lower(), {"failed": 5000})
+    assert job.calls.total() < 70
+    job.act("replay")
+    job.run(lambda _: None)
+    assert (job.stop, job.ended) == (None, {"succeeded": 5000})
+
+
+def test_rows_go_on_failing_without_calls_after_a_restart():
+    job = Job(20, handler=MODEL)
+    while job.stop is None:
+        works, job.works = job.works, []
+        job.now_us += CALL_US
+        job.step(Reported(None, [end for work in works for end in job.call(work, lambda _: Cause.ACCOUNT)]))
+    calls = job.calls.total()
+    assert job.ended.total() < 20
+    job.restart()
+    job.run(lambda _: None)
+    assert (job.ended, job.calls.total()) == ({"failed": 20}, calls)
+
+
+def test_a_stop_concerns_only_its_own_batch():
+    job = Job(20, handler=MODEL, on_stop="pause")
+    job.add(30, NewTask(MODEL, b""))
+    ((first, _),) = job.ledger.reads().batch(job.batch).ranges
+    last = IdRange(first, 20).last
+    job.run(lambda row: Cause.ACCOUNT if list(job.rows)[row] <= last else None)
+    assert (job.stop.reason, job.ended) == ("account", {"succeeded": 30})
+
+
+def test_the_time_of_a_pause_does_not_count_towards_the_timeout():
+    job = Job(20, handler=MODEL, outage_timeout_s=30)
+
+    def answer(_):
+        if job.calls.total() == 2 * SLOTS:
+            job.act("pause")
+        return Cause.OUTAGE
+
+    job.run(answer)
+    job.now_us += 60_000_000
+    job.act("resume")
+    job.run(lambda _: None)
+    assert job.ended == {"succeeded": 20}
+
+
+def test_a_batch_stops_when_its_first_rows_are_all_refused_alike():
+    job = Job(500, handler=MODEL, on_stop="pause")
+    job.run(lambda _: Cause.REQUEST)
+    assert job.stop == Stop("refused", "Error: from the provider")
+    assert FIRST_ROWS <= job.calls.total() == job.ended["failed"] < FIRST_ROWS + SLOTS
+
+
+def test_a_slow_answer_among_the_first_rows_prevents_that_stop():
+    job = Job(200, handler=MODEL)
+    slow = job.works.pop()
+    job.run(lambda _: Cause.REQUEST)
+    assert job.stop is None
+    assert job.calls.total() < FIRST_ROWS + SLOTS
+    job.step(Reported(None, job.call(slow, lambda _: None)))
+    job.run(lambda _: Cause.REQUEST)
+    assert (job.stop, job.ended) == (None, {"succeeded": 1, "failed": 199})
+
+
+@pytest.mark.parametrize("options", [{"handler": MODEL, "hold": False}, {"handler": "ask"}])
+def test_refused_rows_stop_neither_a_handlers_batch_nor_one_that_does_not_hold(options):
+    job = Job(100, **options)
+    job.run(lambda _: Cause.REQUEST)
+    assert (job.stop, job.calls.total()) == (None, 100)

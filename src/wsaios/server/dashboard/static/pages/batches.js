@@ -72,6 +72,16 @@ function downloads(batch) {
   return h("div", { class: "downloads" }, t("Download"), FORMATS.map((format) => h("button", { onclick: save(format) }, format.toUpperCase())));
 }
 
+const STOP_REASONS = {
+  outage: t("The provider was down for too long."),
+  account: t("The provider rejects every call. Check the key, the credit and the model."),
+  refused: t("The provider refused all of the first rows for the same reason."),
+  unusable: t("None of the first rows gave a usable answer."),
+};
+
+const stopCard = ({ stopped }) =>
+  card(t("Why it stopped"), stopped.reason in STOP_REASONS && note(STOP_REASONS[stopped.reason]), h("pre", { class: "error" }, stopped.message));
+
 export function batchPage({ root, id, query, signal }) {
   const path = `/batches/${id}`;
   let counted = { failed: 0, errors: [] };
@@ -92,6 +102,7 @@ export function batchPage({ root, id, query, signal }) {
       card(null, bar(batch.ended, batch.rows), facts(
         [t("Batch"), batch.id], [t("Handler"), batch.handler], [t("Tenant"), batch.tenant], [t("Submitted"), moment(batch.created_at)]),
         Array.isArray(batch.meta.notes) && batch.meta.notes.map((each) => note(text(each)))),
+      h("div", {}, batch.stopped && stopCard(batch)),
       tiles(
         [t("Rows"), `${number(batch.done)} / ${number(batch.rows)}`, `#/tasks?batch=${id}`],
         [t("Succeeded"), number(batch.ended.succeeded ?? 0), `#/tasks?batch=${id}&state=succeeded`],

@@ -15,7 +15,7 @@ export async function uploadPage({ root, query }) {
   const onsubmit = busy(async () => {
     const body = new FormData(form);
     for (const name of ["prompt", "system", "id"]) if (!body.get(name).trim()) body.delete(name);
-    body.set("options", JSON.stringify({ name: body.get("file").name.slice(0, 60) }));
+    body.set("options", JSON.stringify({ name: body.get("file").name.slice(0, 60), hold: true, on_stop: "pause" }));
     location.hash = `#/batches/${(await post("/batches/upload", body)).id}`;
   });
   const form = h("form", { class: "card", onsubmit },

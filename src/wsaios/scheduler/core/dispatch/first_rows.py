@@ -1,0 +1,89 @@
+"""Stop a model's batch whose first rows are all refused alike, or all paid for and unusable."""
+
+import re
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.batch_definition import Stop, definition_of
+from wsaios.kernel.ports.engine import Cause, Ended
+from wsaios.kernel.ports.model import UnusableAnswer
+from wsaios.kernel.states import State
+from wsaios.kernel.task import MODEL, Failure, Shard, Task
+from wsaios.scheduler.core.dispatch.stops import Stops
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+FIRST_ROWS: Final = 50
+_VARYING: Final = re.compile(r"\w*\d\w*")
+"""Counts and request ids, in which the messages of equal errors differ."""
+
+
+class _Series(msgspec.Struct):
+    """The rows that a model has failed in one way. `likeness` is what their errors have in common."""
+
+    stop: Stop
+    likeness: str
+    rows: int = 0
+
+
+class FirstRows:
+    """Counts the failed rows of each model of a batch, until a row succeeds or fails in another way.
+
+    Failures tend to arrive before answers. So after `FIRST_ROWS` of them no more rows start, and the batch stops only
+    if the calls that are still running fail too. The counts are not stored, and start again after a stop.
+
+    Attributes:
+        series: By batch and handler, the failures so far.
+    """
+
+    def __init__(self, table: TaskTable, stops: Stops) -> None:
+        self._table = table
+        self._stops = stops
+        self._cleared: set[tuple[int, str]] = set()
+        self.series: dict[tuple[int, str], _Series] = {}
+
+    def ended(self, task: Task, report: Ended, failure: Failure) -> None:
+        """Record an unsuccessful attempt, after it has been applied. It counts only if it has failed a batch's row."""
+        shard = self._table.shards[task.shard]
+        if task.state != State.FAILED or not shard.batch:
+            return
+        batch, key = self._table.batches[shard.batch], (shard.batch, shard.handler)
+        if not shard.handler.startswith(MODEL) or key in self._cleared or batch.ended.get(State.SUCCEEDED):
+            return
+        if report.cause == Cause.REQUEST:
+            new = _Series(Stop("refused", str(failure)), _VARYING.sub("#", str(failure)))
+        elif failure.kind == UnusableAnswer.__name__ or (report.spend is not None and report.spend.calls):
+            new = _Series(Stop("unusable", str(failure)), "")
+        else:
+            return
+        if definition_of(batch.meta).holds(shard.handler) and not self._stops.stopped(batch):
+            series = self.series.setdefault(key, new)
+            series.rows += 1
+            if series.likeness != new.likeness:
+                self.clear(shard)
+
+    def clear(self, shard: Shard) -> None:
+        """Record that not all rows of the shard's model fail alike."""
+        key = shard.batch, shard.handler
+        if shard.batch and key not in self._cleared and shard.handler.startswith(MODEL):
+            self._cleared = {each for each in self._cleared if each[0] in self._table.batches} | {key}
+
+    def holds(self, shard: Shard) -> bool:
+        """Return whether the shard's rows have to wait for the running calls."""
+        series = self.series.get((shard.batch, shard.handler))
+        return series is not None and series.rows >= FIRST_ROWS
+
+    def run(self) -> None:
+        """Stop the batches whose first rows have all failed, and forget those that have shown otherwise."""
+        for key, series in list(self.series.items()):
+            batch = self._table.batches.get(key[0])
+            if batch is None or key in self._cleared or batch.ended.get(State.SUCCEEDED) or self._stops.stopped(batch):
+                del self.series[key]
+            elif series.rows >= FIRST_ROWS and not self._running(*key):
+                del self.series[key]
+                self._stops.stop(batch, series.stop)
+
+    def _running(self, batch: int, handler: str) -> bool:
+        slots = self._table.executor.slots
+        shards = (found.shard for ref in slots if (found := slots.reservation(ref)) is not None)
+        return any(shard.batch == batch and shard.handler == handler for shard in shards)

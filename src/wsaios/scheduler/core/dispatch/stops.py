@@ -1,0 +1,84 @@
+"""Stopping a batch: the reason is stored, and the batch is paused or its remaining rows fail."""
+
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.batch_definition import STOP, Stop, definition_of, pauses, stop_of
+from wsaios.kernel.ids import encode
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, Failure
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
+from wsaios.scheduler.core.state.working_set import over
+
+STOPPED: Final = "BatchStopped"
+"""The failure kind of the rows that a stop has failed."""
+
+
+class Stops:
+    """Stops batches. Resuming a batch removes its stop, and so does replaying a row of one that is not paused.
+
+    Attributes:
+        failing: By batch, the failure that its remaining rows get in place of a call.
+    """
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self.failing: dict[int, Failure] = {}
+        for batch in table.batches.values():
+            stop = stop_of(batch.meta)
+            if stop is not None and not pauses(definition_of(batch.meta), stop) and not self._paused(batch):
+                self.failing[batch.id] = Failure(STOPPED, str(stop))
+
+    def stop(self, batch: Batch, stop: Stop) -> None:
+        """Start no more rows of an unfinished batch, unless it has already stopped. Running rows continue."""
+        if over(batch) or self.stopped(batch):
+            return
+        table, key = self._table, f"batch:{batch.id}"
+        batch.meta[STOP] = msgspec.to_builtins(stop)
+        table.touch_batch(batch)
+        table.effects.recalls = True
+        table.warn("a batch has stopped", batch=encode(batch.id, "batch"), reason=str(stop))
+        if pauses(definition_of(batch.meta), stop):
+            table.paused.add(key)
+            table.commit.facts.append(("pause", key, "stopped"))
+            free_keys(table)
+        else:
+            self.failing[batch.id] = Failure(STOPPED, str(stop))
+
+    def stopped(self, batch: Batch) -> bool:
+        """Return whether a stop is in effect for a batch."""
+        return STOP in batch.meta and (batch.id in self.failing or self._paused(batch))
+
+    def run(self) -> None:
+        """Fail the ready rows in memory of the batches that are failing. Their windows then load the next ones."""
+        table = self._table
+        for window in list(table.executor.windows.values()):
+            # A window without its handler or lane has to stay parked until that is registered.
+            if self._fails(window.shard.batch) and window.parked not in {"handler", "lane"}:
+                self._fail_rows(window, self.failing[window.shard.batch])
+        for number in [number for number in self.failing if not self._fails(number)]:
+            del self.failing[number]
+            self._unpark(number)
+
+    def _fails(self, number: int) -> bool:
+        batch = self._table.batches.get(number) if number in self.failing else None
+        return batch is not None and STOP in batch.meta and not over(batch)
+
+    def _fail_rows(self, window: ShardWindow, failure: Failure) -> None:
+        table = self._table
+        while tasks := window.take(1, table.now_us):
+            table.close(tasks[0], State.FAILED, str(failure), failure=failure)
+        # While it loads more rows, the window must not keep other work in its lane from starting.
+        window.parked = "stopped"
+        table.executor.arbiter.left(window.shard.id)
+        table.executor.touch(window)
+
+    def _unpark(self, batch: int) -> None:
+        for window in list(self._table.executor.windows.values()):
+            if window.shard.batch == batch and window.parked == "stopped":
+                self._table.executor.unpark(window)
+
+    def _paused(self, batch: Batch) -> bool:
+        return f"batch:{batch.id}" in self._table.paused
