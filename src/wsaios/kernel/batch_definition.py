@@ -9,6 +9,8 @@ from wsaios.kernel.task import MODEL, Batch
 
 DEFINITION: Final = "definition"
 STOP: Final = "stop"
+DIGEST: Final = "digest"
+"""The digest of the submission, for a batch with an idempotency key."""
 OUTAGE_TIMEOUT_S: Final = 600.0
 OnStop = Literal["fail", "pause"]
 

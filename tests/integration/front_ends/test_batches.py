@@ -1,11 +1,9 @@
 """A model's batch holds and stops alike, however it was submitted, and its usage equals the provider's bill."""
 
-import asyncio
-
 import pytest
 
 from tests.acceptance.model_service import chat, error
-from tests.integration.front_ends.ways import HANDLER, RUNNING, rows_of
+from tests.integration.front_ends.ways import HANDLER, RUNNING, assert_billed_as_recorded, finished, rows_of, until
 from tests.integration.openai_api import batch_helpers
 from wsaios import Scheduler
 from wsaios.cli.views import batch_fields
@@ -18,22 +16,6 @@ STOPS = {
     "unusable": chat("", "length"),
     "outage": error(502, "bad gateway"),
 }
-
-
-async def until(way, batch, condition):
-    """Return the first view of a batch that meets `condition`. A stop has no wait of its own."""
-    while not condition(view := await way.api.batch_status(batch)):  # noqa: ASYNC110  # see above
-        await asyncio.sleep(0.02)
-    return view
-
-
-async def finished(way, batch):
-    return await until(way, batch, lambda view: view.finished)
-
-
-async def assert_billed_as_recorded(way, batch, provider):
-    (usage,) = await way.api.usage(batch=batch)
-    assert usage.tokens == sum(provider.bill)
 
 
 @pytest.mark.slow

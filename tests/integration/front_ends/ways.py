@@ -25,6 +25,22 @@ def rows_of(count):
     return [{"prompt": f"row {number}"} for number in range(count)]
 
 
+async def until(way, batch, condition):
+    """Return the first view of a batch that meets `condition`. A stop has no wait of its own."""
+    while not condition(view := await way.api.batch_status(batch)):  # noqa: ASYNC110  # see above
+        await asyncio.sleep(0.02)
+    return view
+
+
+async def finished(way, batch):
+    return await until(way, batch, lambda view: view.finished)
+
+
+async def assert_billed_as_recorded(way, batch, provider):
+    (usage,) = await way.api.usage(batch=batch)
+    assert usage.tokens == sum(provider.bill)
+
+
 def in_python(api):
     async def submit(count, **options):
         return (await api.submit_many(HANDLER, rows_of(count), **options)).id

@@ -159,8 +159,8 @@ async def test_what_a_client_refuses_leaves_nothing(postgres: PostgresServer, ur
     for kind, message, options in refused:
         with pytest.raises(kind, match=message):
             await client.submit("echo", {"value": 2}, **options)
-    with pytest.raises(InvalidInput, match="a batch does not support idempotency_key"):
-        await client.submit_many("echo", [{}], idempotency_key="k")
+    with pytest.raises(InvalidInput, match="a batch does not support depends_on"):
+        await client.submit_many("echo", [{}], depends_on=["k"])
     assert len(await left(postgres, url)) == 1
 
 

@@ -86,6 +86,25 @@ class SealBatch(msgspec.Struct):
     batch: int
 
 
+class FindKeyedBatch(msgspec.Struct):
+    """Find the batch that has an idempotency key. The reply is the `Batch`, or None."""
+
+    token: Token
+    tenant: str
+    key: str
+
+
+class SealKeyedBatch(msgspec.Struct):
+    """Seal an open batch, or discard it if another has its idempotency key. The reply is the key's `Batch`."""
+
+    token: Token
+    batch: int
+    tenant: str
+    key: str
+    digest: str
+    window_us: int
+
+
 class AbortBatch(msgspec.Struct):
     """Discard an open batch and all its rows."""
 
@@ -320,6 +339,8 @@ Event = (
     | StageRows
     | SealBatch
     | AbortBatch
+    | FindKeyedBatch
+    | SealKeyedBatch
     | DefineBatch
     | ReleaseBatch
     | StartRun

@@ -106,12 +106,12 @@ class Dispatcher:
     Every request is validated here or by the service, so a bad request cannot harm the scheduler.
     """
 
-    def __init__(self, service: Service) -> None:
+    def __init__(self, service: Service, *, first_handle: int = 1) -> None:
         self._service = service
         inspector = service.inspector
         self._feeds: dict[int, BatchFeed] = {}
         self._streams: dict[int, CompletionStream] = {}
-        self._handles = count(1)
+        self._handles = count(first_handle)
         self._routes: dict[type, Callable[[Any], Awaitable[Any]]] = {
             SubmitOne: self._submit,
             BatchOpen: self._batch_open,
@@ -235,6 +235,11 @@ class Dispatcher:
         if type(request) is ResultOf:
             return self._service.waits.end_soon(request.task), _result_of
         return None
+
+    def abort_idle_uploads(self, idle_s: float) -> None:
+        """Abort the uploads that have got no rows for this long, for clients whose departure cannot be noticed."""
+        for handle in [handle for handle, feed in self._feeds.items() if feed.idle_s() > idle_s]:
+            self._feeds.pop(handle).stop()
 
     def close(self) -> None:
         """Abort the batch uploads that are not sealed, and stop all completion streams."""

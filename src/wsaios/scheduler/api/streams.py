@@ -25,6 +25,11 @@ class BatchFeed:
         self._chunks: asyncio.Queue[tuple[list[bytes], asyncio.Future[None]] | None] = asyncio.Queue()
         self._task = asyncio.get_running_loop().create_task(submit(self._rows()), name="wsaios-batch-feed")
         self._task.add_done_callback(_retrieve_exception)
+        self._used_s = self._task.get_loop().time()
+
+    def idle_s(self) -> float:
+        """Return the seconds since rows were last added."""
+        return self._task.get_loop().time() - self._used_s
 
     async def add(self, rows: list[bytes]) -> None:
         """Add rows, and wait until they are consumed and there is room for more.
@@ -33,6 +38,7 @@ class BatchFeed:
             WsaiosError: the batch was refused; none of its rows is kept.
         """
         taken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._used_s = self._task.get_loop().time()
         self._chunks.put_nowait((rows, taken))
         await asyncio.wait((taken, self._task), return_when=asyncio.FIRST_COMPLETED)
         if self._task.cancelled():

@@ -29,6 +29,7 @@ from wsaios.scheduler.core.goals.plans import Plans
 from wsaios.scheduler.core.handover import Handover
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.tasks.admission import Admission
+from wsaios.scheduler.core.tasks.batch_keys import BatchKeys
 from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.callbacks import Callbacks
 from wsaios.scheduler.core.tasks.control import TaskControl
@@ -83,6 +84,7 @@ class Core:
         self._callbacks = Callbacks(table, self._admission)
         self.reordering = Reordering(table)
         self._batches = Batches(table, self.reordering)
+        batch_keys = BatchKeys(table, self._batches)
         self.limit_settings = LimitSettings(table)
         self.limit_settings.recover(opening.facts)
         self._reports = Reports(table, rng, self.cycle.breakers, self.cycle.first_rows)
@@ -123,6 +125,8 @@ class Core:
             ev.OpenBatch: self._batches.open,
             ev.StageRows: self._batches.stage,
             ev.SealBatch: self._batches.seal,
+            ev.FindKeyedBatch: batch_keys.find,
+            ev.SealKeyedBatch: batch_keys.seal,
             ev.AbortBatch: self._batches.abort,
             ev.ReleaseBatch: self._batches.release,
             ev.DefineBatch: self._batches.define,

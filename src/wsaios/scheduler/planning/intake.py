@@ -15,7 +15,6 @@ from wsaios.kernel.task import HandlerSpec, NewTask
 from wsaios.scheduler.planning.calls import CALL_DEFAULTS, TaskBuilder, check_name, set_option
 
 _TRACKED_OPTIONS: Final = (*CALL_DEFAULTS, "run_at")
-_SINGLE_TASK_OPTIONS: Final = ("idempotency_key", "depends_on")
 _NAMES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
@@ -44,9 +43,8 @@ def intake_template(calls: TaskBuilder, handler: str, options: Mapping[str, Any]
     Raises:
         InvalidInput: the handler name or an option is invalid, or an option applies only to single tasks.
     """
-    for option in _SINGLE_TASK_OPTIONS:
-        if options.get(option):
-            raise InvalidInput(option, f"a batch does not support {option}; use it on single tasks")
+    if options.get("depends_on"):
+        raise InvalidInput("depends_on", "a batch does not support depends_on; use it on single tasks")
     return intake_task(calls, handler, b"{}", options)
 
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import DEFINITION, STOP, definition_of, stop_of
+from wsaios.kernel.batch_definition import DEFINITION, DIGEST, STOP, definition_of, stop_of
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import UnknownBatch, UnknownTask
 from wsaios.kernel.ids import IdRange, encode
@@ -375,7 +375,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         ended={State(number).word: count for number, count in sorted(batch.ended.items()) if count},
         created_at=moment(batch.created_us),
         keep=batch.keep,
-        meta={name: value for name, value in batch.meta.items() if name not in {THEN, DEFINITION, STOP}},
+        meta={name: value for name, value in batch.meta.items() if name not in {THEN, DEFINITION, DIGEST, STOP}},
         then=tuple(msgspec.structs.replace(queue) for queue in queues(batch.meta)),
         paused=f"batch:{batch.id}" in paused and not over(batch),
         definition=definition_of(batch.meta),

@@ -10,13 +10,16 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
+from contextlib import aclosing
 from functools import partial
 from typing import Any, Final, TypeVar
 
 import msgspec
 
+from wsaios.kernel.batch_definition import DIGEST, definition_of, pauses, stop_of
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import (
+    IdempotencyConflict,
     Interrupted,
     InvalidInput,
     NotPossible,
@@ -26,12 +29,20 @@ from wsaios.kernel.errors import (
     UnknownLane,
     WsaiosError,
 )
+from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import (
     AbortBatch,
+    Act,
+    DefineBatch,
+    Event,
+    FindKeyedBatch,
     OpenBatch,
+    Scope,
     SealBatch,
+    SealKeyedBatch,
     StageRows,
     Submit,
+    Token,
 )
 from wsaios.kernel.task import Batch, HandlerSpec, NewTask
 from wsaios.scheduler.planning.batch_options import split_options, with_definition
@@ -40,17 +51,14 @@ from wsaios.scheduler.planning.calls import TaskBuilder, with_defaults
 from wsaios.scheduler.planning.lanes import check_kind
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.row_buffer import KeyedRowBuffer, RowBuffer, Rows
 from wsaios.scheduler.service.workflows import FROM_HERE, ClientToken
 
 T = TypeVar("T")
 Keyed = Callable[[NewTask], Awaitable[list[int]]]
-CHUNK_ROWS: Final = 2000
-CHUNK_BYTES: Final = 1 << 20
 _CHUNKS_SENT: Final = 2
 _GIVEN_UP: Final = (UnknownBatch, NotPossible)
 _LOST: Final = (*_GIVEN_UP, Unacknowledged)
-_YIELD_EVERY_S: Final = 0.005
-_NOT_FOR_BATCHES: Final = "a batch does not support {}; use it on single tasks"
 
 
 class Limits(msgspec.Struct, frozen=True):
@@ -163,7 +171,7 @@ class SubmitService:
     async def submit_many(
         self,
         handler: str,
-        rows: Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]],
+        rows: Rows,
         options: Mapping[str, Any],
         *,
         keep: bool = False,
@@ -172,15 +180,18 @@ class SubmitService:
     ) -> Batch:
         """Accept a batch atomically: if any row cannot be read or is invalid, no row is accepted.
 
+        If a batch already has the option `idempotency_key`, return that one. The options of the batch as a whole are
+        applied to it, and it is resumed if a stop has paused it.
+
         Raises:
+            IdempotencyConflict: the key belongs to a batch with other handlers, rows or callback.
             InvalidInput: a row is invalid; the error gives its 1-based number.
             Interrupted: the ledger became unavailable during the upload; nothing was accepted.
             Unacknowledged: the ledger became unavailable while the batch was being sealed; it is unknown whether the
             batch was accepted.
         """
-        for option in ("idempotency_key", "depends_on"):
-            if options.get(option):
-                raise InvalidInput(option, _NOT_FOR_BATCHES.format(option))
+        if options.get("depends_on"):
+            raise InvalidInput("depends_on", "a batch does not support depends_on; use it on single tasks")
         if not isinstance(rows, Iterable | AsyncIterable):
             raise InvalidInput("rows", f"must be an iterable of mappings, not {type(rows).__name__}")
         kept = self._calls.plain("name", dict(meta or {}))
@@ -191,44 +202,59 @@ class SubmitService:
         refuse_unsigned(template.callback, signs=self._signs)
         kept = with_definition(move_callback_to_batch(template, kept), own, template)
         batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)
+        if template.idempotency_key:
+            return await self._submit_once(batch, template, rows, own)
+        gathered = RowBuffer(self._calls, spec)
+        sealed: Batch = await self._upload(batch, template, rows, gathered, SealBatch)
+        return sealed
+
+    async def _submit_once(self, batch: Batch, template: NewTask, rows: Rows, options: dict[str, Any]) -> Batch:
+        """Accept a batch unless its idempotency key has one. `options` are those of the batch as a whole."""
+        key, tenant, window_us = template.idempotency_key, template.tenant, template.idempotency_window_us
+        gathered = KeyedRowBuffer(self._calls, self._spec(template.handler), template.digest)
+        found: Batch | None = await self._staged(self._post(lambda token: FindKeyedBatch(token, tenant, key)), 0)
+        if found is None:
+
+            def seal(token: Token, number: int) -> Event:
+                return SealKeyedBatch(token, number, tenant, key, gathered.digest, window_us)
+
+            found = await self._upload(batch, template, rows, gathered, seal)
+            assert found is not None
+        else:
+            async for _ in gathered.chunks(rows):
+                pass
+        if found.meta.get(DIGEST) != gathered.digest:
+            raise IdempotencyConflict(key, encode(found.id, "batch"))
+        if found.id != batch.id:
+            await self._rejoin(found, options)
+        return found
+
+    async def _rejoin(self, batch: Batch, options: dict[str, Any]) -> None:
+        definition, stop = definition_of(batch.meta), stop_of(batch.meta)
+        if msgspec.structs.replace(definition, **options) != definition:
+            await self._post(lambda token: DefineBatch(token, batch.id, options))
+        if stop is not None and pauses(definition, stop):
+            await self._post(lambda token: Act(token, "resume", Scope("batch", batch.id), ""))
+
+    async def _upload(
+        self, batch: Batch, template: NewTask, rows: Rows, gathered: RowBuffer, seal: Callable[[Token, int], Event]
+    ) -> Any:
+        """Open a batch, write its rows in chunks as they are read, and return the reply to the event from `seal`."""
         number = int(await self._staged(self._post(lambda token: OpenBatch(token, batch)), 0))
+        sent: deque[asyncio.Future[Any]] = deque()
         try:
-            read = await self._stage(number, template, rows)
-            sealed = await self._staged(self._post(lambda token: SealBatch(token, number)), read, _GIVEN_UP)
+            async with aclosing(gathered.chunks(rows)) as chunks:
+                async for chunk, size in chunks:
+                    await self._send(number, template, gathered.count, chunk, size, sent)
+            for each in sent:
+                await self._staged(each, gathered.count)
+            return await self._staged(self._post(lambda token: seal(token, number)), gathered.count, _GIVEN_UP)
         except BaseException:
             if self._loop.running():
                 await asyncio.shield(
                     asyncio.gather(self._post(lambda token: AbortBatch(token, number)), return_exceptions=True)
                 )
             raise
-        assert isinstance(sealed, Batch)
-        return sealed
-
-    async def _stage(
-        self, number: int, template: NewTask, rows: Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]]
-    ) -> int:
-        """Write the rows in chunks as they are read, and return their number."""
-        sent: deque[asyncio.Future[Any]] = deque()
-        gathered = RowBuffer(self._calls, self._spec(template.handler))
-        clock = asyncio.get_running_loop().time
-        until_s = clock() + _YIELD_EVERY_S
-        if isinstance(rows, AsyncIterable):
-            async for row in rows:
-                if gathered.add(row):
-                    await self._send(number, template, gathered.count, *gathered.take(), sent)
-        else:
-            for row in rows:
-                if gathered.add(row):
-                    await self._send(number, template, gathered.count, *gathered.take(), sent)
-                # Yield regularly, so that a slow source does not block the event loop.
-                if clock() > until_s:
-                    await asyncio.sleep(0)
-                    until_s = clock() + _YIELD_EVERY_S
-        if gathered.rows:
-            await self._send(number, template, gathered.count, *gathered.take(), sent)
-        for each in sent:
-            await self._staged(each, gathered.count)
-        return gathered.count
 
     async def _staged(self, step: Awaitable[T], rows: int, lost: tuple[type[WsaiosError], ...] = _LOST) -> T:
         """Await one step of a batch upload. An error in `lost` means it was abandoned, and becomes Interrupted."""
@@ -270,35 +296,3 @@ class SubmitService:
             raise UnknownLane(new.lane, list(lanes))
         if core is not None and new.lane not in core.executor.remote:
             check_kind(new.lane, self._spec(new.handler), lanes)
-
-
-class RowBuffer:
-    """Encodes the rows of a batch and collects them into chunks that are worth a commit."""
-
-    def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None) -> None:
-        self._encode = calls.encode
-        self._spec = spec
-        self.count = 0
-        self._size_bytes = 0
-        self.rows: list[bytes] = []
-
-    def add(self, row: Mapping[str, object]) -> bool:
-        """Add a row. Return True when the chunk is full and should be taken.
-
-        Raises:
-            InvalidInput: the row is invalid; the error gives its 1-based number.
-        """
-        self.count += 1
-        try:
-            data = self._encode(row, self._spec)
-        except InvalidInput as error:
-            raise InvalidInput(f"row {self.count}, {error.field}", error.reason) from error
-        self.rows.append(data)
-        self._size_bytes += len(data)
-        return len(self.rows) >= CHUNK_ROWS or self._size_bytes >= CHUNK_BYTES
-
-    def take(self) -> tuple[list[bytes], int]:
-        """Remove and return the collected rows and their size in bytes."""
-        rows, size_bytes = self.rows, self._size_bytes
-        self.rows, self._size_bytes = [], 0
-        return rows, size_bytes

@@ -448,10 +448,12 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             name: a label for display.
             **options: as for `submit`; `callback` is notified once, when the batch finishes. Also `hold`
                 (True to wait out an outage of the provider; the default for models), `outage_timeout_s` (600), and
-                `on_stop` (``"fail"`` the remaining rows, which is the default, or ``"pause"`` the batch).
+                `on_stop` (``"fail"`` the remaining rows, which is the default, or ``"pause"`` the batch). With an
+                `idempotency_key`, submitting the same rows again returns the first batch.
 
         Raises:
             InvalidInput: names the invalid row (counted from 1).
+            IdempotencyConflict: the key belongs to a batch with other rows.
         """
         meta, traced = {"name": name} if name else {}, continued(options)
         return Batch(self, await self._service.submissions.submit_many(handler, rows, traced, keep=keep, meta=meta))

@@ -8,7 +8,7 @@ from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import Batch
 from wsaios.ledger.location import is_service, locate
 from wsaios.scheduler.api.requests import A, BatchOpen, Ranges, Request
-from wsaios.sdk.transport.unix.batch_upload import SocketBatchUpload
+from wsaios.sdk.transport.owner_upload import OwnerBatchUpload
 from wsaios.sdk.transport.unix.client import SocketClient
 from wsaios.sdk.transport.unix.server import NullServer, SocketServer
 
@@ -90,7 +90,7 @@ async def open_upload(transport: Transport, request: BatchOpen) -> OpenUpload:
     """
     if not isinstance(transport, SocketClient):
         return await cast("PostgresClient | HttpClient", transport).upload(request)
-    upload = SocketBatchUpload(transport, request)
+    upload = OwnerBatchUpload(transport, request)
     await upload.start()
     return upload
 

@@ -50,7 +50,7 @@ class Batches:
     def stage(self, event: StageRows) -> None:
         """Write a chunk of rows that stay invisible until the seal. Their ids follow those of the previous chunk."""
         table = self._table
-        batch = self._staging(event.token, "add rows to", event.batch)
+        batch = self.staging(event.token, "add rows to", event.batch)
         if batch is None:
             return
         new, ids = event.template, self._take_ids(batch, len(event.payloads))
@@ -74,7 +74,7 @@ class Batches:
     def seal(self, event: SealBatch) -> None:
         """Make all rows of a batch visible by updating its record."""
         table = self._table
-        batch = self._staging(event.token, "seal", event.batch)
+        batch = self.staging(event.token, "seal", event.batch)
         if batch is None:
             return
         self._room.pop(batch.id, None)
@@ -100,7 +100,7 @@ class Batches:
 
     def abort(self, event: AbortBatch) -> None:
         """Abort an open batch. Its rows are deleted in chunks, one per commit."""
-        batch = self._staging(event.token, "abort", event.batch)
+        batch = self.staging(event.token, "abort", event.batch)
         if batch is not None:
             self.discard(batch)
             self._table.reply(event.token, batch.id)
@@ -176,7 +176,8 @@ class Batches:
             self._table.touch_batch(batch)
             self._table.batches.pop(batch.id, None)
 
-    def _staging(self, token: object, operation: str, number: int) -> Batch | None:
+    def staging(self, token: object, operation: str, number: int) -> Batch | None:
+        """Return an open batch. If there is none with this id, reply with the error and return None."""
         batch = self._table.batches.get(number)
         if batch is None:
             self._table.reply(token, error=UnknownBatch(encode(number, "batch")))

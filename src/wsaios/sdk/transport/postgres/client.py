@@ -23,8 +23,6 @@ from wsaios.kernel.errors import (
     LedgerUnavailable,
     NoOwner,
     NotRunning,
-    UnknownBatch,
-    WrongVersion,
     WsaiosError,
 )
 from wsaios.ledger.location import locate
@@ -36,7 +34,6 @@ from wsaios.scheduler.api.messages import Done, Failed, answer_type, encode_requ
 from wsaios.scheduler.api.requests import (
     A,
     AnsweredBy,
-    BatchDefine,
     BatchOpen,
     Flush,
     FollowEnd,
@@ -45,6 +42,7 @@ from wsaios.scheduler.api.requests import (
     OverviewOf,
     Ranges,
     Request,
+    Responder,
     ResultOf,
     SubmitOne,
 )
@@ -58,6 +56,7 @@ from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.submit import Limits
 from wsaios.scheduler.service.wait import result_of
 from wsaios.sdk.transport.offline import OfflineAccess
+from wsaios.sdk.transport.owner_upload import OwnerBatchUpload
 from wsaios.sdk.transport.postgres.batch_upload import PostgresBatchUpload
 from wsaios.sdk.transport.postgres.completions import CompletionListener
 from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
@@ -115,6 +114,16 @@ class RemoteLoop:
     def rebuilding(self) -> bool:
         """Return False: the state of a remote core is unknown here, and the ledger can always be queried."""
         return False
+
+
+class _OwnerRequests:
+    """A `Responder` that sends each request to the owner through `send`."""
+
+    def __init__(self, send: Callable[[Request[Any]], Awaitable[Any]]) -> None:
+        self._send = send
+
+    async def ask(self, request: Request[A]) -> A:
+        return cast("A", await self._send(request))
 
 
 class PostgresClient:
@@ -203,18 +212,28 @@ class PostgresClient:
                 finally:
                     await dispatcher.ask(FollowEnd(handle))
 
-    async def upload(self, request: BatchOpen) -> PostgresBatchUpload:
+    async def connect(self) -> Responder | None:
+        """Return what sends requests to the running owner, once each; None if there is no owner."""
+        owner = await self._with_ledger(partial(self._retry, partial(self._completions.owner, now=True)))
+        return (
+            None
+            if owner is None
+            else _OwnerRequests(partial(self._round_trip, within_s=self.retry_s, no_deadline=True))
+        )
+
+    async def upload(self, request: BatchOpen) -> PostgresBatchUpload | OwnerBatchUpload:
         """Start the upload of a batch.
 
         Raises:
-            InvalidInput: an option is not allowed for a batch, or the running scheduler is too old for it.
+            InvalidInput: an option is not allowed for a batch.
         """
         meta: Any = checked(request.meta, "meta")
         own, options = split_options(request.options)
+        if own or options.get("idempotency_key") is not None:
+            # Only the owner can look a key up, and an older one would admit a definition from the intake and ignore it.
+            return OwnerBatchUpload(self, request)
         template = intake_template(self._calls, request.handler, options)
         meta = with_definition(move_callback_to_batch(template.task, meta), own, template.task)
-        if own:
-            await self._refuse_older_owner(min(own))
         return PostgresBatchUpload(
             self._writer,
             self.name,
@@ -244,16 +263,6 @@ class PostgresClient:
         await self._completions.close()
         await self.offline.close()
         await self._link.close()
-
-    async def _refuse_older_owner(self, option: str) -> None:
-        """Raise `InvalidInput` if the running scheduler would admit a batch and ignore its definition."""
-        if await self._with_ledger(partial(self._retry, partial(self._completions.owner, now=True))) is None:
-            return
-        try:
-            with suppress(UnknownBatch):
-                await self.ask(BatchDefine(0, {}))
-        except WrongVersion as error:
-            raise InvalidInput(option, "the running scheduler is too old for this option; upgrade it") from error
 
     async def _submit(self, request: SubmitOne) -> int:
         task = intake_task(self._calls, request.handler, request.arguments, request.options)

@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from secrets import randbits
 from typing import Any, Final
 
 import msgspec
@@ -32,6 +33,7 @@ _OPEN_WAIT_S: Final = 2.0
 _BACKOFF_S: Final = (0.1, 2.0)
 _ADMIT_TIMEOUT_S: Final = RETRY_S / 2
 _ABANDONED_US: Final = 24 * 3_600_000_000
+_IDLE_UPLOAD_S: Final = 600.0
 _HOUR_S: Final = 3600.0
 
 
@@ -45,7 +47,8 @@ class IntakeServer:
         self._loop = wiring.loop
         self._clock = wiring.clock
         self._log = wiring.log
-        self._dispatcher = Dispatcher(wiring.service)
+        # All clients share it, so a handle from a previous owner must not name another client's upload.
+        self._dispatcher = Dispatcher(wiring.service, first_handle=1 + randbits(48))
         self._wakeup = Wakeup()
         self._link = SharedConnection(url, heard=self._wakeup.wake, channel="in")
         self._notifier = Notifier(lambda: self._link.ring("out"))
@@ -151,6 +154,7 @@ class IntakeServer:
                 if time.monotonic() - tidied_s > _HOUR_S:
                     tidied_s = time.monotonic()
                     await self._link.change("intake_abandoned", before_us=self._clock.now_us() - _ABANDONED_US)
+                self._dispatcher.abort_idle_uploads(_IDLE_UPLOAD_S)
                 await self._poll()
                 pause_s = _BACKOFF_S[0]
             except NotRunning:

@@ -1,28 +1,39 @@
-"""Upload of a batch to a SQLite ledger: streamed to the owner, or spooled and delivered at the end if there is none."""
+"""Upload of a batch to the owner of a ledger: streamed, or spooled and delivered at the end."""
 
 import asyncio
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing, suppress
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
 from wsaios.kernel.errors import Interrupted, LedgerOwned, NotRunning, Unacknowledged
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.scheduler.api.requests import BatchAbort, BatchFind, BatchOpen, BatchRows, BatchSeal, Responder
+from wsaios.sdk.transport.offline import OfflineAccess
 from wsaios.sdk.transport.retry import ConnectionLost, RetryState
-from wsaios.sdk.transport.unix.client import SocketClient
 
 _IN_MEMORY_BYTES: Final = 8 << 20
 _ROWS: Final = msgspec.msgpack.Decoder(list[bytes])
 _PREFIX: Final = 4
 
 
-class SocketBatchUpload:
+class OwnerClient(Protocol):
+    """A client that reaches the owner of a ledger, or becomes the owner for a moment if there is none."""
+
+    name: str
+    retry_s: float
+    offline: OfflineAccess
+
+    async def connect(self) -> Responder | None:
+        """Return the running owner, or None if there is none."""
+
+
+class OwnerBatchUpload:
     """Uploads rows in chunks, with one chunk in flight while the caller builds the next. `seal` accepts all or none."""
 
-    def __init__(self, client: SocketClient, request: BatchOpen) -> None:
+    def __init__(self, client: OwnerClient, request: BatchOpen) -> None:
         """Prepare the upload. `request.key` must be unique, because it finds the batch after a lost answer."""
         self._client = client
         self._request = request
@@ -30,7 +41,7 @@ class SocketBatchUpload:
         self._rows = 0
 
     async def start(self) -> None:
-        """Open the batch with the owner if one is running; otherwise rows will be spooled."""
+        """Open the batch with the owner if one is running. Otherwise, or without this call, rows are spooled."""
         try:
             connection = await self._client.connect()
             if connection is not None:

@@ -1,0 +1,70 @@
+"""Idempotency keys of batches: find the batch that has a key, or give the key to a batch as it is sealed."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from wsaios.kernel.batch_definition import DIGEST
+from wsaios.kernel.ports.events import FindKeyedBatch, SealBatch, SealKeyedBatch
+from wsaios.kernel.ports.ledger import Answer, BatchById, IdempotencyOf, IdempotencyRow
+from wsaios.kernel.task import Batch
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import Pair
+from wsaios.scheduler.core.tasks.batches import Batches
+
+_BATCH: Final = "\0batch\0"
+"""Prefix of the tenant in idempotency keys that identify a batch."""
+_Then = Callable[[Batch | None], None]
+
+
+class BatchKeys:
+    """Looks keys up in the ledger. A key whose batch has been pruned is free again."""
+
+    def __init__(self, table: TaskTable, batches: Batches) -> None:
+        self._table = table
+        self._batches = batches
+        self._open = 0
+        # The keys given out since the oldest open lookup began, which the ledger's answers may not show.
+        self._given: dict[Pair, Batch] = {}
+
+    def find(self, event: FindKeyedBatch) -> None:
+        """Reply with the batch that has the key, or with None."""
+        self._look_up((_BATCH + event.tenant, event.key), partial(self._table.reply, event.token))
+
+    def seal(self, event: SealKeyedBatch) -> None:
+        """Seal a batch under its key. If another batch has the key by now, discard this one and reply with that."""
+        pair = _BATCH + event.tenant, event.key
+        self._look_up(pair, partial(self._seal, event, pair))
+
+    def _seal(self, event: SealKeyedBatch, pair: Pair, found: Batch | None) -> None:
+        table, batch = self._table, self._batches.staging(event.token, "seal", event.batch)
+        if batch is None:
+            return
+        if found is None:
+            self._batches.seal(SealBatch(None, batch.id))
+            batch.meta[DIGEST] = event.digest
+            found = self._given[pair] = batch
+            # The ledger replaces an unexpired key only if it has no digest, and this one may outlive its batch.
+            table.commit.keys.append(IdempotencyRow(*pair, batch.id, "", table.now_us + event.window_us))
+        else:
+            self._batches.discard(batch)
+        table.reply(event.token, found)
+
+    def _look_up(self, pair: Pair, then: _Then) -> None:
+        self._open += 1
+        self._table.ask(IdempotencyOf((pair,), self._table.now_us), partial(self._key_loaded, pair, then))
+
+    def _key_loaded(self, pair: Pair, then: _Then, answer: Answer) -> None:
+        if answer.keys:
+            self._table.ask(BatchById(answer.keys[0].task), partial(self._batch_loaded, pair, then))
+        else:
+            self._finish(pair, then, None)
+
+    def _batch_loaded(self, pair: Pair, then: _Then, answer: Answer) -> None:
+        self._finish(pair, then, next(iter(answer.batches), None))
+
+    def _finish(self, pair: Pair, then: _Then, found: Batch | None) -> None:
+        then(self._given.get(pair, found))
+        self._open -= 1
+        if not self._open:
+            self._given.clear()
