@@ -10,6 +10,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.usage import Cap
 from wsaios.ledger.ownership import LEASE_S
 from wsaios.scheduler.planning.calls import check_integer, seconds
 from wsaios.scheduler.planning.limits import limits_of
@@ -53,6 +54,7 @@ class Settings(msgspec.Struct, frozen=True):
             public. ``WSAIOS_HTTP_ALLOW_PRIVATE=1`` has the same effect.
         lease_s: how long the owner of a PostgreSQL ledger may fail to renew its lease before another may take over.
         bounds: limits on running work. They are stored in the ledger, alongside any stored under other names.
+        quotas: the caps on tokens and cost by tenant, or by ``*`` for each tenant that is not listed.
         callback_secret: the secret that signs callbacks: ``whsec_…``, or several separated by spaces. None uses
             ``WSAIOS_CALLBACK_SECRET``. It is hidden in `repr`.
     """
@@ -71,6 +73,7 @@ class Settings(msgspec.Struct, frozen=True):
     lease_s: float = LEASE_S
     bounds: tuple[Limit, ...] = ()
     callback_secret: str | None = None
+    quotas: dict[str, Cap | None] = {}
 
     def __post_init__(self) -> None:
         """Wrap the secret so that it stays out of logs and tracebacks."""

@@ -216,6 +216,7 @@ class Wiring:
             core.wanted = wanted
         if not self.settings.only_client:
             core.wanted_limits = unlike(self.settings.bounds, opening.facts)
+            core.cycle.caps.set_quotas(self.settings.quotas)
             core.wanted_triggers = self._declared
             core.wanted_facts = self.pruning.keep_for(self.settings.retention_s, opening.facts)
         if self.remote is not None:

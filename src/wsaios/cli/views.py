@@ -63,6 +63,8 @@ def batch_fields(view: BatchView) -> Iterator[str]:
             *((word, count) for word, count in view.ended.items()),
             ("to go", view.rows - view.done),
             *((f"then {queue.handler}", _stage_counts(queue)) for queue in view.then),
+            ("max cost", view.definition.max_cost),
+            ("token budget", view.definition.token_budget),
             ("input", meta.get("input")),
             ("results", meta.get("out")),
         ]

@@ -10,6 +10,7 @@ from wsaios.config.convert import check_table, check_variable, convert, key_path
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, MAX_AMOUNT, TASKS, Limit, Rate
 from wsaios.kernel.task import PRIORITY_MAX, PRIORITY_MIN, TENANT_NAME
+from wsaios.kernel.usage import Cap
 from wsaios.scheduler.planning.limits import rate_of
 
 _Name = Annotated[str, msgspec.Meta(min_length=1)]
@@ -88,6 +89,11 @@ class AccessConfig(msgspec.Struct, frozen=True, kw_only=True):
             running = {unit: float(most) for unit, most in given.items() if most is not None}
             found.append(Limit(f"tenant:{tenant}", running))
         return tuple(limit for limit in found if limit.bounds)
+
+    def caps(self) -> dict[str, Cap | None]:
+        """Return the scheduler's caps that enforce the quotas on tokens and cost; empty if there are none."""
+        found = {name: Cap.of(each.tokens, each.cost, each.period or "month") for name, each in self.quotas.items()}
+        return found if any(found.values()) else {}
 
 
 def access_config(path: str, table: object) -> AccessConfig:

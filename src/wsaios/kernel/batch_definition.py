@@ -6,6 +6,7 @@ import msgspec
 
 from wsaios.kernel.stage import Meta, queues
 from wsaios.kernel.task import MODEL, Batch
+from wsaios.kernel.usage import Cap
 
 DEFINITION: Final = "definition"
 STOP: Final = "stop"
@@ -25,11 +26,19 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
             means yes for models and no for other handlers.
         outage_timeout_s: How long an outage may last before the batch stops.
         on_stop: Whether a stop fails the remaining rows without calling them, or pauses the batch.
+        max_cost, token_budget: The cost and the tokens after which no more calls start. A cap always pauses the batch.
     """
 
     hold: bool | None = None
     outage_timeout_s: float = OUTAGE_TIMEOUT_S
     on_stop: OnStop = "fail"
+    max_cost: float | None = None
+    token_budget: int | None = None
+
+    @property
+    def cap(self) -> Cap | None:
+        """Its cap on tokens and cost, or None if it has none."""
+        return Cap.of(self.token_budget, self.max_cost)
 
     def holds(self, handler: str) -> bool:
         """Return whether failures of this handler's provider hold and stop the batch."""

@@ -119,6 +119,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         limit: The limit on its calls.
         implicit: Whether it is registered only because a workflow or trigger names it.
         reserved_share: The share of its concurrency limit that is kept free for the interactive class.
+        unpriced: Whether it is a model without a price.
     """
 
     name: str
@@ -134,6 +135,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
     limit: Limit | None = None
     implicit: bool = False
     reserved_share: float = 0.0
+    unpriced: bool = False
 
 
 class Processes(msgspec.Struct, frozen=True):

@@ -4,7 +4,7 @@ Costs are stored as integer billionths of the currency that the prices are in, s
 """
 
 from collections.abc import Mapping
-from datetime import date
+from datetime import date, datetime, timedelta
 from typing import Final
 
 import msgspec
@@ -20,6 +20,7 @@ UNITS: Final = frozenset({TOKENS, INPUT_TOKENS, OUTPUT_TOKENS, COST})
 LENGTH: Final = "length"
 """The finish reason of an answer that the token limit cut off."""
 DAY_US: Final = 86_400_000_000
+_MAX_COST: Final = 1e18
 GROUPS: Final = ("model", "tenant", "batch", "day")
 BY_TENANT: Final = "usage.tenants"
 """The record collection of subtotals per tenant, day and handler."""
@@ -113,15 +114,36 @@ class Subtotal(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Cap(msgspec.Struct, frozen=True):
-    """The tokens and the cost after which no more calls may start. None means no cap."""
+    """The tokens and the cost after which no more calls may start. None means no cap.
+
+    Attributes:
+        period: ``"day"`` or ``"month"`` to count only the current calendar period in UTC; None to count everything.
+    """
 
     tokens: int | None = None
     nanocost: int | None = None
+    period: str | None = None
+
+    @classmethod
+    def of(cls, tokens: int | None, cost: float | None, period: str | None = None) -> "Cap | None":
+        """Return the cap for these amounts, or None if neither is given."""
+        if tokens is None and cost is None:
+            return None
+        return cls(tokens, None if cost is None else round(min(cost, _MAX_COST) * BILLION), period)
 
     def reached(self, spent: Spend) -> bool:
         """Return whether either amount is used up."""
         pairs = (self.tokens, spent.tokens), (self.nanocost, spent.nanocost)
         return any(most is not None and used >= most for most, used in pairs)
+
+
+def period_of(now: datetime, period: str) -> tuple[datetime, datetime]:
+    """Return the start and the end of the calendar day or month that contains `now`."""
+    start = now.replace(hour=0, minute=0, second=0, microsecond=0)
+    if period == "day":
+        return start, start + timedelta(days=1)
+    start = start.replace(day=1)
+    return start, (start + timedelta(days=31)).replace(day=1)
 
 
 def shares(used: Mapping[str, float], rows: int) -> list[Spend]:

@@ -27,6 +27,7 @@ from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, 
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.api.requests import A, Request, TimedWait
+from wsaios.scheduler.planning.batch_options import changes_of
 from wsaios.scheduler.planning.calls import check_name
 from wsaios.sdk.definitions import Definition, plan_from
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
@@ -199,6 +200,16 @@ class Operations(ABC):
     async def batch_status(self, batch_id: str) -> BatchView:
         """Return the current status of a batch."""
         return await self._send(requests.BatchStatusOf(number_of(batch_id, "batch")))
+
+    async def update_batch(self, batch_id: str, /, **options: Any) -> None:
+        """Change a batch's `max_cost`, `token_budget`, `hold`, `outage_timeout_s` or `on_stop`; None changes nothing.
+
+        A batch that a stop has paused stays paused until `resume`.
+
+        Raises:
+            InvalidInput: an option is unknown, is invalid or could have no effect.
+        """
+        await self._send(requests.BatchDefine(number_of(batch_id, "batch"), changes_of(options)))
 
     async def wait(self, batch_id: str, *, timeout_s: float | None = None) -> BatchView:
         """Wait until every row of a batch has finished; `timeout_s` works as in `result`."""

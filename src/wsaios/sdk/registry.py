@@ -186,7 +186,8 @@ class Registry:
         handler = self.add_handler(name, model, options, lane=lane, batch_size=size, implicit=implicit)
         if self.traces is not None:
             model.trace(self.traces.emit)
-        self.publish(model.limits.attach(self.specs[name], self.publish))
+        spec = replace(self.specs[name], unpriced=model.config.price is None)
+        self.publish(model.limits.attach(spec, self.publish))
         if self._started:
             self.models.preload()
         return handler

@@ -179,13 +179,16 @@ def run(
         float | None,
         typer.Option("--max-cost", metavar="AMOUNT", help="Stop once the batch has cost this much. Needs a price."),
     ] = None,
-    max_tokens: Annotated[
+    token_budget: Annotated[
         int | None,
         typer.Option(
-            "--max-tokens",
+            "--token-budget",
             metavar="NUMBER",
             help="Stop once the batch has used this many tokens. To limit each answer, use --param max_tokens=N.",
         ),
+    ] = None,
+    max_tokens: Annotated[
+        int | None, typer.Option("--max-tokens", metavar="NUMBER", help="Another name for --token-budget.")
     ] = None,
     outage_timeout_s: Annotated[
         float,
@@ -212,7 +215,7 @@ def run(
     If the command is stopped or killed, run it again without --fresh to resume.
 
     Exit status: 0 (success), 1 (some rows failed), 2 (bad usage or input, or no call can succeed),
-    75 (the provider is down, or --max-cost or --max-tokens is reached), 130 or 143 (stopped by SIGINT or SIGTERM).
+    75 (the provider is down, or a cap is reached), 130 or 143 (stopped by SIGINT or SIGTERM).
     """
     from wsaios.cli.batch.run import run_batch
     from wsaios.sdk.batch.budget import Budget
@@ -220,6 +223,8 @@ def run(
     from wsaios.sdk.batch.prompts import PromptOptions
     from wsaios.tables.options import TableOptions
 
+    if token_budget is not None and max_tokens is not None:
+        raise typer.BadParameter("is another name for --token-budget; give only one", param_hint="--max-tokens")
     request = BatchRequest(
         source=source,
         out=out,
@@ -258,7 +263,12 @@ def run(
             sheet=sheet,
         ),
         budget=Budget(
-            price=price, requests_per_minute=rpm, tokens_per_minute=tpm, max_cost=max_cost, max_tokens=max_tokens
+            price=price,
+            requests_per_minute=rpm,
+            tokens_per_minute=tpm,
+            max_cost=max_cost,
+            max_tokens=token_budget if max_tokens is None else max_tokens,
+            tokens_flag="--token-budget" if max_tokens is None else "--max-tokens",
         ),
     )
     if dry_run:
@@ -318,10 +328,23 @@ def pause(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Json
 
 
 @batch.command()
-def resume(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Resume a paused batch."""
+def resume(
+    batch_id: BatchArgument,
+    ledger: LedgerOption = None,
+    *,
+    max_cost: Annotated[
+        float | None, typer.Option("--max-cost", metavar="AMOUNT", help="First set the cap on the batch's cost.")
+    ] = None,
+    token_budget: Annotated[
+        int | None, typer.Option("--token-budget", metavar="NUMBER", help="First set the cap on the batch's tokens.")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Resume a paused batch. One that has reached a cap stops again, unless the cap is raised."""
     with open_client(ledger, as_json=as_json) as client:
         client.batch_status(batch_id)
+        if max_cost is not None or token_budget is not None:
+            client.update_batch(batch_id, max_cost=max_cost, token_budget=token_budget)
         _print_state(batch_id, "open" if client.resume(batch_id) else "finished", as_json=as_json)
 
 

@@ -281,13 +281,15 @@ class Degrade(msgspec.Struct):
 
 
 class RestrictToBatch(msgspec.Struct):
-    """Start only the tasks of this batch; 0 removes the restriction.
-
-    Nothing starts once the batch has used `cap` in this process.
-    """
+    """Start only the tasks of this batch; 0 removes the restriction."""
 
     batch: int
-    cap: Cap | None = None
+
+
+class SetQuotas(msgspec.Struct):
+    """Replace the caps on what tenants may use. They come from the configuration, and are not stored."""
+
+    quotas: dict[str, Cap | None]
 
 
 class RequeueRunning(msgspec.Struct):
@@ -358,6 +360,7 @@ Event = (
     | Hold
     | Degrade
     | RestrictToBatch
+    | SetQuotas
     | PutTrigger
     | ActOnTrigger
     | QueryTriggers

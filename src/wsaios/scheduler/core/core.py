@@ -87,7 +87,7 @@ class Core:
         batch_keys = BatchKeys(table, self._batches)
         self.limit_settings = LimitSettings(table)
         self.limit_settings.recover(opening.facts)
-        self._reports = Reports(table, rng, self.cycle.breakers, self.cycle.first_rows)
+        self._reports = Reports(table, rng, self.cycle.breakers, self.cycle.first_rows, self.cycle.caps)
         self.spending = self._reports.spending
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
@@ -138,6 +138,7 @@ class Core:
             ev.HandlerRegistered: self._handler_registered,
             ev.Reorder: self.reordering.change,
             ev.SetLimits: self.limit_settings.change,
+            ev.SetQuotas: lambda event: self.cycle.caps.set_quotas(event.quotas),
             ev.LaneRegistered: lambda event: executor.lane(event.spec, event.handlers),
             ev.Barrier: lambda event: table.reply(event.token),
             ev.WriteRecords: self._write_records,
@@ -306,8 +307,6 @@ class Core:
         """Start every task that may start, including the callbacks that are due."""
         if self.table.callbacks_due:
             self._callbacks.run()
-        if self.spending.capped and not self.cycle.held:
-            self.cycle.held = self.table.effects.recalls = True
         self.cycle.run()
         # The cycle may have expired tasks that have callbacks.
         if self.table.callbacks_due:
@@ -434,7 +433,7 @@ class Core:
 
     def _restrict_to_batch(self, event: ev.RestrictToBatch) -> None:
         self.cycle.only = event.batch
-        self.spending.watch(event.batch, event.cap)
+        self.spending.watch(event.batch)
         self.cycle.wake("only")
         free_keys(self.table)
 
@@ -457,7 +456,7 @@ class Core:
         touched = executor.touched()
         room = executor.room() if touched else 0
         for window in touched:
-            wants = window.needs_refill(room) and window.parked in {"", "fill", "key", "limit", "stopped"}
+            wants = window.needs_refill(room) and window.parked in {"", "fill", "key", "limit", "stopped", "cap"}
             if wants and not self._control.empties(window):
                 window.asked = True
                 query = ReadyAfter(window.shard.id, *window.bound, room // 2)

@@ -8,8 +8,12 @@ from msgspec.structs import replace
 from wsaios.kernel.batch_definition import DEFINITION, STOP, BatchDefinition, OnStop, put_definition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.stage import Meta
-from wsaios.kernel.task import NewTask
-from wsaios.scheduler.planning.calls import seconds
+from wsaios.kernel.task import HandlerSpec, NewTask
+from wsaios.kernel.usage import BILLION
+from wsaios.scheduler.planning.calls import check_integer, seconds
+
+Specs = Callable[[str], HandlerSpec | None]
+"""Returns the spec of a handler, or None if it is not registered."""
 
 
 def _boolean(field: str, value: object) -> bool:
@@ -28,6 +32,8 @@ _CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
     "hold": _boolean,
     "outage_timeout_s": seconds,
     "on_stop": _on_stop,
+    "max_cost": lambda field, value: seconds(field, value, 1 / BILLION, 1e9, what="number"),
+    "token_budget": lambda field, value: check_integer(field, value, 1, 10**15),
 }
 
 
@@ -37,11 +43,25 @@ def split_options(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str,
     Raises:
         InvalidInput: an option of the batch is invalid.
     """
+    if "max_tokens" in options:
+        raise InvalidInput(
+            "max_tokens", "use token_budget to cap the batch, or the model's params to limit each answer"
+        )
     own = {name: check(name, options[name]) for name, check in _CHECKS.items() if options.get(name) is not None}
     return own, {name: value for name, value in options.items() if name not in _CHECKS}
 
 
-def changed(definition: BatchDefinition, options: Mapping[str, Any], handlers: Sequence[str]) -> BatchDefinition:
+def changes_of(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the validated options for a batch that exists. Raises `InvalidInput`, also for an option of its rows."""
+    own, others = split_options(options)
+    if others:
+        raise InvalidInput(min(others), f"cannot be changed; valid options: {', '.join(_CHECKS)}")
+    return own
+
+
+def changed(
+    definition: BatchDefinition, options: Mapping[str, Any], handlers: Sequence[str], specs: Specs
+) -> BatchDefinition:
     """Return a definition with validated `options` applied. `handlers` are those of the batch's stages.
 
     Raises:
@@ -50,12 +70,15 @@ def changed(definition: BatchDefinition, options: Mapping[str, Any], handlers: S
     found = replace(definition, **options)
     if not any(map(found.holds, handlers)):
         for name in ("outage_timeout_s", "on_stop"):
-            if name in options:
+            if name in options and not (options[name] == "pause" and found.cap is not None):
                 raise InvalidInput(name, "has no effect on a batch that does not hold; set hold to true")
+    for spec in map(specs, handlers if "max_cost" in options else ()):
+        if spec is not None and spec.unpriced:
+            raise InvalidInput("max_cost", f"{spec.name} has no price; give it one, or use token_budget")
     return found
 
 
-def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask) -> Meta:
+def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, specs: Specs) -> Meta:
     """Return the metadata of a new batch with the definition that validated `options` give it.
 
     Raises:
@@ -63,5 +86,5 @@ def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask) -
     """
     kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP}}
     handlers = [template.handler, *(stage.handler for stage in template.then)]
-    put_definition(kept, changed(BatchDefinition(), options, handlers))
+    put_definition(kept, changed(BatchDefinition(), options, handlers, specs))
     return kept

@@ -8,7 +8,6 @@ from collections.abc import (
 from functools import partial
 from typing import Any
 
-from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import (
     Act,
     Barrier,
@@ -19,7 +18,7 @@ from wsaios.kernel.ports.events import (
 )
 from wsaios.kernel.run import RunState
 from wsaios.kernel.states import State
-from wsaios.scheduler.planning.batch_options import split_options
+from wsaios.scheduler.planning.batch_options import changes_of
 from wsaios.scheduler.planning.calls import reason_of
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
@@ -66,9 +65,7 @@ class ControlService:
         Raises:
             InvalidInput, UnknownBatch: nothing changed.
         """
-        own, others = split_options(options)
-        if others:
-            raise InvalidInput(min(others), "cannot be changed once a batch is submitted")
+        own = changes_of(options)
         await self._post(lambda token: DefineBatch(token, batch, own, anew))
 
     async def release(self, batch: int) -> None:

@@ -17,6 +17,7 @@ from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.dispatch.caps import RESERVED, USED_UP
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 from wsaios.scheduler.planning.callbacks import HOW_TO_SIGN
 
@@ -294,7 +295,8 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> tuple[str, st
         other = head is not None and head.id != task.id and head.body.options != task.body.options
         first = f"{encode(head.id)} is ahead of it and is waiting: " if head is not None and other else ""
         return "limit", f"{first}{held.detail}{_held_by(held.holders)}"
-    return _PARKED.get(window.parked)
+    capped = window.parked in {RESERVED, USED_UP}
+    return ("limit", core.cycle.caps.explain(window)) if capped else _PARKED.get(window.parked)
 
 
 def pause_reason(core: Core | None, view: TaskView, task: Task, lane: str) -> str:

@@ -200,7 +200,7 @@ class SubmitService:
         template = self._calls.build(handler, {}, with_defaults(options, spec), None, self._clock.now_us())
         self._check_lane(template)
         refuse_unsigned(template.callback, signs=self._signs)
-        kept = with_definition(move_callback_to_batch(template, kept), own, template)
+        kept = with_definition(move_callback_to_batch(template, kept), own, template, self._spec)
         batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)
         if template.idempotency_key:
             return await self._submit_once(batch, template, rows, own)

@@ -8,8 +8,9 @@ import msgspec
 from wsaios.config.models import Price
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.serving.registry import Models
+from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.usage import BILLION, Cap, Spend, format_cost
+from wsaios.kernel.usage import BILLION, Spend, format_cost
 from wsaios.kernel.views import amount
 from wsaios.scheduler.planning.calls import check_integer, seconds
 
@@ -17,9 +18,10 @@ _MAX_RATE: Final = 1e10
 
 
 class Budget(msgspec.Struct, frozen=True, kw_only=True):
-    """The values of ``--price``, ``--rpm``, ``--tpm``, ``--max-cost`` and ``--max-tokens``.
+    """The values of ``--price``, ``--rpm``, ``--tpm``, ``--max-cost`` and ``--token-budget``.
 
     None of them is part of the batch key. The caps apply to the whole batch, including its earlier runs.
+    `tokens_flag` is the name under which `max_tokens` was given.
     """
 
     price: str | None = None
@@ -27,6 +29,7 @@ class Budget(msgspec.Struct, frozen=True, kw_only=True):
     tokens_per_minute: float | None = None
     max_cost: float | None = None
     max_tokens: int | None = None
+    tokens_flag: str = "--token-budget"
 
     def model_settings(self) -> dict[str, Any]:
         """Return the settings of ``--model`` that the options replace. Raises `InvalidInput`, naming the option."""
@@ -47,33 +50,35 @@ class Budget(msgspec.Struct, frozen=True, kw_only=True):
             if value is not None and model not in models.served:
                 raise InvalidInput(flag, "applies only to a --model that is not built in; to limit calls, use --rate")
         if self.max_tokens is not None:
-            check_integer("--max-tokens", self.max_tokens, 1, 10**15)
+            check_integer(self.tokens_flag, self.max_tokens, 1, 10**15)
             if not any(handler.context is not None for handler in handlers):
                 hint = "use --model, or call context.used(input_tokens=…, output_tokens=…) in the handler"
-                raise InvalidInput("--max-tokens", f"nothing in this run reports tokens; {hint}")
+                raise InvalidInput(self.tokens_flag, f"nothing in this run reports tokens; {hint}")
         if self.max_cost is not None:
             seconds("--max-cost", self.max_cost, 1 / BILLION, 1e9, what="number")
             if not models.served:
-                raise InvalidInput("--max-cost", "needs a model with a price; for a handler, use --max-tokens")
+                raise InvalidInput("--max-cost", "needs a model with a price; for a handler, use --token-budget")
             for name, served in models.served.items():
                 if served.config.price is None:
                     how = "give --price INPUT,OUTPUT per million tokens, or " if name == model else ""
                     raise InvalidInput("--max-cost", f"{name} has no price; {how}set its price in wsaios.toml")
 
-    def cap(self, spent: Spend) -> Cap | None:
-        """Return what a batch that has already `spent` this much may still use, or None without a cap."""
-        if self.max_cost is None and self.max_tokens is None:
-            return None
-        return Cap(
-            None if self.max_tokens is None else self.max_tokens - spent.tokens,
-            None if self.max_cost is None else round(self.max_cost * BILLION) - spent.nanocost,
-        )
+    def caps(self) -> dict[str, object]:
+        """Return the caps as options of the batch."""
+        return {"max_cost": self.max_cost, "token_budget": self.max_tokens}
 
-    def reached(self, spent: Spend) -> str:
-        """Describe the cap that the batch has reached."""
-        if self.max_tokens is not None and spent.tokens >= self.max_tokens:
-            return f"the batch has used {amount(spent.tokens, 'token')}, which reaches --max-tokens {self.max_tokens}"
-        return f"the batch has cost {format_cost(spent.view().cost)}, which reaches --max-cost {self.max_cost:g}"
+    def explain(self, stop: Stop, spent: Spend) -> Stop:
+        """Return a stop at a cap in the terms of the command's options, and any other stop as it is."""
+        if stop.reason == "uncounted":
+            message = f"the model reports no token counts, so --max-cost and {self.tokens_flag} cannot work"
+        elif stop.reason != "cap":
+            return stop
+        elif self.max_tokens is not None and spent.tokens >= self.max_tokens:
+            used = amount(spent.tokens, "token")
+            message = f"the batch has used {used}, which reaches {self.tokens_flag} {self.max_tokens}"
+        else:
+            message = f"the batch has cost {format_cost(spent.view().cost)}, which reaches --max-cost {self.max_cost:g}"
+        return Stop(stop.reason, message)
 
 
 def _price(text: str) -> Price:

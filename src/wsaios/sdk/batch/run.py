@@ -201,9 +201,8 @@ class BatchRun:
 
     def _batch_options(self) -> dict[str, object]:
         request = self._plan.request
-        if request.keep_going:
-            return {"hold": False}
-        return {"hold": True, "outage_timeout_s": request.outage_timeout_s, "on_stop": "pause"}
+        holding = {"hold": True, "outage_timeout_s": request.outage_timeout_s, "on_stop": "pause"}
+        return {**request.budget.caps(), **({"hold": False} if request.keep_going else holding)}
 
     def _counted(self, rows: Iterator[Mapping[str, object]]) -> Iterator[Mapping[str, object]]:
         for count, row in enumerate(rows, 1):
@@ -226,10 +225,10 @@ class BatchRun:
         self._spent = await read_with_retry(wiring.loop, batch_spend, wiring.service.records, batch.id)
         if self._spent.unpriced and request.budget.max_cost is not None:
             listener.note(f"--max-cost leaves out the earlier calls without a price ({self._spent.unpriced:,})")
-        usage = UsageWatch(wiring, request.budget, batch.id, self._spent)
+        usage = UsageWatch(wiring, self._spent)
         finished = asyncio.ensure_future(wiring.service.waits.batch_end(batch.id))
         listener.phase("run", batch.rows)
-        wiring.loop.post(RestrictToBatch(batch.id, request.budget.cap(self._spent)))
+        wiring.loop.post(RestrictToBatch(batch.id))
         wiring.loop.post(Hold(held=False))
         try:
             await self._report_progress(batch, finished, usage)
@@ -253,16 +252,14 @@ class BatchRun:
         provider = ProviderWatch(wiring, self._plan, batch.id, listener.note)
         while not finished.done():
             provider.check()
-            self._stopped = usage.check()
-            if self._stopped is not None:
-                return
             try:
                 view = await wiring.service.inspector.batch(batch.id)
                 self._batch = replace(batch, ended={state: view.ended.get(state.word, 0) for state in ENDED})
                 self._report_usage(usage)
                 listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))
                 if view.stopped is not None and not view.finished:
-                    self._stopped = replace(view.stopped, message=one_line(view.stopped.message))
+                    stop = replace(view.stopped, message=one_line(view.stopped.message))
+                    self._stopped = self._plan.request.budget.explain(stop, self._spent)
                     return
                 if view.done != done or provider.held:
                     done, since_s, stall_s = view.done, time.monotonic(), STALL_S

@@ -448,7 +448,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             name: a label for display.
             **options: as for `submit`; `callback` is notified once, when the batch finishes. Also `hold`
                 (True to wait out an outage of the provider; the default for models), `outage_timeout_s` (600), and
-                `on_stop` (``"fail"`` the remaining rows, which is the default, or ``"pause"`` the batch). With an
+                `on_stop` (``"fail"`` the remaining rows, which is the default, or ``"pause"`` the batch). `max_cost`
+                and `token_budget` pause the batch when it has used that much. With an
                 `idempotency_key`, submitting the same rows again returns the first batch.
 
         Raises:

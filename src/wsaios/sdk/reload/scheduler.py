@@ -18,6 +18,7 @@ from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.errors import InputError, InvalidInput, WsaiosError
 from wsaios.kernel.limit import EACH, Limit
 from wsaios.kernel.policy import Ordering
+from wsaios.kernel.ports.events import SetQuotas
 from wsaios.kernel.views import moment
 from wsaios.scheduler.api.requests import ListConfigVersions
 from wsaios.scheduler.components.rules import RuleEngine
@@ -39,6 +40,7 @@ def configured_settings(given: Settings, config: Config) -> Settings:
     return msgspec.structs.replace(
         given,
         bounds=tuple({limit.on: limit for limit in (*bounds.values(), *limits_of(given.bounds))}.values()),
+        quotas=config.access.caps(),
         policy=config.policy.policy if given.policy is None else given.policy,
         fair_share=config.policy.fair_share if given.fair_share is None else given.fair_share,
     )
@@ -170,6 +172,7 @@ class SchedulerConfig:
         sent, service = self._sent, self._wiring.service.settings
         if sent is None:
             raise self._wiring.loop.not_running()
+        self._wiring.loop.post(SetQuotas(wanted.quotas))
         old, new = ({limit.on: limit for limit in each.bounds} for each in (sent, wanted))
         if limits := [new.get(on, Limit(on)) for on in old | new if old.get(on) != new.get(on)]:
             await service.limit(limits)

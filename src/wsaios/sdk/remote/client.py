@@ -401,6 +401,7 @@ class Client(Blocking[AsyncClient]):
     retry = blocking(AsyncClient.retry)
     limit = blocking(AsyncClient.limit)
     batch_status = blocking(AsyncClient.batch_status)
+    update_batch = blocking(AsyncClient.update_batch)
     wait = blocking(AsyncClient.wait)
     cancel = blocking(AsyncClient.cancel)
     pause = blocking(AsyncClient.pause)

@@ -1,9 +1,9 @@
-"""The quotas that are checked when work is submitted. Those on running work are the scheduler's own limits."""
+"""The quotas that are checked when work is submitted. The core applies limits and caps to accepted work."""
 
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeVar
 
@@ -11,6 +11,7 @@ from wsaios.config.access import Quota
 from wsaios.kernel.errors import Forbidden, QuotaExceeded
 from wsaios.kernel.limit import EACH
 from wsaios.kernel.states import State
+from wsaios.kernel.usage import period_of
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, GetUsage, OverviewOf, Responder
 
@@ -156,12 +157,3 @@ class Quotas:
         start, end = period_of(now, self.of(tenant).period or "month")
         (total,) = await self._ask(GetUsage(tenant=tenant, since=start.date()))
         return getattr(total, unit) or 0, (end - now).total_seconds()
-
-
-def period_of(now: datetime, period: str) -> tuple[datetime, datetime]:
-    """Return the start and the end of the calendar day or month that contains `now`."""
-    start = now.replace(hour=0, minute=0, second=0, microsecond=0)
-    if period == "day":
-        return start, start + timedelta(days=1)
-    start = start.replace(day=1)
-    return start, (start + timedelta(days=31)).replace(day=1)

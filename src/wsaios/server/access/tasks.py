@@ -157,7 +157,9 @@ async def why(caller: Caller, request: requests.WhyOf) -> Why:
     found = await caller.forward(request)
     if caller.is_global:
         return found
-    own = (UNOWNED, f"limit 'tenant:{caller.identity.tenant}'", f"concurrency key '{caller.prefix}")
+    tenant = caller.identity.tenant
+    caps = ("under a cap on", f"the quota of tenant {tenant!r}")
+    own = (UNOWNED, f"limit 'tenant:{tenant}'", f"concurrency key '{caller.prefix}", *caps)
     detail = found.detail if found.detail.startswith(own) else _SHARED_CAUSES.get(found.waits_for, found.detail)
     return replace(found, detail=detail, ahead=None)
 

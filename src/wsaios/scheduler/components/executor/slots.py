@@ -63,6 +63,14 @@ class Slots:
         """Return the number of occupied slots in all lanes. Calls that released their slots do not count."""
         return sum(self._taken.values())
 
+    def attempts(self) -> int:
+        """Return the number of attempts that hold a reservation. Each row of a micro-batch is one."""
+        return len(self._reservations)
+
+    def shards(self, *, released: bool = True) -> Iterator[Shard]:
+        """Yield the shard of each attempt that holds a reservation; with `released`, also if it gave up its slot."""
+        return (each.shard for each in self._reservations.values() if released or not each.away)
+
     def key_taken(self, key: str) -> int:
         """Return how many attempts are running under the concurrency key."""
         return self._keys.get(key, 0)

@@ -13,6 +13,7 @@ from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
 from wsaios.scheduler.core.dispatch.breakers import Breakers
+from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_oversized
@@ -64,6 +65,7 @@ class Cycle:
         self.stops = Stops(table)
         self.breakers = Breakers(table, self.stops, self._is_paused)
         self.first_rows = FirstRows(table, self.stops)
+        self.caps = Caps(table, self.stops)
         self._halted = self._waits = False
         self._inheritance = PriorityInheritance(table)
         self._limiters, self._arbiter = self._executor.slots.limiters, self._executor.arbiter
@@ -107,6 +109,8 @@ class Cycle:
             self.breakers.run()
             self.first_rows.run()
             self.wake("provider")
+        if self.caps.accounts:
+            self.caps.run()
         if self.stops.failing and not self.held:
             self.stops.run()
 
@@ -127,11 +131,18 @@ class Cycle:
         """
         if self._halted:
             return self.quarantine.again_us
-        if not (self._fills or self._limiters.any or self._executor.preemption.any or self.breakers.active):
+        if not (
+            self._fills
+            or self._limiters.any
+            or self._executor.preemption.any
+            or self.breakers.active
+            or self.caps.accounts
+        ):
             return self.quarantine.again_us
         asked = self._executor.preemption.next_us() if self._executor.preemption.any else None
         freed = self._arbiter.next_us() if self._limiters.any else None
-        times = [each for each in (asked, freed, self.quarantine.again_us, self.breakers.again_us) if each is not None]
+        own = self.quarantine.again_us, self.breakers.again_us, self.caps.next_us()
+        times = [each for each in (asked, freed, *own) if each is not None]
         return min((*self._fills.values(), *times), default=None)
 
     def fills_until_us(self, number: int) -> int | None:
@@ -388,7 +399,7 @@ class Cycle:
         table.move(task, State.READY, GAVE_WAY, fence=True)
         executor.offer(task, table.shards[task.shard])
 
-    def _blocked(self, window: ShardWindow) -> bool:  # noqa: C901  # one branch per reason
+    def _blocked(self, window: ShardWindow) -> bool:  # noqa: C901, PLR0912  # one branch per reason
         paused, shard = self._table.paused, window.shard
         self._stage_room = self._room_in_next_stage(shard) if shard.batch else MANY
         if paused and shard.batch and f"batch:{shard.batch}" in paused:
@@ -401,6 +412,8 @@ class Cycle:
             window.parked = "queue"
         elif shard.batch and (self.breakers.active or self.first_rows.series) and self._provider_holds(shard):
             window.parked = "provider"
+        elif (shard.batch or self.caps.quotas) and self._cap_holds(window):
+            self._waits = True
         elif self._limiters.any and self._key_is_taken(window):
             # Check the key first: checking the limits is expensive when many windows wait.
             self._wait_for_key(window)
@@ -421,6 +434,12 @@ class Cycle:
     def _provider_holds(self, shard: Shard) -> bool:
         """Return whether the provider's failures let no row start, and narrow the room to what they do allow."""
         self._stage_room = 0 if self.first_rows.holds(shard) else self.breakers.rows_allowed(shard.id, self._stage_room)
+        return not self._stage_room
+
+    def _cap_holds(self, window: ShardWindow) -> bool:
+        """Return whether a cap on tokens or cost has parked the window, and narrow the room to what the caps allow."""
+        if self.caps.applies(window.shard):
+            self._stage_room = self.caps.rows_allowed(window, self._stage_room)
         return not self._stage_room
 
     def _park_blocked_class(self, lane: str) -> bool:

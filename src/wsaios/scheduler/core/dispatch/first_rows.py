@@ -84,6 +84,5 @@ class FirstRows:
                 self._stops.stop(batch, series.stop)
 
     def _running(self, batch: int, handler: str) -> bool:
-        slots = self._table.executor.slots
-        shards = (found.shard for ref in slots if (found := slots.reservation(ref)) is not None)
+        shards = self._table.executor.slots.shards()
         return any(shard.batch == batch and shard.handler == handler for shard in shards)

@@ -110,7 +110,9 @@ class Batches:
 
         def change(batch: Batch) -> None:
             before = BatchDefinition() if event.anew else definition_of(batch.meta)
-            put_definition(batch.meta, changed(before, event.options, handlers_of(batch)))
+            put_definition(
+                batch.meta, changed(before, event.options, handlers_of(batch), self._table.executor.handlers.get)
+            )
 
         self._change(event.token, event.batch, change)
 

@@ -49,6 +49,7 @@ from wsaios.kernel.task import Effective, Failure, Flag, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import HUNG
 from wsaios.scheduler.core.dispatch.breakers import Breakers, ProviderFault
+from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.spending import Spending
@@ -92,12 +93,13 @@ class Reports:
     `sizes` holds the micro-batch sizes of attempts whose reservations a previous core freed in a commit that failed.
     """
 
-    def __init__(self, table: TaskTable, rng: Rng, breakers: Breakers, first_rows: FirstRows) -> None:
+    def __init__(self, table: TaskTable, rng: Rng, breakers: Breakers, first_rows: FirstRows, caps: Caps) -> None:
         self._table = table
         self._breakers = breakers
         self._first_rows = first_rows
         self._stages = Stages(table)
-        self.spending = Spending(table)
+        self.spending = Spending(table, caps)
+        self._caps = caps
         self._jitter = SharedJitter(rng)
         self.sizes: dict[AttemptRef, int] = {}
 
@@ -110,6 +112,8 @@ class Reports:
                 continue
             if report.spend is not None:
                 self.spending.record(report, report.spend)
+            elif self._caps.accounts and report.verdict == _SUCCEEDED:
+                self._caps.record_free(report)
             if report.verdict == _SUCCEEDED:
                 ref = (report.task, report.fence)
                 if report.freed:

@@ -1,4 +1,4 @@
-"""Add the tokens and cost of finished attempts to their tasks, to the ledger's totals and to a batch run's cap."""
+"""Add the tokens and cost of finished attempts to their tasks, to the ledger's totals and to the caps."""
 
 from typing import Final
 
@@ -9,8 +9,9 @@ from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Shard
-from wsaios.kernel.usage import BY_BATCH, BY_TENANT, DAY_US, NOTHING, TOKENS, Cap, Spend, Subtotal
+from wsaios.kernel.usage import BY_BATCH, BY_TENANT, DAY_US, NOTHING, TOKENS, Spend, Subtotal
 from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _MAX_OPEN: Final = 10_000
@@ -26,24 +27,20 @@ class Spending:
 
     Attributes:
         watched: What the batch that the process is restricted to has used in this process.
-        capped: `watched` has reached its cap, so nothing may start.
-        uncounted: There is a cap, and a model's answer for that batch came without token counts.
     """
 
-    def __init__(self, table: TaskTable) -> None:
+    def __init__(self, table: TaskTable, caps: Caps) -> None:
         self._table = table
+        self._caps = caps
         self._open: dict[_Group, tuple[str, Spend]] = {}
         self._opened = 0
         self._batch = 0
-        self._cap: Cap | None = None
         self.unwritten: dict[_Group, None] = {}
         self.watched = NOTHING
-        self.capped = self.uncounted = False
 
-    def watch(self, batch: int, cap: Cap | None) -> None:
-        """Sum up the usage of this batch, and compare it with `cap`."""
-        self._batch, self._cap = batch, cap
-        self.capped = cap is not None and cap.reached(self.watched)
+    def watch(self, batch: int) -> None:
+        """Sum up the usage of this batch."""
+        self._batch = batch
 
     def record(self, report: Ended, spend: Spend) -> None:
         """Record what an attempt used. Call this before its outcome is applied, which makes a repeated report stale."""
@@ -85,7 +82,7 @@ class Spending:
         return f"{prefix}{self._table.now_us:x}.{self._table.epoch}.{self._opened}"
 
     def _enforce(self, shard: Shard, reservation: Reservation | None, spend: Spend) -> None:
-        """Charge a model's tokens to the rate limits, as `Context.used` does for other handlers, and check the cap."""
+        """Charge a model's tokens to the rate limits, as `Context.used` does for other handlers, and the caps."""
         model = shard.handler.startswith(MODEL)
         uncounted = model and spend.calls > 0 and not spend.tokens
         if model and not uncounted and reservation is not None:
@@ -95,6 +92,5 @@ class Spending:
             reservation.spent = {TOKENS: before.get(TOKENS, 0) + spend.tokens * MILLION, REQUESTS: requests}
         if self._batch and shard.batch == self._batch:
             self.watched += spend
-            if self._cap is not None:
-                self.uncounted |= uncounted
-                self.capped = self.uncounted or self._cap.reached(self.watched)
+        if self._caps.accounts:
+            self._caps.record(shard, spend)

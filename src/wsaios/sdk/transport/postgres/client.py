@@ -233,7 +233,7 @@ class PostgresClient:
             # Only the owner can look a key up, and an older one would admit a definition from the intake and ignore it.
             return OwnerBatchUpload(self, request)
         template = intake_template(self._calls, request.handler, options)
-        meta = with_definition(move_callback_to_batch(template.task, meta), own, template.task)
+        meta = with_definition(move_callback_to_batch(template.task, meta), own, template.task, lambda _: None)
         return PostgresBatchUpload(
             self._writer,
             self.name,

@@ -57,6 +57,7 @@ class BatchOptions(TaskOptions, kw_only=True):
 
     `hold` keeps rows from failing while their provider is down, for up to `outage_timeout_s`; it is the default for
     models. `on_stop` says whether a stop fails the remaining rows, which is the default, or pauses the batch.
+    `max_cost` and `token_budget` pause it once it has used that much.
     """
 
     name: Name | None = None
@@ -64,6 +65,8 @@ class BatchOptions(TaskOptions, kw_only=True):
     hold: bool | None = None
     outage_timeout_s: Seconds | None = None
     on_stop: OnStop | None = None
+    max_cost: float | None = None
+    token_budget: int | None = None
 
 
 class NewBatch(BatchOptions, kw_only=True):

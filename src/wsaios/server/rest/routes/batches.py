@@ -8,13 +8,14 @@ import msgspec
 from starlette.responses import FileResponse, Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
+from wsaios.kernel.batch_definition import OnStop
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.service.batch_results import ID_COLUMN
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
-from wsaios.server.rest.models import NULL, Error, error_of
+from wsaios.server.rest.models import NULL, Body, Error, Seconds, error_of
 from wsaios.server.rest.parameters import (
     PAGE_SIZE,
     Cursor,
@@ -45,6 +46,16 @@ class Batch(BatchView, frozen=True):
 
     done: int = 0
     finished: bool = False
+
+
+class BatchChanges(Body, kw_only=True):
+    """The options to change, as for a new batch. Those that are left out or null stay as they are."""
+
+    hold: bool | None = None
+    outage_timeout_s: Seconds | None = None
+    on_stop: OnStop | None = None
+    max_cost: float | None = None
+    token_budget: int | None = None
 
 
 class Row(msgspec.Struct):
@@ -85,6 +96,14 @@ async def get_batch(call: Call, batch_id: str, wait: WaitSeconds = 0) -> Batch:
     number = number_in_path(batch_id, "batch")
     finished = await wait_for(call, requests.BatchEnd(number), wait)
     return _batch(finished or await call.guard.ask(requests.BatchStatusOf(number)))
+
+
+@routes.add("PATCH", "/batches/{batch_id}", Role.OPERATOR)
+async def update_batch(call: Call, batch_id: str, body: BatchChanges) -> Batch:
+    """Change a batch's caps, or how it holds and stops. A paused batch stays paused until it is resumed."""
+    number = number_in_path(batch_id, "batch")
+    await call.guard.ask(requests.BatchDefine(number, body.given()))
+    return _batch(await call.guard.ask(requests.BatchStatusOf(number)))
 
 
 @routes.add("GET", "/batches/{batch_id}/results", Role.VIEWER)

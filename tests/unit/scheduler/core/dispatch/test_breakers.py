@@ -34,10 +34,11 @@ class Job(Rig):
         self.batch = self.add(rows, NewTask(handler, b"", options=options), **definition)
 
     def add(self, rows, template, **definition):
-        meta = with_definition({}, definition, template)
+        meta = with_definition({}, definition, template, lambda _: None)
         record = Batch(0, BatchState.STAGING, template.handler, template.tenant, 0, meta=meta)
         batch = self.ask(lambda token: OpenBatch(token, record))
-        self.ask(lambda token: StageRows(token, batch, template, [b"{}"] * rows))
+        if rows:
+            self.ask(lambda token: StageRows(token, batch, template, [b"{}"] * rows))
         self.ask(lambda token: SealBatch(token, batch))
         return batch
 

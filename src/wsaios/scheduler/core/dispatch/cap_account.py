@@ -1,0 +1,82 @@
+"""What has been spent against one cap, and how many more rows may start under it."""
+
+from collections.abc import Mapping
+from math import ceil
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.limit import MANY
+from wsaios.kernel.task import MODEL
+from wsaios.kernel.usage import Cap, Spend
+
+FIRST_CALLS: Final = 2
+"""How many rows of a handler run at once before any has shown what it uses. Each that has allows as many more."""
+_RECENT_ROWS: Final = 50
+_KNOWN_ROWS: Final = 1000
+"""After this many rows of a handler, only the cap limits how many run at once."""
+
+
+class _Estimate(msgspec.Struct):
+    """What a row of one handler uses: a moving average over the last of the `rows` that were measured."""
+
+    rows: int = 0
+    tokens: float = 0.0
+    nanocost: float = 0.0
+
+
+class CapAccount:
+    """The usage of a batch, or of a tenant in one period.
+
+    A running row reserves what recent rows of its handler have used. A row may start while spent plus reserved is below
+    the cap, so with rows of equal size the cap is exceeded by less than one row.
+
+    Attributes:
+        spent: None until the ledger's totals have been loaded.
+        metered: The handlers that are known to report usage.
+        uncounted: A model has answered without the amount that the cap is about.
+        until_us: The end of the period; None if there is none.
+    """
+
+    def __init__(self, until_us: int | None) -> None:
+        self._estimates: dict[str, _Estimate] = {}
+        self.spent: Spend | None = None
+        self.metered: set[str] = set()
+        self.uncounted = False
+        self.until_us = until_us
+
+    def meters(self, handler: str) -> bool:
+        """Return whether a handler is a model or has reported usage."""
+        return handler.startswith(MODEL) or handler in self.metered
+
+    def add(self, handler: str, spend: Spend) -> None:
+        """Add what one row has used. While the totals are being loaded, they are going to include it."""
+        if self.spent is not None:
+            self.spent += spend
+        self.metered.add(handler)
+        estimate = self._estimates.setdefault(handler, _Estimate())
+        estimate.rows += 1
+        weight = 1 / min(estimate.rows, _RECENT_ROWS)
+        estimate.tokens += (spend.tokens - estimate.tokens) * weight
+        estimate.nanocost += (spend.nanocost - estimate.nanocost) * weight
+
+    def rows_allowed(self, cap: Cap, handler: str, running: Mapping[str, int]) -> int:
+        """Return how many rows of a handler may start. `running` counts the running rows by handler."""
+        if self.spent is None:
+            return 0
+        own = self._estimates.get(handler, _Estimate())
+        rows = MANY if own.rows >= _KNOWN_ROWS else FIRST_CALLS * (own.rows + 1) - running.get(handler, 0)
+        for unit in ("tokens", "nanocost"):
+            if (most := getattr(cap, unit)) is None:
+                continue
+            reserved = sum(getattr(each, unit) * running.get(name, 0) for name, each in self._estimates.items())
+            left, size = most - getattr(self.spent, unit) - reserved, getattr(own, unit)
+            if left <= 0:
+                return 0
+            if left < size * rows:
+                rows = ceil(left / size)
+        return max(rows, 0)
+
+    def rows_surely_allowed(self, cap: Cap, handler: str, attempts: int) -> int:
+        """Return a lower bound of `rows_allowed` that needs only the number of running attempts of all work."""
+        return self.rows_allowed(cap, handler, dict.fromkeys((handler, *self._estimates), attempts))

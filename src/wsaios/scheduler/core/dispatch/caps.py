@@ -1,0 +1,215 @@
+"""Caps on tokens and cost: a batch's own, and its tenant's quota. Both are checked when a call starts."""
+
+from collections import Counter
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.batch_definition import DEFINITION, Stop, definition_of
+from wsaios.kernel.limit import EACH
+from wsaios.kernel.ports.engine import Ended
+from wsaios.kernel.ports.ledger import Answer, RecordsBetween
+from wsaios.kernel.task import MODEL, Flag, Shard
+from wsaios.kernel.usage import (
+    BILLION,
+    BY_BATCH,
+    BY_TENANT,
+    DAY_US,
+    NOTHING,
+    Cap,
+    Spend,
+    Subtotal,
+    format_cost,
+    period_of,
+)
+from wsaios.kernel.views import amount, moment
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.dispatch.cap_account import CapAccount
+from wsaios.scheduler.core.dispatch.stops import Stops
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+RESERVED: Final = "cap"
+"""Why a window is parked while running calls have reserved what its cap leaves."""
+USED_UP: Final = "quota"
+"""Why a window is parked until its tenant's next period."""
+_MAX_SUBTOTALS: Final = 1_000_000
+_AFTER_DIGITS: Final = ":"
+_decode: Final = msgspec.json.Decoder(Subtotal).decode
+Owner = int | str
+"""The id of a batch, or the name of a tenant."""
+
+
+class Caps:
+    """Limits what starts to what the caps leave. A batch that reaches its cap stops; a tenant's work waits.
+
+    A quota holds models and the handlers that have reported usage. It does not hold online calls, whose callers are
+    waiting and are refused at submission instead.
+
+    Attributes:
+        quotas: By tenant, or by ``*`` for each tenant that is not listed. None exempts a tenant.
+        accounts: The usage under each cap that has been checked.
+    """
+
+    def __init__(self, table: TaskTable, stops: Stops) -> None:
+        self._table = table
+        self._stops = stops
+        self._waiting: dict[str, set[int]] = {RESERVED: set(), USED_UP: set()}
+        self._period_ends_us: int | None = None
+        self.quotas: Mapping[str, Cap | None] = {}
+        self.accounts: dict[Owner, CapAccount] = {}
+
+    def set_quotas(self, quotas: Mapping[str, Cap | None]) -> None:
+        """Apply other quotas from now on."""
+        if quotas != self.quotas:
+            self.quotas = quotas
+            self._forget_tenants()
+
+    def applies(self, shard: Shard) -> bool:
+        """Return whether a shard may have a cap. This is cheap."""
+        batch = self._table.batches.get(shard.batch)
+        return bool(self.quotas) or (batch is not None and DEFINITION in batch.meta)
+
+    def rows_allowed(self, window: ShardWindow, most: int) -> int:
+        """Return how many of `most` rows of a window may start now. If none may, park the window."""
+        shard, reason = window.shard, RESERVED
+        if (quota := self._cap(shard.tenant)) is not None and not _is_online(window):
+            account = self._account(shard.tenant, quota)
+            if account.spent is None or account.meters(shard.handler):
+                most = min(most, self._rows(shard.tenant, quota, shard.handler))
+                reason = USED_UP if account.spent is not None and quota.reached(account.spent) else RESERVED
+        if (cap := self._cap(shard.batch)) is not None:
+            most = (
+                0
+                if self._account(shard.batch, cap).uncounted
+                else min(most, self._rows(shard.batch, cap, shard.handler))
+            )
+        if not most:
+            window.parked = reason
+            self._waiting[reason].add(shard.id)
+        return most
+
+    def record(self, shard: Shard, spend: Spend) -> None:
+        """Count what a row has used. An answer from a cache says nothing about the next row, and does not count."""
+        if not spend.calls:
+            return
+        for owner in (shard.tenant, shard.batch):
+            if (account := self.accounts.get(owner)) is not None:
+                account.add(shard.handler, spend)
+        if shard.handler.startswith(MODEL) and shard.batch in self.accounts and (cap := self._cap(shard.batch)):
+            self.accounts[shard.batch].uncounted |= not spend.tokens or (
+                cap.nanocost is not None and spend.unpriced > 0
+            )
+
+    def record_free(self, report: Ended) -> None:
+        """Note that a row has succeeded without reporting any usage, so that more may run at once."""
+        reservation = self._table.executor.slots.reservation((report.task, report.fence))
+        if reservation is None:
+            return
+        shard = reservation.shard
+        for owner in (shard.tenant, shard.batch):
+            account = self.accounts.get(owner)
+            if account is not None and (owner == shard.batch or account.meters(shard.handler)):
+                account.add(shard.handler, NOTHING)
+
+    def run(self) -> None:
+        """Stop the batches that have reached their caps, and let the windows that wait try again."""
+        if self._period_ends_us is not None and self._period_ends_us <= self._table.now_us:
+            self._forget_tenants()
+        for owner, account in list(self.accounts.items()):
+            if isinstance(owner, int):
+                self._check_batch(owner, account)
+        self._wake(RESERVED)
+
+    def next_us(self) -> int | None:
+        """Return when a period ends, if any work waits for that."""
+        return self._period_ends_us if self._waiting[USED_UP] else None
+
+    def explain(self, window: ShardWindow) -> str:
+        """Describe what a window that is parked for a cap waits for."""
+        tenant = window.shard.tenant
+        account, quota = self.accounts.get(tenant), self._cap(tenant)
+        if window.parked != USED_UP or account is None or account.spent is None or quota is None:
+            return "under a cap on tokens or cost, it waits until running calls show what they use"
+        unit = "tokens" if quota.tokens is not None and account.spent.tokens >= quota.tokens else "cost"
+        until = f"{moment(account.until_us or 0):%Y-%m-%d %H:%M} UTC"
+        return f"the quota of tenant {tenant!r} on {unit} is used up; it waits for a higher quota, or until {until}"
+
+    def _cap(self, owner: Owner) -> Cap | None:
+        if isinstance(owner, str):
+            return self.quotas.get(owner, self.quotas.get(EACH))
+        batch = self._table.batches.get(owner)
+        return None if batch is None else definition_of(batch.meta).cap
+
+    def _account(self, owner: Owner, cap: Cap) -> CapAccount:
+        """Return an account. A new one asks the ledger for its totals, which then include this commit."""
+        if owner in self.accounts:
+            return self.accounts[owner]
+        table, first_day, until_us = self._table, 0, None
+        if cap.period is not None:
+            day = moment(table.now_us // DAY_US * DAY_US)
+            start_us, until_us = (int(each.timestamp()) * 1_000_000 for each in period_of(day, cap.period))
+            first_day, self._period_ends_us = start_us // DAY_US, min(until_us, self._period_ends_us or until_us)
+        account = self.accounts[owner] = CapAccount(until_us)
+        low, high = Subtotal.prefix(owner, first_day), Subtotal.prefix(owner) + _AFTER_DIGITS
+        collection = BY_TENANT if isinstance(owner, str) else BY_BATCH
+        query = RecordsBetween(collection, low, high, _MAX_SUBTOTALS, descending=False, now_us=table.now_us)
+        table.ask(query, partial(_loaded, account))
+        return account
+
+    def _rows(self, owner: Owner, cap: Cap, handler: str) -> int:
+        account, executor = self.accounts[owner], self._table.executor
+        # Counting the owner's running rows takes a pass over all slots, which is needless far from the cap.
+        rows = account.rows_surely_allowed(cap, handler, executor.slots.attempts())
+        if rows >= executor.handlers[handler].batch_size:
+            return rows
+        return account.rows_allowed(cap, handler, self._running(owner))
+
+    def _running(self, owner: Owner) -> Counter[str]:
+        # A call that waits for subtasks must reserve none of its tenant's quota, or they might never start.
+        shards = self._table.executor.slots.shards(released=isinstance(owner, int))
+        return Counter(shard.handler for shard in shards if owner in (shard.tenant, shard.batch))
+
+    def _check_batch(self, number: int, account: CapAccount) -> None:
+        """Stop a batch at its cap, but only after its running calls, which are paid for, have ended."""
+        batch, cap, spent = self._table.batches.get(number), self._cap(number), account.spent
+        if batch is None or cap is None:
+            del self.accounts[number]
+        elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._running(number):
+            self._stops.stop(batch, _UNCOUNTED if account.uncounted else Stop("cap", _reached(cap, spent)))
+            del self.accounts[number]
+
+    def _forget_tenants(self) -> None:
+        self.accounts = {owner: each for owner, each in self.accounts.items() if isinstance(owner, int)}
+        self._period_ends_us = None
+        self._wake(USED_UP)
+        self._wake(RESERVED)
+
+    def _wake(self, reason: str) -> None:
+        executor, waiting = self._table.executor, self._waiting[reason]
+        for window in map(executor.windows.get, sorted(waiting)):
+            if window is not None and window.parked == reason:
+                executor.unpark(window)
+        waiting.clear()
+
+
+_UNCOUNTED: Final = Stop("uncounted", "the model reports no token counts or has no price, so its cap cannot work")
+
+
+def _loaded(account: CapAccount, answer: Answer) -> None:
+    subtotals = [_decode(record.value) for record in answer.records]
+    account.spent = sum((each.spend for each in subtotals), NOTHING)
+    account.metered.update(each.handler for each in subtotals)
+
+
+def _is_online(window: ShardWindow) -> bool:
+    head = window.head()
+    return head is not None and bool(head.body.flags & Flag.TRANSIENT)
+
+
+def _reached(cap: Cap, spent: Spend) -> str:
+    if cap.tokens is not None and spent.tokens >= cap.tokens:
+        return f"the batch has used {amount(spent.tokens, 'token')}, which reaches its token_budget of {cap.tokens:,}"
+    most = (cap.nanocost or 0) / BILLION
+    return f"the batch has cost {format_cost(spent.view().cost)}, which reaches its max_cost of {most:g}"

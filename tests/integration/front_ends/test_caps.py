@@ -1,0 +1,43 @@
+"""A batch's cap and a tenant's quota bound what the provider bills, however the batch was submitted."""
+
+import pytest
+
+from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, rows_of, until
+from tests.integration.openai_api import batch_helpers
+from wsaios.kernel.errors import InvalidInput
+
+
+async def test_a_cap_pauses_the_batch_until_it_is_raised(way, provider):
+    batch = await way.submit(12, max_cost=0.075)
+    view = await until(way, batch, lambda view: view.stopped and view.paused)
+    assert (view.stopped.reason, view.ended, len(provider.bill)) == ("cap", {"succeeded": 5}, 5)
+    await way.api.update_batch(batch, max_cost=1, token_budget=1000)
+    await way.api.resume(batch)
+    assert (await finished(way, batch)).ended == {"succeeded": 12}
+    await assert_billed_as_recorded(way, batch, provider)
+    with pytest.raises(InvalidInput, match="model/unpriced has no price"):
+        await way.api.submit_many("model/unpriced", rows_of(1), max_cost=1)
+
+
+def test_rest_changes_a_cap(server, provider):
+    path = server.http.post("/batches", json={"handler": HANDLER, "rows": rows_of(6), "token_budget": 18}).json()["url"]
+    path = path.removeprefix("/api/v1")
+    batch_helpers.until(lambda: server.http.get(path).json()["stopped"])
+    assert server.http.patch(path, json={"token_budget": 0}).status_code == 422
+    assert server.http.patch(path, json={"token_budget": 54}).json()["definition"]["token_budget"] == 54
+    server.http.post(f"{path}/resume").raise_for_status()
+    assert server.http.get(path, params={"wait": 50}).json()["ended"] == {"succeeded": 6}
+    assert sum(provider.bill) == 54
+
+
+def test_accepted_work_over_a_quota_waits_and_says_why(server, provider):
+    http = server.client(server.new_key("small", "submitter"))
+    body = {"handler": HANDLER, "rows": rows_of(30)}
+    batch = http.post("/batches", json=body).json()["id"]
+    last = http.get(f"/batches/{batch}/results").json()["items"][-1]["id"]
+    batch_helpers.until(
+        lambda: "the quota of tenant 'small' on tokens is used up" in http.get(f"/tasks/{last}/why").text
+    )
+    assert sum(provider.bill) == 45
+    batch_helpers.until(lambda: http.post("/batches", json=body).status_code == 429)
+    assert sum(provider.bill) == 45

@@ -1,0 +1,112 @@
+"""Caps on the tokens and cost of batches and tenants, in simulated time."""
+
+from random import Random
+
+import pytest
+
+from tests.unit.scheduler.core.dispatch.test_breakers import MODEL, Job
+from wsaios.kernel.ports.engine import Ended, SlotReleased, Verdict
+from wsaios.kernel.ports.events import DefineBatch, HandlerRegistered, Reported, SetQuotas
+from wsaios.kernel.task import HandlerSpec, NewTask
+from wsaios.kernel.usage import DAY_US, NOTHING, Cap, Spend
+from wsaios.scheduler.core.dispatch.cap_account import FIRST_CALLS
+
+
+class Paying(Job):
+    """A job whose calls end in a random order. `bill` is what they have used, and `peak` the most rows at once."""
+
+    def __init__(self, rows, *, handler=MODEL, **options):
+        self.bill, self.peak, self.random = NOTHING, 0, Random(1)
+        super().__init__(rows, handler=handler, slots=200, timeout_s=None, **options)
+
+    def pay(self, tokens=lambda: 100, steps=10_000):
+        """End calls until none runs. A call of 0 tokens reports no usage, and each token costs 0.001."""
+        while self.works and (steps := steps - 1):
+            self.peak = max(self.peak, sum(len(work.attempts) for work in self.works))
+            self.random.shuffle(self.works)
+            ending, self.works = self.works[::3], [work for at, work in enumerate(self.works) if at % 3]
+            reports = []
+            for attempt in (attempt for work in ending for attempt in work.attempts):
+                used = tokens()
+                spend = Spend(1, used, 0, used, used * 1_000_000) if used else None
+                self.bill += spend or NOTHING
+                reports.append(Ended(attempt.task, attempt.fence, Verdict.SUCCEEDED, b"1", spend=spend))
+            self.now_us += 1000
+            self.step(Reported(None, reports))
+
+
+@pytest.mark.parametrize("size", [1, 8])
+@pytest.mark.parametrize("tokens", [50, 1050, 60_000])
+@pytest.mark.parametrize("unit", ["token_budget", "max_cost"])
+def test_a_batch_passes_its_cap_by_at_most_two_calls_or_five_per_cent(unit, tokens, size):
+    job = Paying(1000, size=size, **{unit: tokens if unit == "token_budget" else tokens / 1000})
+    job.pay(lambda: job.random.randint(80, 120))
+    assert tokens <= job.bill.tokens <= tokens + max(240, tokens / 20)
+    assert (job.stop.reason, job.ended) == ("cap", {"succeeded": job.bill.calls})
+    assert unit in job.stop.message
+
+
+def test_a_cap_counts_what_was_spent_before_a_restart_and_can_be_raised():
+    job = Paying(100, token_budget=5000)
+    job.pay(steps=5)
+    job.restart()
+    job.pay()
+    assert job.bill.tokens == 5000
+    job.act("resume")
+    assert (job.stop.reason, job.works) == ("cap", [])
+    job.ask(lambda token: DefineBatch(token, job.batch, {"token_budget": 10_000}))
+    job.act("resume")
+    job.pay()
+    assert (job.stop, job.ended) == (None, {"succeeded": 100})
+
+
+@pytest.mark.parametrize("handler, tokens", [(MODEL, 100), ("ask", 0)])
+def test_few_calls_start_until_a_rows_usage_is_known(handler, tokens):
+    job = Paying(1500, handler=handler, token_budget=10**9)
+    assert len(job.works) == FIRST_CALLS
+    job.pay(lambda: tokens)
+    assert (job.peak, job.ended) == (200, {"succeeded": 1500})
+
+
+def test_a_quota_holds_a_tenants_batches_and_tasks_until_the_next_period():
+    job = Paying(0)
+    job.step(SetQuotas({"*": Cap(1000, None, "day"), "free": None}), HandlerRegistered(HandlerSpec("plain", "default")))
+    job.add(8, NewTask(MODEL, b""))
+    job.submit(*(NewTask(MODEL, b"{}") for _ in range(8)))
+    job.pay()
+    assert job.ended == {"succeeded": 10}
+    job.submit(NewTask(MODEL, b"{}", tenant="free"), NewTask(MODEL, b"{}", tenant="other"), NewTask("plain", b"{}"))
+    job.pay(lambda: 0)
+    assert job.ended == {"succeeded": 13}
+    job.now_us = job.core.wake_us()
+    assert job.now_us % DAY_US == 0
+    job.step()
+    job.pay()
+    assert job.ended == {"succeeded": 19}
+
+
+def test_a_higher_quota_lets_waiting_work_start_and_counts_what_was_used():
+    job = Paying(0)
+    job.step(SetQuotas({"default": Cap(None, 500_000_000, "month")}))
+    job.add(20, NewTask(MODEL, b""))
+    job.pay()
+    assert job.bill.calls == 5
+    job.step(SetQuotas({"default": Cap(None, 800_000_000, "month")}))
+    job.pay()
+    assert job.bill.calls == 8
+    job.step(SetQuotas({}))
+    job.pay()
+    assert job.bill.calls == 20
+
+
+def test_a_call_that_waits_for_a_subtask_reserves_none_of_the_quota():
+    job = Paying(0)
+    job.step(SetQuotas({"default": Cap(200, None, "month")}), HandlerRegistered(HandlerSpec("agent", "default")))
+    job.submit(NewTask("agent", b"{}"))
+    job.pay()
+    job.submit(NewTask("agent", b"{}"))
+    (parent,) = job.works.pop().attempts
+    job.submit(NewTask(MODEL, b"{}"))
+    assert not job.works
+    job.step(Reported(None, [SlotReleased(parent.task, parent.fence)]))
+    assert [work.handler for work in job.works] == [MODEL]
