@@ -207,3 +207,11 @@ def test_a_celery_worker_is_listed_and_drained(served, page):
         expect(row.get_by_role("button")).to_have_count(0)
         (served.folder / "go").touch()
         assert worker.process.wait(60) == 0
+
+
+def test_a_stopped_batch_says_why(served, page, key):
+    body = {"handler": "model/echo", "rows": [{"prompt": f"row {n}"} for n in range(5)], "token_budget": 1}
+    batch = ok(served.client(key).post("/batches", json=body), 201)
+    sign_in(page, key, f"#/batches/{batch['id']}")
+    shows_state(page, "paused")
+    expect(page.locator("section", has_text="Why it stopped")).to_contain_text("reaches its token_budget of 1")
