@@ -59,11 +59,12 @@ async def test_a_stop_pauses_the_batch_on_request_until_it_is_resumed(way, provi
 @pytest.mark.slow
 def test_an_openai_batch_ends_early_when_its_rows_are_refused(server, provider):
     provider.script = lambda _: STOPS["refused"]
-    client = batch_helpers.client_of(server)
     lines = [batch_helpers.chat(number, model="chat") for number in range(ROWS)]
-    job = batch_helpers.poll(client, batch_helpers.create(client, lines))
+    with batch_helpers.client_of(server) as client:
+        job = batch_helpers.poll(client, batch_helpers.create(client, lines))
+        errors = batch_helpers.lines_of(client, job.error_file_id)
     assert (job.request_counts.failed, len(provider.requests) < 50 + RUNNING) == (ROWS, True)
-    assert "refused all of the first rows" in str(batch_helpers.lines_of(client, job.error_file_id)[str(ROWS - 1)])
+    assert "refused all of the first rows" in str(errors[str(ROWS - 1)])
     (shown,) = [each for each in server.http.get("/batches").json()["items"] if each["meta"].get("name") == job.id]
     assert shown["stopped"]["reason"] == "refused"
 
