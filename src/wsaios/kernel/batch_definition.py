@@ -10,7 +10,7 @@ from wsaios.kernel.usage import Cap
 
 DEFINITION: Final = "definition"
 STOP: Final = "stop"
-DIGEST: Final = "digest"
+DIGEST: Final = "idempotency_digest"
 """The digest of the submission, for a batch with an idempotency key."""
 OUTAGE_TIMEOUT_S: Final = 600.0
 OnStop = Literal["fail", "pause"]
