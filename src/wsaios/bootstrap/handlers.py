@@ -29,6 +29,7 @@ def spec_of(
         dict(calls or {}),
         kind,
         handler.accepts,
+        reports_usage=handler.context is not None,
     )
 
 

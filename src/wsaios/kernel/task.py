@@ -120,6 +120,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         implicit: Whether it is registered only because a workflow or trigger names it.
         reserved_share: The share of its concurrency limit that is kept free for the interactive class.
         unpriced: Whether it is a model without a price.
+        reports_usage: False if it takes no `Context`, and so cannot report tokens or cost.
     """
 
     name: str
@@ -136,6 +137,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
     implicit: bool = False
     reserved_share: float = 0.0
     unpriced: bool = False
+    reports_usage: bool = True
 
 
 class Processes(msgspec.Struct, frozen=True):

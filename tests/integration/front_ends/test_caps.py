@@ -4,6 +4,7 @@ import pytest
 
 from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, rows_of, until
 from tests.integration.openai_api import batch_helpers
+from wsaios import Scheduler
 from wsaios.kernel.errors import InvalidInput
 
 
@@ -41,3 +42,14 @@ def test_accepted_work_over_a_quota_waits_and_says_why(server, provider):
     assert sum(provider.bill) == 45
     batch_helpers.until(lambda: http.post("/batches", json=body).status_code == 429)
     assert sum(provider.bill) == 45
+
+
+@pytest.mark.parametrize("cap", ["max_cost", "token_budget"])
+async def test_a_cap_is_refused_if_no_handler_can_report_usage(cap):
+    async with Scheduler("sqlite:///:memory:") as scheduler:
+        scheduler.add_handler("plain", lambda n: n)
+        scheduler.add_handler("counting", lambda n, context: context.used(tokens=n, cost=n))
+        with pytest.raises(InvalidInput, match=f"{cap}: no handler of this batch can report usage"):
+            await scheduler.submit_many("plain", [{"n": 1}], **{cap: 5})
+        batch = await scheduler.submit_many("plain", [{"n": 1}], then=["counting"], **{cap: 5})
+        assert (await batch.wait()).ended == {"succeeded": 1}

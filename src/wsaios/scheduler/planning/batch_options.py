@@ -75,6 +75,10 @@ def changed(
     for spec in map(specs, handlers if "max_cost" in options else ()):
         if spec is not None and spec.unpriced:
             raise InvalidInput("max_cost", f"{spec.name} has no price; give it one, or use token_budget")
+    caps = options.keys() & {"max_cost", "token_budget"}
+    if caps and not any(spec is None or spec.reports_usage for spec in map(specs, handlers)):
+        hint = "use a model, or give the handler a Context and call context.used(…)"
+        raise InvalidInput(min(caps), f"no handler of this batch can report usage; {hint}")
     return found
 
 
