@@ -18,6 +18,8 @@ _CLASSIC: Final = {"x-queue-type": "classic"}
 _LONGEST_KEPT_MS: Final = 2**32 - 1
 _PROBE_S: Final = 1.0
 _RETRY_S: Final = 0.5
+_CATCH_UP_S: Final = 10.0
+"""How long a silent broker is waited for before the rest of the recent reports is skipped."""
 
 
 class Line:
@@ -133,7 +135,7 @@ class RabbitMq:
         with connection.channel() as reading, suppress(TimeoutError):
             reading.basic_consume(self._recent.name, callback=receive)
             while not caught_up.is_set():
-                connection.drain_events(timeout=_PROBE_S)
+                connection.drain_events(timeout=_CATCH_UP_S)
         channel.basic_consume(own.name, callback=receive, no_ack=True)
         while not closed.is_set():
             # A broker that is short of memory or disk blocks only publishers. Its workers must not count as lost.
