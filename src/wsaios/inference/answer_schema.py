@@ -1,6 +1,7 @@
 """Turn the class that describes a model's answers into a JSON Schema."""
 
 import dataclasses
+import sys
 from collections.abc import Mapping
 from typing import Any, Final, is_typeddict
 
@@ -44,9 +45,8 @@ def _of_class(kind: Any) -> dict[str, Any]:
     if is_pydantic_model(kind):
         return dict(kind.model_json_schema() if hasattr(kind, "model_json_schema") else kind.schema())
     if hasattr(kind, "__pydantic_core_schema__"):
-        from pydantic import TypeAdapter  # noqa: PLC0415  # installed, since this is one of its dataclasses
-
-        return TypeAdapter(kind).json_schema()
+        # pydantic is no dependency, but it is loaded, since this is one of its dataclasses.
+        return dict(sys.modules["pydantic"].TypeAdapter(kind).json_schema())
     definitions: dict[str, Any] = {}
     return type_schema(kind, definitions) | {"$defs": definitions}
 
