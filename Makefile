@@ -77,7 +77,9 @@ test: test-setup ## run the tests of every subsystem, except the slow ones
 test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and server outages
 	@tools/apt_install.sh chromium prometheus iproute2 rabbitmq-server
 	-@$(PY) -m tests.servers.transformers_serve
-	$(PYTEST) -m slow
+	$(PYTEST) -m slow -k "not rabbitmq"
+# Beside other tests, RabbitMQ takes minutes to start, and stalls.
+	$(PY) -m pytest tests/conformance/engine tests/integration/cluster -m slow -k rabbitmq
 # The OpenAI API again, with the previous major version of the official client.
 	@test -d $(OPENAI_2) || $(PY) -m pip -q --disable-pip-version-check install --no-deps --target $(OPENAI_2) $(OPENAI_2_PINS)
 	PYTHONPATH=$(CURDIR)/$(OPENAI_2) $(PY) -m pytest tests/integration/openai_api $(PARALLEL) -m "not slow"

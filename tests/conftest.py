@@ -45,11 +45,6 @@ def pytest_xdist_auto_num_workers():
     return selection.worker_count()
 
 
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config, log):
-    return selection.FileScheduling(config, log) if config.getvalue("dist") == "loadfile" else None
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
     """Cache the rewritten test modules even if bytecode is off, and keep what was collected out of garbage collections.

@@ -5,7 +5,6 @@ import zlib
 from collections import Counter, defaultdict
 
 import pytest
-from xdist.scheduler import LoadFileScheduling
 
 RUN_ALL = "WSAIOS_ALL_TESTS"
 """Set this variable, as `make test-all` does, to run every case of a sampled test. Child processes inherit it."""
@@ -21,13 +20,6 @@ def worker_count():
     """Return how many processes run tests. Many tests wait for a server or a timeout, so it exceeds the processors."""
     cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     return min(_WORKERS_PER_CPU * cpus, _MAX_WORKERS)
-
-
-class FileScheduling(LoadFileScheduling):
-    """Gives each file to one process, and all tests on RabbitMQ to the same one, so that its server starts once."""
-
-    def _split_scope(self, nodeid):
-        return "rabbitmq" if "rabbitmq" in nodeid else super()._split_scope(nodeid)
 
 
 def sampled(back_end, *marks):
