@@ -54,12 +54,20 @@ class ModelOutput(msgspec.Struct, frozen=True):
         finish_reason: Why generation ended, such as ``stop`` or ``length``; None if the model does not say.
         input_tokens: The number of tokens read; None if the model does not say.
         output_tokens: The number of tokens generated; None if the model does not say.
+        cached_input_tokens: How many of the input tokens were read from the provider's prompt cache.
+        cache_write_tokens: How many of the input tokens were written to that cache.
+        reasoning_tokens: How many of the output tokens the model spent on thinking.
+        estimated: Whether the token counts are our estimate, because the provider reported none.
     """
 
     value: Any
     finish_reason: str | None = None
     input_tokens: int | None = None
     output_tokens: int | None = None
+    cached_input_tokens: int = 0
+    cache_write_tokens: int = 0
+    reasoning_tokens: int = 0
+    estimated: bool = False
 
 
 class UnusableAnswer(Exception):
