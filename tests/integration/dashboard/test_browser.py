@@ -209,9 +209,20 @@ def test_a_celery_worker_is_listed_and_drained(served, page):
         assert worker.process.wait(60) == 0
 
 
-def test_a_stopped_batch_says_why(served, page, key):
-    body = {"handler": "model/echo", "rows": [{"prompt": f"row {n}"} for n in range(5)], "token_budget": 1}
-    batch = ok(served.client(key).post("/batches", json=body), 201)
-    sign_in(page, key, f"#/batches/{batch['id']}")
+def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp_path):
+    (tmp_path / "in.csv").write_text("prompt\n" + "".join(f"row {n}\n" for n in range(5)))
+    sign_in(page, key, "#/upload")
+    page.get_by_label("Model").select_option("model/echo")
+    page.get_by_label("File").set_input_files(tmp_path / "in.csv")
+    page.get_by_label("Token budget").fill("1")
+    press(page, "Start batch")
     shows_state(page, "paused")
     expect(page.locator("section", has_text="Why it stopped")).to_contain_text("reaches its token_budget of 1")
+    page.get_by_label("Token budget").fill("1000")
+    press(page, "Save and resume")
+    shows_state(page, "succeeded")
+    page.get_by_label("With input columns").check()
+    with page.expect_download() as download:
+        press(page, "CSV")
+    with download.value.path().open(encoding="utf-8-sig", newline="") as file:
+        assert [row["prompt"] for row in csv.DictReader(file)] == [f"row {n}" for n in range(5)]

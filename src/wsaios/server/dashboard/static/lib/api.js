@@ -54,10 +54,14 @@ export const get = async (path, query) => JSON.parse(await (await request(path, 
 
 export const items = async (path, query) => (await get(path, query)).items;
 
-export async function post(path, body = {}) {
+async function send(method, path, body) {
   const json = { body: JSON.stringify(body), headers: { "Content-Type": "application/json" } };
-  return (await request(path, { method: "POST", ...(body instanceof FormData ? { body } : json) })).json();
+  return (await request(path, { method, ...(body instanceof FormData ? { body } : json) })).json();
 }
+
+export const post = (path, body = {}) => send("POST", path, body);
+
+export const patch = (path, body) => send("PATCH", path, body);
 
 export async function download(path, query, name) {
   const href = URL.createObjectURL(await (await request(path, { query })).blob());

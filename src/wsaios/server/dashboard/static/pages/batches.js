@@ -7,6 +7,7 @@ import { pagedList, pager } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { unsuccessful } from "../lib/samples.js";
 import { action, badge, bar, busy, card, controls, empty, facts, heading, itemHeading, link, note, table, tiles } from "../lib/widgets.js";
+import { raiseCapsForm } from "./batch_caps.js";
 
 const FORMATS = ["csv", "xlsx", "jsonl", "parquet"];
 const GROUPED_ERRORS = 500;
@@ -68,8 +69,12 @@ const errorsCard = (tasks, total) =>
     tasks.length === GROUPED_ERRORS && note(t("Counted over the last {0} of {1} failed rows.", number(tasks.length), number(total))));
 
 function downloads(batch) {
-  const save = (format) => busy(() => download(`/batches/${batch.id}/download`, { format }, `${batch.id}.${format}`));
-  return h("div", { class: "downloads" }, t("Download"), FORMATS.map((format) => h("button", { onclick: save(format) }, format.toUpperCase())));
+  // The page is redrawn while the batch runs, and keeps the elements that have not changed. So look the box up.
+  const keepColumns = () => document.getElementById("keep-columns").checked;
+  const save = (format) => busy(() => download(`/batches/${batch.id}/download`, { format, keep_columns: keepColumns() }, `${batch.id}.${format}`));
+  return h("div", { class: "downloads" },
+    h("label", {}, h("input", { type: "checkbox", id: "keep-columns" }), t("With input columns")),
+    t("Download"), FORMATS.map((format) => h("button", { onclick: save(format) }, format.toUpperCase())));
 }
 
 const STOP_REASONS = {
@@ -79,8 +84,11 @@ const STOP_REASONS = {
   unusable: t("None of the first rows gave a usable answer."),
 };
 
-const stopCard = ({ stopped }) =>
-  card(t("Why it stopped"), stopped.reason in STOP_REASONS && note(STOP_REASONS[stopped.reason]), h("pre", { class: "error" }, stopped.message));
+function stopCard(batch) {
+  const { reason, message } = batch.stopped;
+  return card(t("Why it stopped"), reason in STOP_REASONS && note(STOP_REASONS[reason]), h("pre", { class: "error" }, message),
+    reason === "cap" && !batch.finished && raiseCapsForm(batch));
+}
 
 export function batchPage({ root, id, query, signal }) {
   const path = `/batches/${id}`;

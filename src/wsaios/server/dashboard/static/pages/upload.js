@@ -3,6 +3,7 @@ import { items, post } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { t } from "../lib/language.js";
 import { busy, heading, note } from "../lib/widgets.js";
+import { capFields, takeCaps } from "./batch_caps.js";
 import { noModels } from "./resources.js";
 
 export async function uploadPage({ root, query }) {
@@ -15,7 +16,8 @@ export async function uploadPage({ root, query }) {
   const onsubmit = busy(async () => {
     const body = new FormData(form);
     for (const name of ["prompt", "system", "id"]) if (!body.get(name).trim()) body.delete(name);
-    body.set("options", JSON.stringify({ name: body.get("file").name.slice(0, 60), hold: true, on_stop: "pause" }));
+    const options = { name: body.get("file").name.slice(0, 60), hold: true, on_stop: "pause", ...takeCaps(body) };
+    body.set("options", JSON.stringify(options));
     location.hash = `#/batches/${(await post("/batches/upload", body)).id}`;
   });
   const form = h("form", { class: "card", onsubmit },
@@ -29,6 +31,8 @@ export async function uploadPage({ root, query }) {
     h("label", {}, t("System text (optional)"), h("textarea", { name: "system", rows: 2 })),
     h("label", {}, t("ID column (optional)"), h("input", { name: "id" })),
     note(t("The download has this column's values as “input_id”. They must be unique.")),
+    capFields(),
+    note(t("The batch pauses when it reaches either. You can then raise it and resume.")),
     h("button", { class: "primary" }, t("Start batch")));
   root.append(form);
 }
