@@ -128,9 +128,10 @@ ifneq ($(LEDGER),sqlite)
 	$(PY) -m tests.acceptance.chaos.cluster
 endif
 
-simulate: $(READY) ## run SEEDS seeded histories with faults through the scheduler core, and a quarter as many with workers
+simulate: $(READY) ## run SEEDS seeded histories with faults through the scheduler core, and a quarter as many with workers and with caps
 	$(PY) -m tests.simulation --seeds $(SEEDS)
 	$(PY) -m tests.simulation --remote --seeds $$((($(SEEDS) + 3) / 4))
+	$(PY) -m tests.simulation --holds --seeds $$((($(SEEDS) + 3) / 4))
 
 bench: $(READY) ## measure speed against peers and baselines, RUNS times; ONLY=headline, peers or names to select
 	$(PY) benchmarks/run.py --runs $(RUNS) $(addprefix --only ,$(ONLY))

@@ -9,7 +9,7 @@ from functools import partial
 from multiprocessing import get_context
 from types import ModuleType
 
-from tests.simulation import run
+from tests.simulation import holds, run
 from tests.simulation.remote import history
 from tests.simulation.run import Result
 
@@ -24,12 +24,26 @@ def main() -> int:
     parser.add_argument("--steps", type=int, help="turns of one seed before its faults stop")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
     parser.add_argument("--remote", action="store_true", help="the seeds of a remote lane, with workers and leaders")
+    parser.add_argument("--holds", action="store_true", help="the seeds of batches with outages, caps and quotas")
     asked = parser.parse_args()
     family = history if asked.remote else run
     turns = family.TURNS if asked.steps is None else asked.steps
     alone = asked.seed is not None and "--seeds" not in sys.argv
     first = 1 if asked.seed is None else asked.seed
-    return _run(family, range(first, first + (1 if alone else asked.seeds)), turns, asked.jobs)
+    seeds = range(first, first + (1 if alone else asked.seeds))
+    return _run_holds(seeds) if asked.holds else _run(family, seeds, turns, asked.jobs)
+
+
+def _run_holds(seeds: range) -> int:
+    rows = 0
+    for seed in seeds:
+        try:
+            rows += holds.run(seed)
+        except AssertionError as error:
+            error.add_note(f"to run it again: python -m tests.simulation --holds --seed {seed}")
+            raise
+    print(f"{len(seeds)} seeds: {rows} rows, each paid for once; no cap was passed by two calls")
+    return 0
 
 
 def _run(family: ModuleType, seeds: range, turns: int, jobs: int) -> int:
