@@ -19,6 +19,7 @@ UNITS: Final = frozenset({TOKENS, INPUT_TOKENS, OUTPUT_TOKENS, COST})
 """The units of `Context.used` that are recorded."""
 LENGTH: Final = "length"
 """The finish reason of an answer that the token limit cut off."""
+USD: Final = "USD"
 DAY_US: Final = 86_400_000_000
 _MAX_COST: Final = 1e18
 GROUPS: Final = ("model", "tenant", "batch", "day")
@@ -32,11 +33,18 @@ class Usage(msgspec.Struct, frozen=True):
     """The tokens and cost of model calls, including paid calls that failed.
 
     Attributes:
-        calls: Answers that were paid for. Each row of a micro-batch counts as one.
+        calls: Requests that were paid for. Each row of a micro-batch counts as one.
+        input_tokens, output_tokens: The totals, which include the kinds below.
         tokens: Input and output tokens together.
-        cost: In the currency of the configured prices. Calls without a price add nothing.
+        cost: In the currency of the prices. Calls without a price add nothing.
         unpriced: How many of the calls have no known cost, because the price or the token counts were missing.
         truncated: How many results the token limit cut off.
+        cached_input_tokens: The input tokens that were read from the provider's prompt cache.
+        cache_write_tokens: The input tokens that were written to that cache.
+        reasoning_tokens: The output tokens that the model spent on thinking.
+        estimated: How many of the calls have estimated tokens, because they got no answer or one without counts.
+        cost_usd: The part of `cost` that is known to be in US dollars. It differs from both 0 and `cost` only if the
+            currency of the prices has changed, or was not always declared.
     """
 
     calls: int = 0
@@ -46,6 +54,11 @@ class Usage(msgspec.Struct, frozen=True):
     cost: float = 0.0
     unpriced: int = 0
     truncated: int = 0
+    cached_input_tokens: int = 0
+    cache_write_tokens: int = 0
+    reasoning_tokens: int = 0
+    estimated: int = 0
+    cost_usd: float = 0.0
 
 
 class UsageRow(Usage, frozen=True):
@@ -74,6 +87,11 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
     unpriced: int = 0
     truncated: int = 0
     finish_reason: str | None = None
+    cached_input_tokens: int = 0
+    cache_write_tokens: int = 0
+    reasoning_tokens: int = 0
+    estimated: int = 0
+    nanodollars: int = 0
 
     def __add__(self, later: "Spend") -> "Spend":
         return Spend(
@@ -85,17 +103,66 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
             self.unpriced + later.unpriced,
             self.truncated + later.truncated,
             later.finish_reason or self.finish_reason,
+            self.cached_input_tokens + later.cached_input_tokens,
+            self.cache_write_tokens + later.cache_write_tokens,
+            self.reasoning_tokens + later.reasoning_tokens,
+            self.estimated + later.estimated,
+            self.nanodollars + later.nanodollars,
         )
 
     def view(self) -> Usage:
         """Return the public form."""
-        cost = self.nanocost / BILLION
         return Usage(
-            self.calls, self.input_tokens, self.output_tokens, self.tokens, cost, self.unpriced, self.truncated
+            calls=self.calls,
+            input_tokens=self.input_tokens,
+            output_tokens=self.output_tokens,
+            tokens=self.tokens,
+            cost=self.nanocost / BILLION,
+            unpriced=self.unpriced,
+            truncated=self.truncated,
+            cached_input_tokens=self.cached_input_tokens,
+            cache_write_tokens=self.cache_write_tokens,
+            reasoning_tokens=self.reasoning_tokens,
+            estimated=self.estimated,
+            cost_usd=self.nanodollars / BILLION,
         )
 
 
 NOTHING: Final = Spend()
+
+
+class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The tokens of one request to a model, by kind, as in `Usage`. An engine reports it, and the scheduler prices it.
+
+    Attributes:
+        handler: That of the model which got the request. It is not the task's handler if a fallback answered.
+        counted: False if the tokens are unknown.
+        service_tier: Selects other prices than the standard ones, if the model has any under this name.
+    """
+
+    handler: str
+    input_tokens: int = 0
+    output_tokens: int = 0
+    cached_input_tokens: int = 0
+    cache_write_tokens: int = 0
+    reasoning_tokens: int = 0
+    estimated: bool = False
+    counted: bool = True
+    service_tier: str = ""
+
+    def spend(self) -> Spend:
+        """Return the usage of the request, without a cost."""
+        return Spend(
+            calls=1,
+            input_tokens=self.input_tokens,
+            output_tokens=self.output_tokens,
+            tokens=self.input_tokens + self.output_tokens,
+            unpriced=1,
+            cached_input_tokens=self.cached_input_tokens,
+            cache_write_tokens=self.cache_write_tokens,
+            reasoning_tokens=self.reasoning_tokens,
+            estimated=int(self.estimated),
+        )
 
 
 class Subtotal(msgspec.Struct, frozen=True, array_like=True):
@@ -161,10 +228,28 @@ def format_usage(usage: Usage) -> str:
     """Format tokens and cost, as in ``1,500 tokens (1,200 in, 300 out), cost 0.25``."""
     text = f"{usage.tokens:,} tokens"
     if usage.input_tokens or usage.output_tokens:
-        text += f" ({usage.input_tokens:,} in, {usage.output_tokens:,} out)"
-    if usage.unpriced >= usage.calls:
-        return text
-    return f"{text}, cost {'at least ' if usage.unpriced else ''}{format_cost(usage.cost)}"
+        cache = {"cached": usage.cached_input_tokens, "written to the cache": usage.cache_write_tokens}
+        read = _with_parts(usage.input_tokens, "in", cache)
+        written = _with_parts(usage.output_tokens, "out", {"reasoning": usage.reasoning_tokens})
+        text += f" ({read}{';' if 'of which' in read else ','} {written})"
+    if usage.unpriced < usage.calls:
+        text += f", cost {'at least ' if usage.unpriced else ''}{format_money(usage.cost, usage.cost_usd)}"
+    if usage.estimated:
+        text += f"; estimated for {usage.estimated:,} of {usage.calls:,} {'call' if usage.calls == 1 else 'calls'}"
+    return text
+
+
+def _with_parts(total: int, direction: str, parts: Mapping[str, int]) -> str:
+    named = " and ".join(f"{tokens:,} {kind}" for kind, tokens in parts.items() if tokens)
+    return f"{total:,} {direction}" + (f", of which {named}" if named else "")
+
+
+def format_money(cost: float, cost_usd: float) -> str:
+    """Format a cost of which `cost_usd` is in US dollars. Amounts that may be in two currencies are shown apart."""
+    other = round(cost - cost_usd, 9)
+    if not cost_usd:
+        return format_cost(cost)
+    return f"{format_cost(cost_usd)} {USD}" + (f" and {format_cost(other)} in your own currency" if other > 0 else "")
 
 
 def format_cost(cost: float) -> str:

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, cast
 
 import msgspec
 
@@ -16,7 +16,7 @@ from wsaios.kernel.limit import MAX_AMOUNT, REQUESTS
 from wsaios.kernel.ports.component_calls import ComponentCall, StateAccess
 from wsaios.kernel.ports.engine import Attempt, Chunk, ProgressReport
 from wsaios.kernel.task import Failure
-from wsaios.kernel.usage import INPUT_TOKENS, OUTPUT_TOKENS, TOKENS
+from wsaios.kernel.usage import INPUT_TOKENS, OUTPUT_TOKENS, TOKENS, Charge
 
 MAX_NOTE_CHARS: Final = 500
 
@@ -249,6 +249,10 @@ class Context:
         attempt = self._attempts[row]
         self._chunks.append(Chunk(attempt.task, attempt.fence, address, number, data))
         self._mark()
+
+    def _charge(self, row: int, charge: Charge) -> None:
+        """Record a request to a model for one row. Only for coroutine handlers, whose call is an `Execution`."""
+        cast("Any", self._call).add_charge(self._attempts[row].task, charge)
 
     def _take_chunks(self) -> list[Chunk]:
         chunks, self._chunks = self._chunks, []

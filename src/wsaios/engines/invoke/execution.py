@@ -9,6 +9,7 @@ import msgspec
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.usage import UsedByRows
 from wsaios.kernel.ports.engine import Attempt, Ended, Work
+from wsaios.kernel.usage import Charge
 
 Key = tuple[int, int]
 """(task, fence) as a plain tuple, which equals the `AttemptRef` and is faster to create."""
@@ -50,6 +51,7 @@ class Execution(msgspec.Struct, eq=False):
         preempted: The call must yield at its next checkpoint, as it does once `used_s` reaches `quantum_us`.
         resumed: While the call is suspended, a future that completes when it may continue.
         used: The tokens and cost that the handler has reported.
+        charges: The requests that a model has got, by task.
     """
 
     work: Work
@@ -78,6 +80,7 @@ class Execution(msgspec.Struct, eq=False):
     since_s: float | None = None
     resumed: asyncio.Future[None] | None = None
     used: UsedByRows | None = None
+    charges: dict[int, list[Charge]] | None = None
 
     @property
     def slot_released(self) -> bool:
@@ -113,6 +116,12 @@ class Execution(msgspec.Struct, eq=False):
     async def checkpoint(self) -> None:
         """Suspend the call if it is due to yield and its lane supports that."""
         await self.lane.checkpoint(self)
+
+    def add_charge(self, task: int, charge: Charge) -> None:
+        """Record a request to a model. It is reported with the task's outcome, even if the call is cancelled."""
+        if self.charges is None:
+            self.charges = {}
+        self.charges.setdefault(task, []).append(charge)
 
     def request_cancel(self, key: Key) -> bool:
         """Record a cancellation request for one attempt; return True once every attempt of the call has one."""

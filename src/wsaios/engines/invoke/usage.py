@@ -3,14 +3,14 @@
 from collections.abc import Mapping, Sequence
 
 from wsaios.kernel.ports.engine import Ended
-from wsaios.kernel.usage import NOTHING, Spend, shares
+from wsaios.kernel.usage import NOTHING, Charge, Spend, shares
 
 UsedByRows = dict[tuple[int, ...], Mapping[str, float]]
 """The latest amounts from `Context.used`, by the task ids of the call. A split micro-batch makes several calls."""
 
 
 class Metered:
-    """A handler's result or exception for one row, together with what that row used."""
+    """A handler's result or exception for one row, together with how its answer ended."""
 
     __slots__ = ("spend", "value")
 
@@ -28,3 +28,11 @@ def add_used(ended: Sequence[Ended], used: UsedByRows) -> None:
     for end in ended:
         if end.task in by_task:
             end.spend = by_task[end.task]
+
+
+def add_charges(ended: Sequence[Ended], charges: Mapping[int, Sequence[Charge]]) -> None:
+    """Add the requests that a model got for each task to its outcome."""
+    for end in ended:
+        end.charges = tuple(charges.get(end.task, ()))
+        for charge in end.charges:
+            end.spend = charge.spend() if end.spend is None else end.spend + charge.spend()

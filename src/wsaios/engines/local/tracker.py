@@ -11,7 +11,7 @@ from wsaios.engines.invoke.execution import Execution, Key, Lane
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.outcomes import stopped
-from wsaios.engines.invoke.usage import add_used
+from wsaios.engines.invoke.usage import add_charges, add_used
 from wsaios.engines.local.deadlines import Deadlines
 from wsaios.kernel.errors import NotPossible, NotRunning
 from wsaios.kernel.ports.component_calls import ComponentCall
@@ -132,6 +132,8 @@ class Tracker:
         if not run.reported:
             if run.used is not None:
                 add_used(ended, run.used)
+            if run.charges is not None:
+                add_charges(ended, run.charges)
             self._reports += ended
             self._settle(run)
         else:
@@ -177,6 +179,8 @@ class Tracker:
             end.freed = False
         if run.used is not None:
             add_used(ends, run.used)
+        if run.charges is not None:
+            add_charges(ends, run.charges)
         self._reports += ends
         self._settle(run)
         self._soon()

@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.kernel.limit import Amounts
 from wsaios.kernel.task import Failure
-from wsaios.kernel.usage import Spend
+from wsaios.kernel.usage import Charge, Spend
 
 
 class AttemptRef(NamedTuple):
@@ -133,7 +133,8 @@ class Ended(msgspec.Struct, gc=False):
         ran_us: The call's run time, if the engine measured it. A prefetched call holds its slot longer than that.
         output: The tail of what the call printed, if it was captured.
         cause: The kind of provider error, if the failure is one.
-        spend: The tokens and cost of the attempt, whatever its verdict.
+        spend: The tokens of the attempt, whatever its verdict, and any cost that the handler reported itself.
+        charges: For a model, the requests that `spend` sums up.
     """
 
     task: int
@@ -147,6 +148,7 @@ class Ended(msgspec.Struct, gc=False):
     output: str = ""
     cause: Cause = Cause.NONE
     spend: Spend | None = None
+    charges: tuple[Charge, ...] = ()
 
 
 class Freed(msgspec.Struct):

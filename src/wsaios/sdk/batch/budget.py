@@ -12,6 +12,7 @@ from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.usage import BILLION, Spend, format_cost
 from wsaios.kernel.views import amount
+from wsaios.scheduler.core.dispatch.caps import UNCOUNTED
 from wsaios.scheduler.planning.calls import check_integer, seconds
 
 _MAX_RATE: Final = 1e10
@@ -69,7 +70,7 @@ class Budget(msgspec.Struct, frozen=True, kw_only=True):
 
     def explain(self, stop: Stop, spent: Spend) -> Stop:
         """Return a stop at a cap in the terms of the command's options, and any other stop as it is."""
-        if stop.reason == "uncounted":
+        if stop == UNCOUNTED:
             message = f"the model reports no token counts, so --max-cost and {self.tokens_flag} cannot work"
         elif stop.reason != "cap":
             return stop

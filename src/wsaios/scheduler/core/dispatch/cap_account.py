@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.limit import MANY
 from wsaios.kernel.task import MODEL
 from wsaios.kernel.usage import Cap, Spend
@@ -34,7 +35,9 @@ class CapAccount:
     Attributes:
         spent: None until the ledger's totals have been loaded.
         metered: The handlers that are known to report usage.
-        uncounted: A model has answered without the amount that the cap is about.
+        uncounted: Why the cap cannot bind, once that is known.
+        silent_rows: How many rows have succeeded without reporting the amount that the cap is about; None once any
+            row has reported it.
         until_us: The end of the period; None if there is none.
     """
 
@@ -42,18 +45,24 @@ class CapAccount:
         self._estimates: dict[str, _Estimate] = {}
         self.spent: Spend | None = None
         self.metered: set[str] = set()
-        self.uncounted = False
+        self.uncounted: Stop | None = None
+        self.silent_rows: int | None = 0
         self.until_us = until_us
 
     def meters(self, handler: str) -> bool:
         """Return whether a handler is a model or has reported usage."""
         return handler.startswith(MODEL) or handler in self.metered
 
-    def add(self, handler: str, spend: Spend) -> None:
-        """Add what one row has used. While the totals are being loaded, they are going to include it."""
+    def add(self, handler: str, spend: Spend, *, whole: bool = True) -> None:
+        """Add what one row has used. While the totals are being loaded, they are going to include it.
+
+        A row that got no `whole` answer says nothing about what the next row is going to use.
+        """
         if self.spent is not None:
             self.spent += spend
         self.metered.add(handler)
+        if not whole:
+            return
         estimate = self._estimates.setdefault(handler, _Estimate())
         estimate.rows += 1
         weight = 1 / min(estimate.rows, _RECENT_ROWS)

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import DEFINITION, Stop, definition_of
+from wsaios.kernel.batch_definition import DEFINITION, Stop, definition_of, handlers_of
 from wsaios.kernel.limit import EACH
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.ports.ledger import Answer, RecordsBetween
@@ -16,8 +16,10 @@ from wsaios.kernel.usage import (
     BILLION,
     BY_BATCH,
     BY_TENANT,
+    COST,
     DAY_US,
     NOTHING,
+    TOKENS,
     Cap,
     Spend,
     Subtotal,
@@ -34,6 +36,8 @@ RESERVED: Final = "cap"
 """Why a window is parked while running calls have reserved what its cap leaves."""
 USED_UP: Final = "quota"
 """Why a window is parked until its tenant's next period."""
+SILENT_ROWS: Final = 10
+"""A batch stops if its first rows, this many, all succeed without reporting what its cap is about."""
 _MAX_SUBTOTALS: Final = 1_000_000
 _AFTER_DIGITS: Final = ":"
 _decode: Final = msgspec.json.Decoder(Subtotal).decode
@@ -90,24 +94,25 @@ class Caps:
             self._waiting[reason].add(shard.id)
         return most
 
-    def record(self, shard: Shard, spend: Spend) -> None:
+    def record(self, shard: Shard, spend: Spend, *, whole: bool) -> None:
         """Count what a row has used. An answer from a cache says nothing about the next row, and does not count."""
         if not spend.calls:
             return
         for owner in (shard.tenant, shard.batch):
             if (account := self.accounts.get(owner)) is not None:
-                account.add(shard.handler, spend)
-        if shard.handler.startswith(MODEL) and shard.batch in self.accounts and (cap := self._cap(shard.batch)):
-            self.accounts[shard.batch].uncounted |= not spend.tokens or (
-                cap.nanocost is not None and spend.unpriced > 0
-            )
+                account.add(shard.handler, spend, whole=whole)
+        cap = self._cap(shard.batch) if shard.handler.startswith(MODEL) and shard.batch in self.accounts else None
+        if cap is not None and (not spend.tokens or (cap.nanocost is not None and spend.unpriced)):
+            self.accounts[shard.batch].uncounted = UNCOUNTED
 
-    def record_free(self, report: Ended) -> None:
-        """Note that a row has succeeded without reporting any usage, so that more may run at once."""
+    def record_success(self, report: Ended) -> None:
+        """Note that a row has succeeded. If it reported no usage, and none is expected, more rows may run at once."""
         reservation = self._table.executor.slots.reservation((report.task, report.fence))
         if reservation is None:
             return
         shard = reservation.shard
+        if self._count_silent(shard) or report.spend is not None:
+            return
         for owner in (shard.tenant, shard.batch):
             account = self.accounts.get(owner)
             if account is not None and (owner == shard.batch or account.meters(shard.handler)):
@@ -135,6 +140,28 @@ class Caps:
         unit = "tokens" if quota.tokens is not None and account.spent.tokens >= quota.tokens else "cost"
         until = f"{moment(account.until_us or 0):%Y-%m-%d %H:%M} UTC"
         return f"the quota of tenant {tenant!r} on {unit} is used up; it waits for a higher quota, or until {until}"
+
+    def _count_silent(self, shard: Shard) -> bool:
+        """Count a successful row if its batch has yet to report what its cap is about. Return whether it counted."""
+        account = self.accounts.get(shard.batch)
+        if account is None or account.spent is None or account.silent_rows is None:
+            return False
+        batch, cap, specs = self._table.batches.get(shard.batch), self._cap(shard.batch), self._table.executor.handlers
+        if batch is None or cap is None:
+            return False
+        reporters = [name for name in handlers_of(batch) if name not in specs or specs[name].reports_usage]
+        missing = _missing_unit(cap, account.spent)
+        if missing is None or any(name.startswith(MODEL) for name in reporters):
+            # A row that ends after the silent ones still prevents the stop.
+            account.uncounted = None if account.silent_rows else account.uncounted
+            account.silent_rows = None
+            return False
+        if reporters and shard.handler != reporters[-1]:
+            return False
+        account.silent_rows += 1
+        if account.silent_rows == SILENT_ROWS:
+            account.uncounted = _unreported(shard.handler, missing)
+        return True
 
     def _cap(self, owner: Owner) -> Cap | None:
         if isinstance(owner, str):
@@ -177,7 +204,7 @@ class Caps:
         if batch is None or cap is None:
             del self.accounts[number]
         elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._running(number):
-            self._stops.stop(batch, _UNCOUNTED if account.uncounted else Stop("cap", _reached(cap, spent)))
+            self._stops.stop(batch, account.uncounted or Stop("cap", _reached(cap, spent)))
             del self.accounts[number]
 
     def _forget_tenants(self) -> None:
@@ -194,7 +221,21 @@ class Caps:
         waiting.clear()
 
 
-_UNCOUNTED: Final = Stop("uncounted", "the model reports no token counts or has no price, so its cap cannot work")
+UNCOUNTED: Final = Stop("uncounted", "the model reports no token counts or has no price, so its cap cannot work")
+
+
+def _missing_unit(cap: Cap, spent: Spend) -> str | None:
+    """Return a unit of `Context.used` that the cap is about and that no row has reported. A report of 0 is one."""
+    if cap.nanocost is not None and spent.unpriced >= spent.calls:
+        return COST
+    if cap.tokens is not None and not spent.tokens and (spent.nanocost or not spent.calls):
+        return TOKENS
+    return None
+
+
+def _unreported(handler: str, unit: str) -> Stop:
+    what = f"{handler} has reported no {unit} for {SILENT_ROWS} rows, so the batch's cap cannot work"
+    return Stop("uncounted", f"{what}; call context.used({unit}=…) in it, with 0 for a row that is free")
 
 
 def _loaded(account: CapAccount, answer: Answer) -> None:

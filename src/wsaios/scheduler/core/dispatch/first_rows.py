@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.batch_definition import Stop, definition_of
-from wsaios.kernel.ports.engine import Cause, Ended
+from wsaios.kernel.ports.engine import Cause, Ended, Verdict
 from wsaios.kernel.ports.model import UnusableAnswer
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Failure, Shard, Task
@@ -52,7 +52,7 @@ class FirstRows:
             return
         if report.cause == Cause.REQUEST:
             new = _Series(Stop("refused", str(failure)), _VARYING.sub("#", str(failure)))
-        elif failure.kind == UnusableAnswer.__name__ or (report.spend is not None and report.spend.calls):
+        elif failure.kind == UnusableAnswer.__name__ or _was_answered(report):
             new = _Series(Stop("unusable", str(failure)), "")
         else:
             return
@@ -86,3 +86,11 @@ class FirstRows:
     def _running(self, batch: int, handler: str) -> bool:
         shards = self._table.executor.slots.shards()
         return any(shard.batch == batch and shard.handler == handler for shard in shards)
+
+
+def _was_answered(report: Ended) -> bool:
+    """Return whether a failed attempt paid for an answer, and not only for requests that got none."""
+    spend = report.spend
+    if spend is None or not spend.calls:
+        return False
+    return spend.calls > spend.estimated or report.verdict == Verdict.GIVEN_UP

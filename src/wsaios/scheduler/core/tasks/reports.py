@@ -112,9 +112,9 @@ class Reports:
                 continue
             if report.spend is not None:
                 self.spending.record(report, report.spend)
-            elif self._caps.accounts and report.verdict == _SUCCEEDED:
-                self._caps.record_free(report)
             if report.verdict == _SUCCEEDED:
+                if self._caps.accounts:
+                    self._caps.record_success(report)
                 ref = (report.task, report.fence)
                 if report.freed:
                     table.free(ref, report.ran_us)

@@ -93,4 +93,4 @@ class Spending:
         if self._batch and shard.batch == self._batch:
             self.watched += spend
         if self._caps.accounts:
-            self._caps.record(shard, spend)
+            self._caps.record(shard, spend, whole=True)

@@ -10,6 +10,7 @@ from wsaios.kernel.ports.events import DefineBatch, HandlerRegistered, Reported,
 from wsaios.kernel.task import HandlerSpec, NewTask
 from wsaios.kernel.usage import DAY_US, NOTHING, Cap, Spend
 from wsaios.scheduler.core.dispatch.cap_account import FIRST_CALLS
+from wsaios.scheduler.core.dispatch.caps import SILENT_ROWS
 
 
 class Paying(Job):
@@ -64,8 +65,38 @@ def test_a_cap_counts_what_was_spent_before_a_restart_and_can_be_raised():
 def test_few_calls_start_until_a_rows_usage_is_known(handler, tokens):
     job = Paying(1500, handler=handler, token_budget=10**9)
     assert len(job.works) == FIRST_CALLS
-    job.pay(lambda: tokens)
+    first = iter([100])
+    job.pay(lambda: next(first, tokens))
     assert (job.peak, job.ended) == (200, {"succeeded": 1500})
+
+
+def report_all(job, spend):
+    while job.works:
+        attempts, job.works = [attempt for work in job.works for attempt in work.attempts], []
+        job.step(Reported(None, [Ended(one.task, one.fence, Verdict.SUCCEEDED, b"1", spend=spend) for one in attempts]))
+
+
+@pytest.mark.parametrize(
+    "cap, spend, missing",
+    [
+        ("token_budget", None, "tokens"),
+        ("max_cost", None, "cost"),
+        ("max_cost", Spend(1, tokens=5, unpriced=1), "cost"),
+        ("token_budget", Spend(1, nanocost=5), "tokens"),
+    ],
+)
+def test_a_batch_stops_if_its_handler_never_reports_what_its_cap_is_about(cap, spend, missing):
+    job = Paying(500, handler="ask", **{cap: 10**6})
+    report_all(job, spend)
+    assert job.stop.reason == "uncounted" and f"ask has reported no {missing}" in job.stop.message
+    assert SILENT_ROWS <= job.ended["succeeded"] <= 3 * SILENT_ROWS
+
+
+@pytest.mark.parametrize("cap", ["token_budget", "max_cost"])
+def test_a_handler_that_reports_zero_is_not_stopped(cap):
+    job = Paying(50, handler="ask", **{cap: 1})
+    report_all(job, Spend(1))
+    assert (job.stop, job.ended) == (None, {"succeeded": 50})
 
 
 def test_a_quota_holds_a_tenants_batches_and_tasks_until_the_next_period():

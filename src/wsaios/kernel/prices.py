@@ -1,0 +1,117 @@
+"""What a model's tokens cost. Engines report tokens by kind, and only the scheduler prices them."""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.kernel.usage import DAY_US, USD, Charge, Spend
+
+_NANO_PER_MILLION: Final = 1000
+
+
+class Rates(msgspec.Struct, frozen=True, array_like=True):
+    """The price of a million tokens of each kind, and of a million requests.
+
+    Attributes:
+        above_tokens: The rates apply to all tokens of a request whose input is longer than this.
+    """
+
+    input: float
+    output: float
+    cached_input: float
+    cache_write: float
+    reasoning: float
+    requests: float = 0.0
+    above_tokens: int = 0
+
+    def nanocost(self, charge: Charge) -> int:
+        """Return the cost of a request in billionths. Each token is priced once."""
+        plain_input = charge.input_tokens - charge.cached_input_tokens - charge.cache_write_tokens
+        per_million = (
+            plain_input * self.input
+            + charge.cached_input_tokens * self.cached_input
+            + charge.cache_write_tokens * self.cache_write
+            + (charge.output_tokens - charge.reasoning_tokens) * self.output
+            + charge.reasoning_tokens * self.reasoning
+            + self.requests
+        )
+        return round(per_million * _NANO_PER_MILLION)
+
+
+class PricePeriod(msgspec.Struct, frozen=True, array_like=True):
+    """The rates of one service tier from a day on, and on each day from a time on, in UTC.
+
+    Attributes:
+        rates: In the order of their `above_tokens`.
+        first_day: Counts from 1970-01-01.
+        service_tier: Such as ``flex``; empty for the standard tier.
+    """
+
+    rates: tuple[Rates, ...]
+    first_day: int = 0
+    from_us: int = 0
+    service_tier: str = ""
+
+
+class PriceList(msgspec.Struct, frozen=True):
+    """All prices of one model.
+
+    Attributes:
+        periods: In the order of their start. The first is of the standard tier, and has always applied.
+        currency: A code such as ``USD``; None if it was not declared.
+        source: Where a published price was found; empty for a price that the user gave.
+    """
+
+    periods: tuple[PricePeriod, ...]
+    currency: str | None = None
+    source: str = ""
+
+    def rates(self, now_us: int, input_tokens: int = 0, service_tier: str = "") -> Rates:
+        """Return the rates of a request. A service tier without prices of its own has the standard ones."""
+        day, time_us = divmod(now_us, DAY_US)
+        begun = [each for each in self.periods if each.first_day <= day and each.from_us <= time_us]
+        matching = [each for each in begun if each.service_tier == service_tier]
+        rates = (matching or [each for each in begun if not each.service_tier])[-1].rates
+        return next((each for each in reversed(rates) if input_tokens > each.above_tokens), rates[0])
+
+    def nanocost(self, charge: Charge, now_us: int) -> int:
+        """Return the cost of a request in billionths."""
+        return self.rates(now_us, charge.input_tokens, charge.service_tier).nanocost(charge)
+
+
+def priced(spend: Spend, charges: Sequence[Charge], price_of: Callable[[str], PriceList | None], now_us: int) -> Spend:
+    """Return `spend` with the cost of the requests that it sums up. `price_of` takes the handler of a model."""
+    nanocost = nanodollars = unpriced = 0
+    for charge in charges:
+        price = price_of(charge.handler)
+        if price is None or not charge.counted:
+            unpriced += 1
+            continue
+        cost = price.nanocost(charge, now_us)
+        nanocost += cost
+        nanodollars += cost if price.currency == USD else 0
+    return replace(spend, nanocost=nanocost, nanodollars=nanodollars, unpriced=unpriced)
+
+
+def charges_of(handler: str, spend: Spend) -> list[Charge]:
+    """Divide the totals that a worker of release 0.2.0 reports evenly between its requests."""
+    calls = spend.calls
+
+    def share(total: int, at: int) -> int:
+        return total * (at + 1) // calls - total * at // calls
+
+    return [Charge(handler, share(spend.input_tokens, at), share(spend.output_tokens, at)) for at in range(calls)]
+
+
+def format_price(price: PriceList, now_us: int) -> str:
+    """Format the standard rates and their source, as in ``2 in, 8 out (per million tokens), as you gave it``."""
+    rates = price.rates(now_us)
+    parts = [f"{rates.input:g} in"]
+    parts += [f"{rates.cached_input:g} cached"] * (rates.cached_input != rates.input)
+    parts += [f"{rates.cache_write:g} cache write"] * (rates.cache_write != rates.input)
+    parts += [f"{rates.output:g} out"]
+    parts += [f"{rates.reasoning:g} reasoning"] * (rates.reasoning != rates.output)
+    unit = f"{price.currency} per million tokens" if price.currency else "per million tokens"
+    return f"{', '.join(parts)} ({unit}), {f'from {price.source}' if price.source else 'as you gave it'}"
