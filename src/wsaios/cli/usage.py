@@ -2,15 +2,27 @@
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 
 from wsaios.cli.connect import open_client
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines, table
-from wsaios.kernel.usage import GROUPS, UsageRow, format_cost
+from wsaios.kernel.usage import GROUPS, UsageRow, format_money
 from wsaios.kernel.views import amount
+
+_COUNTS: Final = {
+    "calls": "calls",
+    "input_tokens": "input tokens",
+    "cached_input_tokens": "of which cached",
+    "cache_write_tokens": "of which cache writes",
+    "output_tokens": "output tokens",
+    "reasoning_tokens": "of which reasoning",
+    "tokens": "tokens",
+}
+_PARTS: Final = frozenset({"cached_input_tokens", "cache_write_tokens", "reasoning_tokens"})
+"""The columns that are shown only if a row has such tokens."""
 
 
 def usage(
@@ -40,15 +52,18 @@ def usage(
 
 
 def _lines(rows: Sequence[UsageRow], groups: Sequence[str]) -> Iterator[str]:
-    cells = [[*(getattr(row, name) or "-" for name in groups), *_sums([row])] for row in rows]
+    counts = [name for name in _COUNTS if name not in _PARTS or any(getattr(row, name) for row in rows)]
+    cells = [[*(getattr(row, name) or "-" for name in groups), *_sums([row], counts)] for row in rows]
     if len(rows) > 1:
-        cells.append(["total", *[""] * (len(groups) - 1), *_sums(rows)])
-    yield from table([*groups, "calls", "input tokens", "output tokens", "tokens", "cost"], cells)
+        cells.append(["total", *[""] * (len(groups) - 1), *_sums(rows, counts)])
+    yield from table([*groups, *(_COUNTS[name] for name in counts), "cost"], cells)
     if unpriced := sum(row.unpriced for row in rows):
         yield f"the cost leaves out {amount(unpriced, 'call')} without a price or without token counts"
+    if estimated := sum(row.estimated for row in rows):
+        yield f"the totals include estimates for {amount(estimated, 'call')} that got no answer or no token counts"
 
 
-def _sums(rows: Sequence[UsageRow]) -> list[object]:
-    counts = [sum(getattr(row, name) for row in rows) for name in ("calls", "input_tokens", "output_tokens", "tokens")]
-    priced = any(row.calls > row.unpriced for row in rows)
-    return [*counts, format_cost(sum(row.cost for row in rows)) if priced else "-"]
+def _sums(rows: Sequence[UsageRow], counts: Sequence[str]) -> list[object]:
+    sums = [sum(getattr(row, name) for row in rows) for name in counts]
+    cost = format_money(sum(row.cost for row in rows), sum(row.cost_usd for row in rows))
+    return [*sums, cost if any(row.calls > row.unpriced for row in rows) else "-"]

@@ -8,7 +8,7 @@ from typing import Final, Protocol, TextIO
 
 from wsaios.cli.terminal.eta import RateEstimator, span, speed
 from wsaios.cli.terminal.streams import try_write
-from wsaios.kernel.usage import Usage, format_cost, format_usage
+from wsaios.kernel.usage import Usage, format_money, format_usage
 
 _EVERY_S: Final = 5.0
 _NEVER: Final = 11
@@ -238,7 +238,8 @@ def _usage_text(usage: Usage) -> str:
     """Format tokens and cost briefly."""
     size, suffix = next((each for each in _TOKEN_UNITS if usage.tokens >= each[0]), (1, ""))
     tokens = f"{usage.tokens / size:.1f}{suffix}" if suffix else f"{usage.tokens:,}"
-    return f", {tokens} tokens" + (f", cost {format_cost(usage.cost)}" if usage.calls > usage.unpriced else "")
+    cost = format_money(usage.cost, usage.cost_usd)
+    return f", {tokens} tokens" + (f", cost {cost}" if usage.calls > usage.unpriced else "")
 
 
 def _brief(phase: str, total: int) -> bool:

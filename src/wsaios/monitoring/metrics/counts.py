@@ -103,4 +103,8 @@ class Counts:
             output_tokens=now.output_tokens - before.output_tokens,
             tokens=now.tokens - before.tokens,
             nanocost=now.nanocost - before.nanocost,
+            cached_input_tokens=now.cached_input_tokens - before.cached_input_tokens,
+            cache_write_tokens=now.cache_write_tokens - before.cache_write_tokens,
+            reasoning_tokens=now.reasoning_tokens - before.reasoning_tokens,
+            estimated=now.estimated - before.estimated,
         )

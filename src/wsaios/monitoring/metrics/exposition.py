@@ -78,18 +78,30 @@ def _by_lane(name: str, meaning: str, values: Mapping[str, float]) -> Metric:
     return family
 
 
+def _usage(counts: Counts) -> Iterator[Metric]:
+    tokens = CounterMetricFamily("wsaios_tokens", "Tokens that calls used.", labels=["handler", "kind"])
+    parts = CounterMetricFamily(
+        "wsaios_token_details", "The parts of those tokens that have their own price.", labels=["handler", "kind"]
+    )
+    cost = CounterMetricFamily("wsaios_cost", "Cost of calls, in the currency of the prices.", labels=["handler"])
+    estimated = CounterMetricFamily("wsaios_estimated_calls", "Calls whose tokens were estimated.", labels=["handler"])
+    for handler, spend in counts.spent.items():
+        other = max(0, spend.tokens - spend.input_tokens - spend.output_tokens)
+        for kind, amount in (("input", spend.input_tokens), ("output", spend.output_tokens), ("other", other)):
+            tokens.add_metric([handler, kind], amount)
+        parts.add_metric([handler, "cached_input"], spend.cached_input_tokens)
+        parts.add_metric([handler, "cache_write"], spend.cache_write_tokens)
+        parts.add_metric([handler, "reasoning"], spend.reasoning_tokens)
+        cost.add_metric([handler], spend.nanocost / BILLION)
+        estimated.add_metric([handler], spend.estimated)
+    yield from (tokens, parts, cost, estimated)
+
+
 def _totals(counts: Counts) -> Iterator[Metric]:
     outcomes = CounterMetricFamily("wsaios_tasks_finished", "Tasks that finished.", labels=["handler", "state"])
     for handler, by_state in counts.outcomes.items():
         for state in sorted(ENDED):
             outcomes.add_metric([handler, state.word], by_state[state])
-    tokens = CounterMetricFamily("wsaios_tokens", "Tokens that calls used.", labels=["handler", "kind"])
-    cost = CounterMetricFamily("wsaios_cost", "Cost of calls, in the currency of the prices.", labels=["handler"])
-    for handler, spend in counts.spent.items():
-        other = max(0, spend.tokens - spend.input_tokens - spend.output_tokens)
-        for kind, amount in (("input", spend.input_tokens), ("output", spend.output_tokens), ("other", other)):
-            tokens.add_metric([handler, kind], amount)
-        cost.add_metric([handler], spend.nanocost / BILLION)
     waits = HistogramMetricFamily(
         "wsaios_message_latency_seconds", "Time from being ready to starting, for each attempt.", labels=["lane"]
     )
@@ -97,7 +109,7 @@ def _totals(counts: Counts) -> Iterator[Metric]:
         _add(waits, [lane], histogram)
     commits = HistogramMetricFamily("wsaios_commit_duration_seconds", "Time that the ledger took for a commit.")
     _add(commits, [], counts.commits)
-    yield from (outcomes, tokens, cost, waits, commits)
+    yield from (outcomes, *_usage(counts), waits, commits)
 
 
 def _hooks(counts: HookCounts) -> Iterator[Metric]:

@@ -88,7 +88,8 @@ def report_all(job, spend):
 def test_a_batch_stops_if_its_handler_never_reports_what_its_cap_is_about(cap, spend, missing):
     job = Paying(500, handler="ask", **{cap: 10**6})
     report_all(job, spend)
-    assert job.stop.reason == "uncounted" and f"ask has reported no {missing}" in job.stop.message
+    assert job.stop.reason == "uncounted"
+    assert f"ask has reported no {missing}" in job.stop.message
     assert SILENT_ROWS <= job.ended["succeeded"] <= 3 * SILENT_ROWS
 
 

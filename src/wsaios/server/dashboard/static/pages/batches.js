@@ -7,6 +7,7 @@ import { pagedList, pager } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { unsuccessful } from "../lib/samples.js";
 import { action, badge, bar, busy, card, controls, empty, facts, heading, itemHeading, link, note, table, tiles } from "../lib/widgets.js";
+import { cost, details } from "../lib/usage.js";
 import { raiseCapsForm } from "./batch_caps.js";
 
 const FORMATS = ["csv", "xlsx", "jsonl", "parquet"];
@@ -116,7 +117,8 @@ export function batchPage({ root, id, query, signal }) {
         [t("Succeeded"), number(batch.ended.succeeded ?? 0), `#/tasks?batch=${id}&state=succeeded`],
         [t("Failed"), number(failed), `#/tasks?batch=${id}&state=failed,lost,expired`],
         [t("Tokens"), number(usage.tokens)],
-        [t("Cost"), usage.calls > usage.unpriced ? number(usage.cost) : number(null)]),
+        ...details(usage).map(([name, label]) => [label, number(usage[name])]),
+        [t("Cost"), cost(usage)]),
       h("div", {}, errors.length > 0 && errorsCard(errors, failed)),
       card(t("Results"), downloads(batch),
         table(results.items, [

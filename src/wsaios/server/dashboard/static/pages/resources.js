@@ -5,6 +5,7 @@ import { duration, moment, number, pairs, percent } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
 import { action, badge, bar, card, empty, heading, table, tiles } from "../lib/widgets.js";
+import { cost, details } from "../lib/usage.js";
 
 const USAGE_DAYS = 30;
 
@@ -59,11 +60,12 @@ export const usagePage = ({ root, signal }) =>
     const since = new Date(Date.now() - (USAGE_DAYS - 1) * 86_400_000).toISOString().slice(0, 10);
     const groups = [["model", t("Model")], ["tenant", t("Tenant")], ["day", t("Day (UTC)")]];
     const [[total], ...grouped] = await Promise.all([null, ...groups].map((group) => items("/usage", { by: group?.[0], since })));
-    const measures = [["calls", t("Calls")], ["input_tokens", t("Input tokens")], ["output_tokens", t("Output tokens")], ["cost", t("Cost")], ["unpriced", t("Calls without a price")]];
-    const columns = measures.map(([name, label]) => [label, (row) => number(row[name]), "number"]);
+    const measures = [["calls", t("Calls")], ["input_tokens", t("Input tokens")], ["output_tokens", t("Output tokens")], ...details(total), ["cost", t("Cost")], ["unpriced", t("Calls without a price")]];
+    const text = (row, name) => (name === "cost" ? cost(row) : number(row[name]));
+    const columns = measures.map(([name, label]) => [label, (row) => text(row, name), "number"]);
     update(root,
       heading(t("Usage in the last {0} days", USAGE_DAYS)),
-      tiles(...measures.map(([name, label]) => [label, number(total[name])])),
+      tiles(...measures.map(([name, label]) => [label, text(total, name)])),
       total.calls
         ? groups.map(([name, label], index) => card(null, table(grouped[index], [[label, (row) => row[name], "text"], ...columns])))
         : card(null, empty(t("No model calls yet"), t("Tokens and cost appear here once a model has answered."))));

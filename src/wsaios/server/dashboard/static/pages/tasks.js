@@ -6,6 +6,7 @@ import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { action, badge, card, controls, empty, facts, failureCard, heading, itemHeading, link, table } from "../lib/widgets.js";
+import { cost, details } from "../lib/usage.js";
 
 const STATES = ["pending", "ready", "running", "retrying", "paused", "succeeded", "failed", "cancelled", "expired", "lost"];
 const latency = (task) => duration(secondsBetween(task.accepted_at, task.ended_at));
@@ -47,7 +48,8 @@ const taskFacts = (task) =>
     [t("Progress"), task.progress !== null && percent(task.progress)],
     [t("Details"), task.note],
     [t("Tokens"), task.usage && number(task.usage.tokens)],
-    [t("Cost"), task.usage && number(task.usage.cost)],
+    ...details(task.usage).map(([name, label]) => [label, number(task.usage[name])]),
+    [t("Cost"), task.usage && cost(task.usage)],
     [t("Finish reason"), task.finish_reason]);
 
 export function taskPage({ root, id, signal }) {
