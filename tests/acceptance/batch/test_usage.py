@@ -32,13 +32,11 @@ def test_totals_match_the_results_after_a_kill_and_a_cap(folder):
         assert capped.status == 75
         assert "reaches --max-cost 1.5" in capped.err
         assert "raise the cap, and run the same command again" in capped.out
-        (cancel,) = re.findall(r"to write the results so far: wsaios (.*), then the same command", capped.out)
+        (export,) = re.findall(r"to write the results so far: wsaios (.*)", capped.out)
         paid = len(service.requests)
-        assert folder.run(*cancel.split()).status == 0
-        assert folder.run(*RUN, "--max-cost", "1.5", **service.environment).status == 1
-        assert 0 < len(folder.lines("r.jsonl")) < ROWS
+        assert folder.run(*export.replace("FILE", "part.jsonl").split()).status == 0
+        assert 0 < sum(line["state"] == "succeeded" for line in folder.lines("part.jsonl")) < ROWS
         assert len(service.requests) == paid
-        assert folder.run(*cancel.replace("cancel", "replay").split()).status == 0
         done = folder.run(*RUN, **service.environment)
     assert "1.8k tokens, cost 3.00" in done.err
     assert len(folder.lines("r.jsonl")) == ROWS

@@ -152,7 +152,7 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         if reason in {"account", "outage", "refused", "unusable"}:
             yield "if the error concerns only some rows, add --keep-going to let them fail"
         elif reason == "cap" and summary.succeeded:
-            yield f"to write the results so far: wsaios batch cancel {summary.id}, then the same command{suffix}"
+            yield f"to write the results so far: wsaios batch export {summary.id} --out FILE"
         return
     yield f"{name}: {amount(summary.rows, 'row')}, {parts}"
     yield from _error_lines(summary)
