@@ -67,7 +67,7 @@ async def test_the_parameter_stream_gives_the_whole_text(service, reply):
 
 async def test_an_error_inside_a_stream_carries_its_object(service):
     overloaded = {"type": "overloaded_error", "message": "Overloaded"}
-    service.script = lambda _: events(delta("T"), {"error": overloaded})
+    service.script = lambda _: events(delta(""), {"error": overloaded})
     failure = await ask(question(stream=True), base_url=service.url)
     assert (failure.status_code, failure.body) == (200, overloaded)
     assert "Overloaded" in str(failure)
@@ -84,8 +84,8 @@ async def test_an_error_has_the_status_headers_body_and_message(service):
 
 @pytest.mark.parametrize(
     "reply, stream",
-    [(Reply(0), False), (Reply(0), True), (events(delta("half")), True)],
-    ids=["no response", "no stream", "half a stream"],
+    [(Reply(0), False), (Reply(0), True), (events(delta("")), True)],
+    ids=["no response", "no stream", "a stream without text"],
 )
 async def test_an_incomplete_response_is_a_connection_error(service, reply, stream):
     service.script = lambda _: reply
@@ -112,14 +112,11 @@ async def test_a_silent_server_is_a_timeout(service):
 @pytest.mark.parametrize(
     "reply, reason",
     [
-        (chat(None, "tool_calls"), "no text (finish reason: tool_calls)"),
-        (chat("", "length"), "raise the token limit"),
-        (chat("Half an ans", "content_filter"), "content filter"),
         (Reply(200, b"<html>Welcome</html>"), "check the base URL"),
         (Reply(200, {"choices": "none"}), "not in the OpenAI format"),
     ],
 )
-async def test_an_answer_without_a_usable_text_says_why(service, reply, reason):
+async def test_a_response_in_another_format_says_so(service, reply, reason):
     service.script = lambda _: reply
     failure = await ask(base_url=service.url)
     assert isinstance(failure, UnusableAnswer)

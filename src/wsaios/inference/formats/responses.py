@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.inference.formats.endings import worst_reason
 from wsaios.inference.formats.requests import CHAT, EMBEDDINGS, choices_of
 from wsaios.kernel.ports.model import RESPONSE_LABEL, ApiRequest, ModelOutput, UnusableAnswer
 
@@ -18,6 +19,7 @@ _STATUS_BY_KIND: Final = {
     "InvalidInput": _BAD_REQUEST,
     "InvalidRequest": _BAD_REQUEST,
     "UnusableAnswer": _BAD_GATEWAY,
+    "BrokenOffAnswer": _BAD_GATEWAY,
     "ConnectionFailed": _BAD_GATEWAY,
     "ConnectionDropped": _BAD_GATEWAY,
     "ModelUnavailable": 503,
@@ -55,8 +57,7 @@ def response_of(
         "choices": [_choice(at, each, chat=chat) for at, each in enumerate(outputs)],
         "usage": usage | {"completion_tokens": written},
     }
-    cut_off = any(each.finish_reason == "length" for each in outputs)
-    return ModelOutput(response, "length" if cut_off else "stop", read, written)
+    return ModelOutput(response, worst_reason(each.finish_reason for each in outputs) or "stop", read, written)
 
 
 def error_response(kind: str, message: str, traceback: str) -> tuple[int, dict[str, Any]]:
@@ -75,8 +76,13 @@ def _choice(index: int, output: ModelOutput, *, chat: bool) -> dict[str, Any]:
     text = output.value
     if not isinstance(text, str):
         raise UnusableAnswer(f"the model must return a text, but returned {type(text).__name__}")
-    content = {"message": {"role": "assistant", "content": text, "refusal": None}} if chat else {"text": text}
-    return {"index": index, **content, "logprobs": None, "finish_reason": output.finish_reason or "stop"}
+    message: dict[str, Any] = {"role": "assistant", "content": text, "refusal": output.refusal or None}
+    if output.thinking:
+        message["reasoning_content"] = output.thinking
+    if output.tool_calls:
+        message |= {"content": text or None, "tool_calls": output.tool_calls}
+    content = {"message": message} if chat else {"text": text}
+    return {"index": index, **content, "logprobs": output.logprobs, "finish_reason": output.finish_reason or "stop"}
 
 
 def _vector(value: Any, *, packed: bool) -> Any:

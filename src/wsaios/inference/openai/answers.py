@@ -1,24 +1,29 @@
 """Extract outputs from the responses of the chat, completions and embeddings APIs."""
 
+import base64
+import struct
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
+from wsaios.inference.formats.endings import Ending, ending_of_reason, worst_reason
+from wsaios.inference.openai.token_counts import counted
 from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
 
 T = TypeVar("T")
-
-
-class _Usage(msgspec.Struct):
-    prompt_tokens: int | None = None
-    completion_tokens: int | None = None
+_FLOAT32_BYTES: Final = 4
 
 
 class _Message(msgspec.Struct):
     content: str | list[dict[str, Any]] | None = None
     refusal: str | None = None
+    reasoning_content: Any = None
+    reasoning: Any = None
+    tool_calls: list[dict[str, Any]] | None = None
+    function_call: dict[str, Any] | None = None
 
 
 class _Choice(msgspec.Struct):
@@ -26,39 +31,52 @@ class _Choice(msgspec.Struct):
     delta: _Message | None = None
     text: str | None = None
     finish_reason: str | None = None
+    logprobs: Any = None
+    error: Any = None
+    usage: Any = None
+
+    @property
+    def reason(self) -> str | None:
+        """The finish reason, or ``error`` if the choice has an error that the finish reason does not show."""
+        hidden = self.error and ending_of_reason(self.finish_reason) < Ending.REFUSED
+        return "error" if hidden else self.finish_reason or None
 
 
 class _Completion(msgspec.Struct):
     choices: list[_Choice] | None = None
-    usage: _Usage | None = None
+    usage: Any = None
 
 
 class _Vector(msgspec.Struct):
-    embedding: list[float]
+    embedding: list[float] | str
     index: int | None = None
 
 
 class _Embeddings(msgspec.Struct):
     data: list[_Vector]
-    usage: _Usage | None = None
+    usage: Any = None
 
 
 def piece_of(document: object) -> ModelOutput:
-    """Return the output in a response or in one event of a stream. Its value is None if there is no text.
+    """Return the output in a response or in one event of a stream, whose tool calls are then fragments.
 
     Raises:
-        UnusableAnswer: the response has another format, or the model refused to answer.
+        UnusableAnswer: the response has another format.
     """
     completion = _convert(document, _Completion)
-    choice, usage = (completion.choices or [_Choice()])[0], completion.usage or _Usage()
+    choice = (completion.choices or [_Choice()])[0]
     message = choice.message or choice.delta or _Message(choice.text)
-    text = message.content
-    if isinstance(text, list):
-        text = "".join(str(part.get("text", "")) for part in text if part.get("type") == "text")
-    output = ModelOutput(text, choice.finish_reason, usage.prompt_tokens, usage.completion_tokens)
-    if message.refusal:
-        raise UnusableAnswer(f"the model refused to answer: {message.refusal}", output)
-    return output
+    thinking = _text(message.reasoning_content) or _text(message.reasoning)
+    if isinstance(message.content, list):
+        thinking += "".join(_text(part.get("thinking")) for part in message.content)
+    older = [{"type": "function", "function": message.function_call}] if message.function_call else []
+    return replace(
+        counted(_text(message.content), choice.reason, completion.usage or choice.usage),
+        thinking=thinking,
+        tool_calls=message.tool_calls or older,
+        logprobs=choice.logprobs,
+        refusal=message.refusal or "",
+    )
 
 
 def whole_response(document: dict[str, Any]) -> ModelOutput:
@@ -69,42 +87,35 @@ def whole_response(document: dict[str, Any]) -> ModelOutput:
     """
     output = summary_of(document)
     if not (document.get("choices") or document.get("data")):
-        raise UnusableAnswer("the response is not in the OpenAI format: it has neither choices nor data")
+        message = "the response is not in the OpenAI format: it has neither choices nor data"
+        raise UnusableAnswer(message, _paid(document))
     return output
 
 
 def summary_of(document: dict[str, Any]) -> ModelOutput:
     """Return a response or a chunk as an output, with its finish reason and token counts. Raises `UnusableAnswer`."""
     completion = _convert(document, _Completion)
-    reasons, usage = [each.finish_reason for each in completion.choices or ()], completion.usage or _Usage()
-    reason = "length" if "length" in reasons else next(iter(reasons), None)
-    return ModelOutput(document, reason, usage.prompt_tokens, usage.completion_tokens)
+    choices = completion.choices or [_Choice()]
+    return counted(document, worst_reason(each.reason for each in choices), completion.usage or choices[0].usage)
 
 
-def check_answer(output: ModelOutput, *, has_text: bool) -> None:
-    """Raise `UnusableAnswer` if a complete answer was filtered or has no text. GLM calls its filter ``sensitive``."""
-    finish_reason = output.finish_reason
-    if finish_reason in {"content_filter", "sensitive"}:
-        raise UnusableAnswer(
-            f"the provider's content filter stopped the answer (finish reason: {finish_reason})", output
-        )
-    if not has_text:
-        hint = "; raise the token limit" if finish_reason == "length" else ""
-        raise UnusableAnswer(f"the answer contains no text (finish reason: {finish_reason or 'none'}){hint}", output)
-
-
-def vectors_of(document: object, texts: Sequence[str]) -> list[ModelOutput]:
+def vectors_of(document: object, texts: Sequence[str], *, packed: bool = False) -> list[ModelOutput]:
     """Return one output per text. The API counts tokens per request, so they are divided by the texts' lengths.
+
+    A vector in base64 is decoded, unless `packed` says that this form was asked for.
 
     Raises:
         UnusableAnswer: the response has another format, or not exactly one vector per text.
     """
     response = _convert(document, _Embeddings)
-    total = (response.usage or _Usage()).prompt_tokens
-    vectors = {at if each.index is None else each.index: each.embedding for at, each in enumerate(response.data)}
-    if len(response.data) != len(texts) or vectors.keys() != set(range(len(texts))):
-        paid = None if total is None else ModelOutput(None, None, total)
-        raise UnusableAnswer(f"the response does not have one vector for each of the {len(texts)} texts", paid)
+    total = counted(None, None, response.usage).input_tokens
+    vectors = {
+        at if each.index is None else each.index: each.embedding if packed else _numbers(each.embedding)
+        for at, each in enumerate(response.data)
+    }
+    if len(response.data) != len(texts) or not all(vectors.get(at) for at in range(len(texts))):
+        message = f"the response does not have one vector for each of the {len(texts)} texts"
+        raise UnusableAnswer(message, _paid(document))
     ends = list(accumulate((len(text) + 1 for text in texts), initial=0))
     return [
         ModelOutput(vectors[at], None, None if total is None else total * end // ends[-1] - total * start // ends[-1])
@@ -112,8 +123,32 @@ def vectors_of(document: object, texts: Sequence[str]) -> list[ModelOutput]:
     ]
 
 
+def _numbers(vector: list[float] | str) -> list[float]:
+    """Decode little-endian float32 in base64. Any other text gives no numbers."""
+    if not isinstance(vector, str):
+        return vector
+    try:
+        data = base64.b64decode(vector, validate=True)
+        return list(struct.unpack(f"<{len(data) // _FLOAT32_BYTES}f", data))
+    except (ValueError, struct.error):
+        return []
+
+
+def _text(content: object) -> str:
+    """Return a string, or the text parts of a list."""
+    if isinstance(content, list):
+        parts = (part for part in content if isinstance(part, dict) and part.get("type") == "text")
+        return "".join(str(part.get("text", "")) for part in parts)
+    return content if isinstance(content, str) else ""
+
+
+def _paid(document: object) -> ModelOutput | None:
+    output = counted(None, None, document.get("usage") if isinstance(document, dict) else None)
+    return None if output.input_tokens is None else output
+
+
 def _convert(document: object, kind: type[T]) -> T:
     try:
         return msgspec.convert(document, kind)
     except msgspec.ValidationError as error:
-        raise UnusableAnswer(f"the response is not in the OpenAI format: {error}") from None
+        raise UnusableAnswer(f"the response is not in the OpenAI format: {error}", _paid(document)) from None

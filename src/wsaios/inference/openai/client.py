@@ -3,33 +3,32 @@
 This uses aiohttp because httpx's connection pool spends most of its time on bookkeeping at hundreds of connections.
 """
 
+import asyncio
 import os
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
-from http import HTTPStatus
 from typing import Any, Final
 
 import aiohttp
 import msgspec
 
 from wsaios.inference.openai.allowance import OnAllowance, allowance_of
+from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.errors import (
-    ApiError,
     ConnectionDropped,
     ConnectionFailed,
     ConnectTimeout,
     ResponseTimeout,
 )
 from wsaios.inference.openai.server import Server
-from wsaios.kernel.ports.model import UnusableAnswer
 from wsaios.kernel.ports.trace_context import current_trace
 from wsaios.kernel.version import __version__
 
 _CONNECT_S: Final = 10.0
 _KEEP_ALIVE_S: Final = 4.0
 """Below the 5 s after which uvicorn and llama.cpp close an idle connection, so that no request races with that."""
-_MESSAGE_CHARS: Final = 1000
-_NOT_SUCCESSFUL: Final = 300
-_WRONG_URL: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
+_TIMEOUTS_WITHOUT_EVENT: Final = 5
+"""Keep-alive comments show that a stream's server is up, but must not hold a call for ever."""
 _HEADERS: Final = {"content-type": "application/json", "user-agent": f"wsaios/{__version__}"}
 
 
@@ -37,6 +36,7 @@ class HttpClient:
     """A connection pool without a size limit; the scheduler limits concurrency. Create it on the event loop.
 
     Its methods raise the errors of `wsaios.inference.openai.errors`, or `UnusableAnswer` for a body that is not JSON.
+    `timeout_s` limits a whole response, but only the silence in a stream.
     """
 
     def __init__(self, timeout_s: float, on_allowance: OnAllowance) -> None:
@@ -44,7 +44,7 @@ class HttpClient:
         self._timeout_s = timeout_s
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=_KEEP_ALIVE_S),
-            timeout=aiohttp.ClientTimeout(total=timeout_s, sock_connect=_CONNECT_S),
+            timeout=aiohttp.ClientTimeout(sock_connect=_CONNECT_S),
             cookie_jar=aiohttp.DummyCookieJar(),
             headers=_HEADERS,
         )
@@ -56,22 +56,26 @@ class HttpClient:
     async def post(self, server: Server, path: str, body: Mapping[str, Any]) -> Any:
         """Send a request and return the decoded response."""
         try:
-            async with await self._send(server, path, body) as response:
+            async with asyncio.timeout(self._timeout_s), await self._send(server, path, body) as response:
                 data = await response.read()
         except (aiohttp.ClientError, TimeoutError) as error:
             raise self._translated(server, error) from None
-        return _document(server, response, data)
+        return document_of(server, response, data)
 
     async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
         """Send a request and yield each decoded server-sent event, then None if the stream is known to be complete."""
         try:
-            async with await self._send(server, path, body) as response:
-                if response.content_type != "text/event-stream" or response.status >= _NOT_SUCCESSFUL:
-                    yield _document(server, response, await response.read())
+            async with asyncio.timeout(self._timeout_s):
+                response = await self._send(server, path, body)
+            async with response:
+                if response.content_type != "text/event-stream" or response.status >= NOT_SUCCESSFUL:
+                    async with asyncio.timeout(self._timeout_s):
+                        data = await response.read()
+                    yield document_of(server, response, data)
                     yield None
                     return
-                async for data in _event_data(response.content):
-                    yield None if data == b"[DONE]" else _document(server, response, data)
+                async for data in _event_data(response.content, self._timeout_s):
+                    yield None if data == b"[DONE]" else document_of(server, response, data)
                     if data == b"[DONE]":
                         return
         except (aiohttp.ClientError, TimeoutError) as error:
@@ -87,7 +91,7 @@ class HttpClient:
             ssl=server.tls or True,
             allow_redirects=False,
         )
-        if allowance := allowance_of(response.headers):
+        if allowance := allowance_of(response.headers, response.url.host):
             self._on_allowance(allowance)
         return response
 
@@ -111,10 +115,17 @@ class HttpClient:
         return ConnectionFailed(f"cannot connect to {where}: {reason}")
 
 
-async def _event_data(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
+async def _event_data(content: aiohttp.StreamReader, silence_s: float) -> AsyncIterator[bytes]:
     """Yield the data of each server-sent event. Source: the HTML standard, section 9.2.6."""
     rest, data = b"", list[bytes]()
-    async for chunk in content.iter_any():
+    last_event_s = time.monotonic()
+    while True:
+        async with asyncio.timeout(silence_s):
+            chunk = await content.readany()
+        if not chunk:
+            return
+        if time.monotonic() - last_event_s > _TIMEOUTS_WITHOUT_EVENT * silence_s:
+            raise TimeoutError
         *lines, rest = (rest + chunk).split(b"\n")
         for line in lines:
             if line.startswith(b"data:"):
@@ -122,44 +133,5 @@ async def _event_data(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
             elif not line.strip():
                 if any(data):
                     yield b"\n".join(data)
+                    last_event_s = time.monotonic()
                 data = []
-
-
-def _document(server: Server, response: aiohttp.ClientResponse, data: bytes) -> Any:
-    if response.status >= _NOT_SUCCESSFUL:
-        raise _api_error(server, response, data)
-    document = _decode(data)
-    if not isinstance(document, dict):
-        start = server.key.redact_error(data.decode(errors="replace"))[:200]
-        raise UnusableAnswer(f"{server.label} did not answer with a JSON object; check the base URL: {start!r}")
-    if document.get("error"):
-        raise _api_error(server, response, data)
-    return document
-
-
-def _api_error(server: Server, response: aiohttp.ClientResponse, data: bytes) -> ApiError:
-    body = server.key.redact_error(_decode(data))
-    if isinstance(body, dict):
-        body = body.get("error") or body
-    headers = {name.lower(): server.key.redact(value) for name, value in response.headers.items()}
-    message = body.get("message") if isinstance(body, dict) else body
-    if not isinstance(message, str):
-        message = msgspec.json.encode(body).decode()
-    elif isinstance(body, dict) and (code := body.get("code") or body.get("type")) and code != response.status:
-        message = f"{message} ({code})"
-    if "location" in headers:
-        message = f"it redirects to {headers['location'].partition('?')[0]}; correct the base URL"
-    status = response.status if response.status >= _NOT_SUCCESSFUL else "with an error"
-    text = f"{server.label} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
-    if response.status in _WRONG_URL:
-        text += "; check the model's name and the base URL, which usually ends in /v1"
-    return ApiError(text, response.status, headers, body)
-
-
-def _decode(data: bytes) -> Any:
-    """Return the JSON value in `data`, or else its text."""
-    text = data.decode(errors="replace")
-    try:
-        return msgspec.json.decode(text)
-    except msgspec.MsgspecError:
-        return text

@@ -9,7 +9,8 @@ class ApiError(ErrorResponse):
     """The server answered with an error. The attributes are those of the openai library's exceptions.
 
     Attributes:
-        status_code: The HTTP status; 200 for an error inside a successful response or stream.
+        status_code: The HTTP status; for an error inside a successful response or stream, the one that its code
+            stands for, or else 200.
         headers: The response headers, with lower-case names.
         body: The response's error object, or its text if it is not JSON.
     """

@@ -11,12 +11,15 @@ import msgspec
 from wsaios.config.health import HealthConfig
 from wsaios.config.models import Api, ModelConfig
 from wsaios.inference.openai.allowance import OnAllowance
-from wsaios.inference.openai.answers import check_answer, piece_of, vectors_of, whole_response
-from wsaios.inference.openai.errors import ConnectionDropped
+from wsaios.inference.openai.answers import piece_of, vectors_of, whole_response
+from wsaios.inference.openai.cut_prompts import CutPrompts
+from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.failover import CauseOf, Failover, Warn
 from wsaios.inference.openai.relay import OnChunk, relay
 from wsaios.inference.openai.server import Server, endpoints_of, server_of
-from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
+from wsaios.inference.openai.streamed_answer import StreamedAnswer
+from wsaios.kernel.ports.engine import Cause
+from wsaios.kernel.ports.model import ApiRequest, BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
 
 if TYPE_CHECKING:
     from wsaios.inference.openai.client import HttpClient
@@ -44,6 +47,7 @@ class OpenAiModel:
         self._timeout_s = config.timeout_s or TIMEOUT_S
         self._warn = warn
         self._cause_of = cause_of
+        self._cut_prompts = CutPrompts(name, warn)
         self._client: HttpClient
         self._failover: Failover
         self._health = config.health or HealthConfig("http" if len(self.endpoints) > 1 else "none")
@@ -87,7 +91,7 @@ class OpenAiModel:
         """Yield a text as it is generated. Failover is possible only before the first piece."""
 
         async def begin(server: Server) -> tuple[ModelOutput, AsyncGenerator[ModelOutput, None]]:
-            pieces = self._pieces(given, server)
+            pieces = self._pieces(given, server, StreamedAnswer())
             return await anext(pieces), pieces
 
         first, rest = await self._failover.call(begin, at_most_once=given.at_most_once)
@@ -104,7 +108,10 @@ class OpenAiModel:
         def send(server: Server) -> Awaitable[ModelOutput]:
             return relay(self._client.events(server, path, body), server, on_chunk)
 
-        return await _or_error(self._failover.call(send, at_most_once=True))
+        output = await _or_error(self._failover.call(send, at_most_once=True))
+        if isinstance(output, ModelOutput):
+            self._cut_prompts.check(given, output)
+        return output
 
     async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Request the vectors together, if the inputs have the same parameters, and otherwise one by one."""
@@ -124,38 +131,52 @@ class OpenAiModel:
     async def _embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput]:
         texts = [given.text for given in inputs]
         send = partial(self._client.post, path="/embeddings", body={**inputs[0].params, "input": texts})
-        return vectors_of(await self._failover.call(send, at_most_once=inputs[0].at_most_once), texts)
+        document = await self._failover.call(send, at_most_once=inputs[0].at_most_once)
+        return vectors_of(document, texts, packed=inputs[0].params.get("encoding_format") == "base64")
 
     async def _generate(self, given: ModelInput, server: Server) -> ModelOutput:
         if given.request is not None:
-            return await self._forward(given.request, server)
-        if given.params.get("stream"):
-            pieces = [piece async for piece in self._pieces(given, server)]
-            return msgspec.structs.replace(pieces[-1], value="".join(piece.value for piece in pieces))
-        output = _piece_of(await self._client.post(server, *self._request(given)), server)
-        cut_off = output.value == "" and output.finish_reason == "length"
-        check_answer(output, has_text=output.value is not None and not cut_off)
-        return msgspec.structs.replace(output, value=server.key.redact(output.value))
+            output = await self._forward(given.request, server)
+        elif given.params.get("stream"):
+            answer = StreamedAnswer()
+            async for _ in self._pieces(given, server, answer):
+                pass
+            output = _delivered(answer.output(), given, server)
+        else:
+            document = await self._client.post(server, *self._request(given))
+            output = _delivered(_piece_of(document, server), given, server)
+        self._cut_prompts.check(given, output)
+        return output
 
-    async def _pieces(self, given: ModelInput, server: Server) -> AsyncGenerator[ModelOutput, None]:
+    async def _pieces(
+        self, given: ModelInput, server: Server, answer: StreamedAnswer
+    ) -> AsyncGenerator[ModelOutput, None]:
+        """Yield the text piece by piece, and collect everything in `answer`."""
         path, body = self._request(given)
-        body = {"stream_options": {"include_usage": True}, **body, "stream": True}
-        counted, reason, held, complete, has_text = ModelOutput(""), None, "", False, False
-        async with aclosing(self._client.events(server, path, body)) as events:
-            async for event in events:
-                complete = event is None
-                piece = _piece_of(event or {}, server)
-                reason = piece.finish_reason or reason
-                counted = counted if piece.input_tokens is None else piece
-                has_text = has_text or bool(piece.value)
-                text, held = server.key.split(held + (piece.value or ""))
-                if text:
-                    yield ModelOutput(text)
-        if not (complete or reason):
-            raise ConnectionDropped(f"the stream from {server.label} ended before the answer was complete")
-        last = ModelOutput(held, reason, counted.input_tokens, counted.output_tokens)
-        check_answer(last, has_text=has_text or reason == "stop")
-        yield last
+        # Caps and quotas rest on the token counts, so no parameter may turn them off.
+        options = body.get("stream_options")
+        options = {**(options if isinstance(options, dict) else {}), "include_usage": True}
+        held, complete = "", False
+        try:
+            async with aclosing(
+                self._client.events(server, path, {**body, "stream": True, "stream_options": options})
+            ) as events:
+                async for event in events:
+                    complete = event is None
+                    answer.add(piece := _piece_of(event or {}, server))
+                    text, held = server.key.split(held + piece.value)
+                    if text:
+                        yield ModelOutput(text)
+            _check_complete(server, complete=complete or bool(answer.finish_reason))
+        except (ApiError, ConnectionDropped, ResponseTimeout, UnusableAnswer) as error:
+            if not answer.begun:
+                raise
+            # After the finish reason, a lost connection costs only the token counts.
+            if not (answer.finish_reason and isinstance(error, ConnectionDropped | ResponseTimeout)):
+                # As an outage, it would be generated and paid for again without using up an attempt.
+                kind = UnusableAnswer if self._cause_of(error) == Cause.REQUEST else BrokenOffAnswer
+                raise kind(f"the answer was broken off: {error}", _delivered(answer.output(), given, server)) from None
+        yield msgspec.structs.replace(_delivered(answer.output(), given, server), value=held)
 
     def _request(self, given: ModelInput) -> tuple[str, dict[str, Any]]:
         if given.request is not None:
@@ -163,6 +184,24 @@ class OpenAiModel:
         if self.api == "completions":
             return "/completions", {**given.params, "prompt": given.text}
         return "/chat/completions", {**given.params, "messages": given.messages}
+
+
+def _check_complete(server: Server, *, complete: bool) -> None:
+    if not complete:
+        raise ConnectionDropped(f"the stream from {server.label} ended before the answer was complete")
+
+
+def _delivered(output: ModelOutput, given: ModelInput, server: Server) -> ModelOutput:
+    """Return an output without the API key, and without logprobs that nobody asked for."""
+    asked = given.params.get("logprobs")
+    return msgspec.structs.replace(
+        output,
+        value=server.key.redact(output.value),
+        thinking=server.key.redact(output.thinking),
+        refusal=server.key.redact(output.refusal),
+        tool_calls=output.tool_calls and server.key.redact_response(output.tool_calls),
+        logprobs=None if asked is None or asked is False else output.logprobs,
+    )
 
 
 def _piece_of(document: object, server: Server) -> ModelOutput:

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.inference.formats.endings import is_reusable
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import WsaiosError
@@ -18,6 +19,7 @@ from wsaios.scheduler.api.records import Records
 
 ANSWERS: Final = "model_cache"
 """The collection of records."""
+_ALSO_STORED: Final = ("thinking", "tool_calls", "logprobs")
 
 
 class AnswerCache:
@@ -61,7 +63,7 @@ class AnswerCache:
             for key in own:
                 self._in_flight.pop(key).set_result(answers.get(key))
         for key, future in awaited.items():
-            if isinstance(answer := await asyncio.shield(future), ModelOutput):
+            if isinstance(answer := await asyncio.shield(future), ModelOutput) and is_reusable(answer):
                 answers[key] = answer
         answers |= await self._find_or_ask(call, {key: distinct[key] for key in awaited if key not in answers}, asked)
         self.hits += sum(isinstance(answers[key], ModelOutput) for key in keys) - len(asked)
@@ -73,7 +75,8 @@ class AnswerCache:
         if inputs and records is not None:
             with suppress(WsaiosError):
                 stored = await records.get_many(inputs)
-                answers |= {key: ModelOutput(*msgspec.json.decode(value)) for key, value in stored.items()}
+                # Earlier releases also stored answers that were broken off.
+                answers |= {key: each for key, value in stored.items() if is_reusable(each := _decode(value))}
         if missing := [key for key in inputs if key not in answers]:
             answers |= zip(missing, await call([inputs[key] for key in missing]), strict=True)
             outputs = {key: answer for key in missing if isinstance(answer := answers[key], ModelOutput)}
@@ -83,10 +86,18 @@ class AnswerCache:
         return answers
 
     async def _store(self, records: Records, key: str, output: ModelOutput) -> None:
-        data = self._writer.write([output.value, output.finish_reason])
+        if not is_reusable(output):
+            return
+        more = {name: value for name in _ALSO_STORED if (value := getattr(output, name))}
+        data = self._writer.write([output.value, output.finish_reason, *([more] if more else ())])
         if isinstance(data, bytes):  # otherwise the task fails too
             with suppress(WsaiosError):
                 await records.put(key, data, round((time.time() + self._ttl_s) * 1e6))
+
+
+def _decode(stored: bytes) -> ModelOutput:
+    value, finish_reason, *more = msgspec.json.decode(stored)
+    return ModelOutput(value, finish_reason, **(more[0] if more else {}))
 
 
 def _key(model: str, tenant: str, given: ModelInput) -> str:

@@ -10,7 +10,6 @@ import msgspec
 from wsaios.config.models import OPENAI, ModelConfig
 from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.formats.requests import is_request, request_input
 from wsaios.inference.huggingface.backend import TransformersBackend
@@ -21,6 +20,7 @@ from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.serving.online import OnlineRows
 from wsaios.inference.serving.rate_limits import RateLimits
+from wsaios.inference.serving.results import checked_answer, result_of
 from wsaios.inference.serving.spans import ModelSpans
 from wsaios.inference.serving.structured import ResponseFormats, Structured
 from wsaios.inference.serving.whole_requests import answer_requests
@@ -31,10 +31,6 @@ from wsaios.scheduler.planning.model_inputs import model_input
 
 Backend = OpenAiModel | CustomModel | TransformersBackend
 _CALLS_PER_RESERVED: Final = 8
-
-
-class _Unusable(GiveUp):
-    kind = UnusableAnswer.__name__
 
 
 class ServedModel:
@@ -136,7 +132,7 @@ class ServedModel:
         cache = None if online.streamed else self.cache
         outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context.tenants))
         for given, output in zip(inputs, outputs, strict=True):
-            results[given.row] = meter.metered(given.row, output, online.result(given.row, _result(output)))
+            results[given.row] = meter.metered(given.row, output, online.result(given.row, result_of(output)))
         return results
 
     async def _answer(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
@@ -165,7 +161,8 @@ class ServedModel:
             return [error] * len(inputs)
         meter.count(inputs, outputs)
         self.limits.observe(inputs, outputs)
-        return outputs
+        check = partial(checked_answer, from_provider=isinstance(self.backend, OpenAiModel))
+        return [check(given, each, online=given.row in online) for given, each in zip(inputs, outputs, strict=True)]
 
     def _checked(self, row: object, at: int, asked: ModelConfig, *, once: bool) -> ModelInput | Unfit:
         try:
@@ -173,9 +170,3 @@ class ServedModel:
         except (InvalidInput, MissingExtra) as error:
             return Unfit(str(error))
         return msgspec.structs.replace(given, at_most_once=once, row=at) if once or at else given
-
-
-def _result(output: ModelOutput | Exception) -> Any:
-    if isinstance(output, UnusableAnswer):
-        return _Unusable(str(output))
-    return output if isinstance(output, Exception) else output.value

@@ -63,6 +63,10 @@ class OnlineRows:
         """Return whether there is any."""
         return bool(self._replies)
 
+    def __contains__(self, row: int) -> bool:
+        """Return whether a caller is waiting for this row."""
+        return row in self._replies
+
     @property
     def streamed(self) -> bool:
         """Whether any is streamed. A provider's stream leaves no whole response for a cache."""

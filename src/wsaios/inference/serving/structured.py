@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.inference.formats.endings import Ending, ending_of
 from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput
@@ -56,10 +57,10 @@ class Structured:
 
     def _judge(self, given: ModelInput, answer: Answer, asked: int) -> Answer | ModelInput:
         """Return the row's final answer, or the input that asks for a correction."""
-        if isinstance(answer, Exception) or given.schema is None:
+        if isinstance(answer, Exception) or given.schema is None or answer.tool_calls:
             return answer
         text = answer.value if isinstance(answer.value, str) else msgspec.json.encode(answer.value).decode()
-        cut_off = answer.finish_reason == "length"
+        cut_off = ending_of(answer) == Ending.CUT_OFF
         try:
             return replace(answer, value=parse_answer(text, given.schema, cut_off=cut_off))
         except Mismatch as mismatch:

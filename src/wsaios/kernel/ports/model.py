@@ -58,6 +58,10 @@ class ModelOutput(msgspec.Struct, frozen=True):
         cache_write_tokens: How many of the input tokens were written to that cache.
         reasoning_tokens: How many of the output tokens the model spent on thinking.
         estimated: Whether the token counts are our estimate, because the provider reported none.
+        thinking: What the model wrote before its answer.
+        tool_calls: The tools that it wants called, in the OpenAI chat format.
+        logprobs: The log probabilities in the OpenAI format, if they were asked for.
+        refusal: The model's own words, if it declined to answer.
     """
 
     value: Any
@@ -68,6 +72,10 @@ class ModelOutput(msgspec.Struct, frozen=True):
     cache_write_tokens: int = 0
     reasoning_tokens: int = 0
     estimated: bool = False
+    thinking: str = ""
+    tool_calls: list[dict[str, Any]] = []
+    logprobs: Any = None
+    refusal: str = ""
 
 
 class UnusableAnswer(Exception):
@@ -82,6 +90,10 @@ class UnusableAnswer(Exception):
         self.paid = paid
 
 
+class BrokenOffAnswer(UnusableAnswer):
+    """The provider failed in the middle of an answer. Unlike other unusable answers, it is worth another attempt."""
+
+
 class ErrorResponse(Exception):
     """A model's server answered with an error. The task's failure keeps the status and the body."""
 
@@ -93,7 +105,7 @@ class Model(Protocol):
     """A language model or an embedding model.
 
     `generate` and `embed` return one item per input, in order. An exception in place of an output fails only that
-    input. Retries are the scheduler's job.
+    input. Retries are the scheduler's job. An output is returned however it ended: the caller classifies it.
     """
 
     async def load(self) -> None:

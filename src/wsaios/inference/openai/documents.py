@@ -1,0 +1,104 @@
+"""Decode a model server's response or event, and raise the error that it reports, whatever its HTTP status."""
+
+import re
+from http import HTTPStatus
+from typing import Any, Final
+
+import aiohttp
+import msgspec
+
+from wsaios.inference.openai.answers import piece_of
+from wsaios.inference.openai.errors import (
+    ApiError,
+    ConnectionDropped,
+)
+from wsaios.inference.openai.server import Server
+from wsaios.kernel.ports.model import UnusableAnswer
+
+_MESSAGE_CHARS: Final = 1000
+NOT_SUCCESSFUL: Final = 300
+_WRONG_URL: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
+_IS_BUSY: Final = re.compile("rate_limit|overloaded|unavailable")
+_STATUS_BY_TYPE: Final = {
+    "invalid_request_error": 400,
+    "authentication_error": 401,
+    "permission_error": 403,
+    "server_error": 500,
+    "api_error": 500,
+}
+"""For an error inside a successful response that has no status as its code."""
+
+
+def document_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -> dict[str, Any]:
+    """Return the JSON object in `data`. Raises `ApiError`, `ConnectionDropped` or `UnusableAnswer`."""
+    if response.status >= NOT_SUCCESSFUL:
+        raise _api_error(server, response, _decode(data))
+    document = _decode(data)
+    if not data.strip():
+        # Under load, DeepSeek sends blank lines while a request waits, and may then give up.
+        message = f"{server.label} closed the response without an answer; it may be overloaded"
+        raise ApiError(message, HTTPStatus.SERVICE_UNAVAILABLE.value, {}, {"message": message})
+    if isinstance(document, str) and document.lstrip().startswith('{"') and response.content_length is None:
+        raise ConnectionDropped(f"the response from {server.label} ended in the middle of a JSON object")
+    if not isinstance(document, dict):
+        start = server.key.redact_error(data.decode(errors="replace"))[:200]
+        raise UnusableAnswer(f"{server.label} did not answer with a JSON object; check the base URL: {start!r}")
+    if error := _error_in(document):
+        raise _api_error(server, response, error)
+    return document
+
+
+def _error_in(document: dict[str, Any]) -> dict[str, Any] | None:
+    """Return the object that holds a successful response's error, unless a part of an answer was paid for."""
+    match document:
+        case {"choices": [{"finish_reason": "error"} | {"error": dict()}], "usage": {"completion_tokens": int(n)}} if n:
+            return None
+        case {"choices": [{"message": {"content": str(text)}, "finish_reason": "error"}]} if text:
+            return None
+        case {"error": error} if error:
+            return document
+        case {"object": "error"}:
+            return document
+        case {"choices": [{"error": dict(error)} as choice]} if error and not piece_of(document).value:
+            return {"error": choice["error"]}
+    return None
+
+
+def _status_of(error: object, default: int) -> int:
+    """Return the HTTP status that the error in a successful response stands for."""
+    if not isinstance(error, dict):
+        return default
+    for name in ("code", "status", "status_code"):
+        if re.fullmatch("[45][0-9][0-9]", code := str(error.get(name))):
+            return int(code)
+    return default if _IS_BUSY.search(str(error.get("code"))) else _STATUS_BY_TYPE.get(str(error.get("type")), default)
+
+
+def _api_error(server: Server, response: aiohttp.ClientResponse, document: object) -> ApiError:
+    body = server.key.redact_error(document)
+    if isinstance(body, dict):
+        body = body.get("error") or body
+    headers = {name.lower(): server.key.redact(value) for name, value in response.headers.items()}
+    message = body.get("message") if isinstance(body, dict) else body
+    if not isinstance(message, str):
+        message = msgspec.json.encode(body).decode()
+    elif isinstance(body, dict) and (code := body.get("code") or body.get("type")) and code != response.status:
+        message = f"{message} ({code})"
+    if "location" in headers:
+        message = f"it redirects to {headers['location'].partition('?')[0]}; correct the base URL"
+    status = response.status if response.status >= NOT_SUCCESSFUL else "with an error"
+    text = f"{server.label} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
+    if response.status in _WRONG_URL:
+        text += "; check the model's name and the base URL, which usually ends in /v1"
+    return ApiError(
+        text, response.status if response.status >= NOT_SUCCESSFUL else _status_of(body, response.status), headers, body
+    )
+
+
+def _decode(data: bytes) -> Any:
+    """Return the JSON value in `data`, or else its text."""
+    text = data.decode(errors="replace")
+    try:
+        return msgspec.json.decode(text)
+    except msgspec.MsgspecError:
+        return text

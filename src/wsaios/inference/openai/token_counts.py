@@ -1,0 +1,54 @@
+"""Read the token counts of an OpenAI-style response, so that each token is counted once."""
+
+from typing import Any, Final
+
+from wsaios.kernel.ports.model import ModelOutput
+
+_DETAILS: Final = (
+    "prompt_tokens_details",
+    "completion_tokens_details",
+    "input_tokens_details",
+    "output_tokens_details",
+)
+_INPUT: Final = ("prompt_tokens", "input_tokens")
+_OUTPUT: Final = ("completion_tokens", "output_tokens")
+_CACHED: Final = ("cached_tokens", "prompt_cache_hit_tokens", "cache_read_input_tokens")
+_WRITTEN: Final = ("cache_write_tokens", "cache_creation_input_tokens", "cache_creation_tokens")
+"""Each of these lists the names that providers give to one count. Some send it under several."""
+
+
+def counted(value: Any, finish_reason: str | None, usage: object) -> ModelOutput:
+    """Return an output with the counts in a ``usage`` object of the chat, embeddings or Responses API.
+
+    A count that is missing or malformed is unknown, and does not spoil the answer.
+    """
+    if not isinstance(usage, dict):
+        return ModelOutput(value, finish_reason)
+    parts = [usage, *(part for name in _DETAILS if isinstance(part := usage.get(name), dict))]
+    read, written, total = _count([usage], _INPUT), _count([usage], _OUTPUT), _count([usage], ("total_tokens",))
+    if not (read or written or total):
+        return ModelOutput(value, finish_reason)
+    cached, stored = _count(parts, _CACHED) or 0, _count(parts, _WRITTEN) or 0
+    reasoning = _count(parts, ("reasoning_tokens",)) or 0
+    if read is None and total is not None:
+        read = max(total - (written or 0), 0)
+    unlisted = max((total or 0) - (read or 0) - (written or 0), 0)
+    if read is not None and (cached + stored > read or 0 < unlisted == cached + stored != reasoning):
+        # Gateways to Anthropic keep its habit of leaving the cache out of the input count.
+        read, unlisted = read + cached + stored, max(unlisted - cached - stored, 0)
+    if not unlisted and reasoning > (written or 0):
+        unlisted = reasoning
+    if unlisted:
+        # xAI and Gemini bill reasoning as output, but leave it out of the output count.
+        written, reasoning = (written or 0) + unlisted, reasoning or unlisted
+    return ModelOutput(value, finish_reason, read, written, cached, stored, reasoning)
+
+
+def _count(parts: list[dict[str, Any]], names: tuple[str, ...]) -> int | None:
+    found = None
+    for part in parts:
+        for name in names:
+            count = part.get(name)
+            if isinstance(count, int | float) and count >= (found or 0):
+                found = int(count)
+    return found

@@ -1,0 +1,73 @@
+"""Decide what becomes of a model's answer: a result, a failure, or another attempt. This holds for every backend."""
+
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.inference.formats.endings import Ending, ending_of
+from wsaios.inference.formats.thinking import split_thinking
+from wsaios.inference.serving.calls import Answer
+from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
+
+_QUOTED_CHARS: Final = 1000
+
+
+class _Unusable(GiveUp):
+    kind = UnusableAnswer.__name__
+
+
+def checked_answer(given: ModelInput, answer: Answer, *, from_provider: bool, online: bool) -> Answer:
+    """Return an answer with its thinking set apart, or the error that it amounts to.
+
+    The response to a whole request says itself how it ended, so it stays as it is. If it was broken off, it is an error
+    unless the call is `online`. Only a provider's empty text is an error: a user's class may mean it.
+    """
+    if not isinstance(answer, ModelOutput):
+        return answer
+    ending, reason = ending_of(answer), f"finish reason: {answer.finish_reason or 'none'}"
+    if ending == Ending.BROKEN_OFF and not online:
+        return BrokenOffAnswer(f"the answer was broken off ({reason}){_quoted(answer)}", answer)
+    if given.request is not None or (online and not from_provider):
+        return answer
+    if isinstance(answer.value, str) and "think>" in answer.value and not answer.thinking:
+        thinking, text = split_thinking(answer.value, given.text)
+        answer = replace(answer, value=text, thinking=thinking)
+    problem = _problem(answer, ending, reason, needs_text=from_provider or bool(answer.thinking))
+    return answer if problem is None else UnusableAnswer(problem, answer)
+
+
+def _problem(answer: ModelOutput, ending: Ending, reason: str, *, needs_text: bool) -> str | None:
+    if answer.refusal:
+        return f"the model refused to answer: {answer.refusal}"
+    if ending == Ending.REFUSED:
+        return f"the provider's content filter stopped the answer ({reason}){_quoted(answer)}"
+    if needs_text and _is_blank(answer.value) and not (answer.tool_calls or answer.logprobs):
+        hint = "; raise the token limit" if ending == Ending.CUT_OFF else ""
+        return f"the answer contains no text ({reason}){hint}"
+    return None
+
+
+def result_of(answer: Answer) -> Any:
+    """Return the task's result or error. With tool calls or logprobs, it is an object with the text as ``content``."""
+    if isinstance(answer, UnusableAnswer) and not isinstance(answer, BrokenOffAnswer):
+        return _Unusable(str(answer))
+    if isinstance(answer, Exception):
+        return answer
+    if not answer.tool_calls and answer.logprobs is None:
+        return answer.value
+    result = {"role": "assistant", "content": None if answer.value == "" else answer.value}
+    if answer.tool_calls:
+        result["tool_calls"] = answer.tool_calls
+    if answer.logprobs is not None:
+        result["logprobs"] = answer.logprobs
+    return result
+
+
+def _quoted(answer: ModelOutput) -> str:
+    """Return the start of a failed answer's text, as a line for its error."""
+    return f"\nAnswer: {answer.value:.{_QUOTED_CHARS}}" if isinstance(answer.value, str) and answer.value else ""
+
+
+def _is_blank(value: object) -> bool:
+    return value is None or (isinstance(value, str) and not value.strip())
