@@ -68,6 +68,15 @@ class PriceList(msgspec.Struct, frozen=True):
     currency: str | None = None
     source: str = ""
 
+    @property
+    def free(self) -> bool:
+        """Whether everything costs nothing, which is the same in every currency."""
+        return not any(
+            any((each.input, each.output, each.cached_input, each.cache_write, each.reasoning, each.requests))
+            for period in self.periods
+            for each in period.rates
+        )
+
     def rates(self, now_us: int, input_tokens: int = 0, service_tier: str = "") -> Rates:
         """Return the rates of a request. A service tier without prices of its own has the standard ones."""
         day, time_us = divmod(now_us, DAY_US)
