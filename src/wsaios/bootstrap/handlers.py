@@ -30,6 +30,7 @@ def spec_of(
         kind,
         handler.accepts,
         reports_usage=handler.context is not None,
+        batched=handler.batched,
     )
 
 

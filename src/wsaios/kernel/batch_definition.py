@@ -1,6 +1,6 @@
 """What a batch asks of the scheduler, and why it has stopped. Both are stored in the batch's metadata."""
 
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -13,13 +13,17 @@ STOP: Final = "stop"
 DIGEST: Final = "idempotency_digest"
 """The digest of the submission, for a batch with an idempotency key."""
 OUTAGE_TIMEOUT_S: Final = 600.0
+RESULT_SEPARATOR: Final = b"\x1e"
+"""Precedes each result that a stage appends to a stored row. JSON text never contains it."""
 OnStop = Literal["fail", "pause"]
+CHANGEABLE: Final = ("hold", "outage_timeout_s", "on_stop", "max_cost", "token_budget")
+"""The fields that say how a batch runs. The others say what it asks: they are fixed, and are part of its identity."""
 
 
 class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     """The options that apply to a batch as a whole.
 
-    Ledgers store it, so it only ever gains fields, each with a default.
+    Ledgers store it, so it only ever gains fields, each with a default. The handlers of its stages are in the batch.
 
     Attributes:
         hold: Whether to hold the batch while its provider is down, and to stop it when calls cannot succeed. None
@@ -27,6 +31,12 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
         outage_timeout_s: How long an outage may last before the batch stops.
         on_stop: Whether a stop fails the remaining rows without calling them, or pauses the batch.
         max_cost, token_budget: The cost and the tokens after which no more calls start. A cap always pauses the batch.
+        prompt: The template from which each row gets its prompt; None if the rows have their own.
+        system, schema, params: The first model's system text, JSON Schema and parameters, for all rows.
+        then_prompts: The templates of later stages, by handler. They see the row and the previous answer.
+        id_column: The column that identifies each row.
+        store_columns: Store the rows' columns, even if no other field needs them.
+        embeds: Whether the first model computes vectors, as far as that was known at submission.
     """
 
     hold: bool | None = None
@@ -34,6 +44,31 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     on_stop: OnStop = "fail"
     max_cost: float | None = None
     token_budget: int | None = None
+    prompt: str | None = None
+    system: str | None = None
+    schema: dict[str, Any] | None = None
+    params: dict[str, Any] | None = None
+    then_prompts: dict[str, str] = {}
+    id_column: str | None = None
+    store_columns: bool = False
+    embeds: bool = False
+
+    @property
+    def shared(self) -> dict[str, Any]:
+        """The arguments that all rows send to the first model."""
+        given = (("system", self.system), ("params", self.params), ("schema", self.schema))
+        return {name: value for name, value in given if value is not None}
+
+    @property
+    def renders(self) -> bool:
+        """Whether the batch stores rows, from which the scheduler builds the arguments of each call."""
+        return bool(self.prompt or self.then_prompts or self.id_column or self.store_columns or self.shared)
+
+    def split(self) -> tuple["BatchDefinition", "BatchDefinition"]:
+        """Return the part that says how the batch runs, which can change, and the part that says what it asks."""
+        running = {name: getattr(self, name) for name in CHANGEABLE}
+        defaults = {name: getattr(_DEFAULT, name) for name in CHANGEABLE}
+        return BatchDefinition(**running), msgspec.structs.replace(self, **defaults)
 
     @property
     def cap(self) -> Cap | None:

@@ -44,7 +44,7 @@ Entry = tuple[int, int, int, str | None]
 
 
 class Codec(IntEnum):
-    """The encoding of a payload or result."""
+    """The encoding of a payload or result. A RAW payload is a row that its batch's definition turns into arguments."""
 
     JSON = 0
     MSGPACK = 1
@@ -106,6 +106,13 @@ LaneKind = Literal["async", "thread", "process"]
 """``"async"`` for coroutines, ``"thread"`` for plain functions, ``"process"`` for CPU-bound functions."""
 
 
+class ModelSpec(msgspec.Struct, frozen=True):
+    """Whether a model computes vectors rather than texts, and the JSON Schema in its settings."""
+
+    embeds: bool
+    schema: dict[str, Any] | None = None
+
+
 class HandlerSpec(msgspec.Struct, frozen=True):
     """What the core knows about a handler.
 
@@ -121,6 +128,8 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         reserved_share: The share of its concurrency limit that is kept free for the interactive class.
         unpriced: Whether it is a model without a price.
         reports_usage: False if it takes no `Context`, and so cannot report tokens or cost.
+        batched: Whether it takes a list of rows; None if only workers know.
+        model: Set if it is known to be a model.
     """
 
     name: str
@@ -138,6 +147,8 @@ class HandlerSpec(msgspec.Struct, frozen=True):
     reserved_share: float = 0.0
     unpriced: bool = False
     reports_usage: bool = True
+    batched: bool | None = None
+    model: ModelSpec | None = None
 
 
 class Processes(msgspec.Struct, frozen=True):

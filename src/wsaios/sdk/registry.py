@@ -16,10 +16,11 @@ from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.registry import Models, completed, declaration, is_served
+from wsaios.inference.weights import MINILM
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.task import MAX_BATCH_SIZE, MAX_PAYLOAD_BYTES, MODEL, HandlerSpec, LaneSpec
+from wsaios.kernel.task import MAX_BATCH_SIZE, MAX_PAYLOAD_BYTES, MODEL, HandlerSpec, LaneSpec, ModelSpec
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.planning.calls import (
     ATTEMPT_OPTIONS,
@@ -136,7 +137,7 @@ class Registry:
             raise
         spec = spec_of(handler, kind, batch_size or 1, max_wait_s, tries, calls)
         self.schemas[name] = schema
-        self.publish(replace(spec, preemptible=preemptible, limit=limit, implicit=implicit))
+        self.publish(replace(spec, preemptible=preemptible, limit=limit, implicit=implicit, model=_model_spec(handler)))
         return handler
 
     def publish(self, spec: HandlerSpec) -> None:
@@ -245,6 +246,12 @@ class Registry:
         else:
             built_in = resolve(model)
             self.add_handler(name, built_in.function, lane=built_in.lane, batch_size=built_in.batch_size, implicit=True)
+
+
+def _model_spec(handler: Handler) -> ModelSpec | None:
+    if isinstance(model := handler.function, ServedModel):
+        return ModelSpec(model.embeds, model.config.schema if isinstance(model.config.schema, dict) else None)
+    return ModelSpec(embeds=True) if handler.name == MODEL + MINILM else None
 
 
 def look_up(name: str, models: Collection[str] = ()) -> Handler | None:

@@ -11,7 +11,7 @@ from wsaios.kernel.ports.ledger import Commit, IdempotencyRow, Payload, StageAdv
 from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Batch, BatchState, Outcome, Shard, Task
+from wsaios.kernel.task import Batch, BatchState, Codec, Outcome, Shard, Task
 
 FACT_LOG_KEPT: Final = 64
 _SLOT: Final = 1023 << 12
@@ -164,7 +164,9 @@ class CommitApplier:
             if row.shard not in tables.shards:
                 raise self._fail("a shard of a task that advances to its next stage did not match")
             tables.live[row.id] = msgspec.structs.replace(stored, shard=row.shard)
-            tables.payloads[row.id] = Payload(row.id, row.codec, row.data)
+            before = tables.payloads.get(row.id)
+            kept = before.data if before is not None and before.codec == row.codec == Codec.RAW else b""
+            tables.payloads[row.id] = Payload(row.id, row.codec, kept + row.data)
             tables.checkpoints.pop(row.id, None)
 
     def _update(self, tasks: list[Task]) -> None:

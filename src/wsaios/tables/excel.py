@@ -11,9 +11,9 @@ from typing import IO, Any, Final
 
 import openpyxl
 
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
 from wsaios.tables.formats.header import SAMPLE_ROWS, Header, Record, find_header, matches, note_header
-from wsaios.tables.formats.mapping import listed
 from wsaios.tables.formats.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings, Row
 from wsaios.tables.options import TableOptions
 

@@ -10,8 +10,8 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
 from wsaios.config.file import Config
 from wsaios.config.models import ModelConfig
-from wsaios.inference.serving.chains import check_chain
 from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.planning.chains import Chain
 from wsaios.sdk.batch.plan import BatchRequest, prepare
 from wsaios.sdk.batch.prompts import PromptOptions
 from wsaios.sdk.registry import Registry
@@ -21,7 +21,7 @@ def fields(*names):
     return {"type": "object", "properties": {name: {"type": "string"} for name in names}, "required": list(names)}
 
 
-def check(chain, row):
+def check(chain, row, prompt=None):
     registry = Registry(Config(Path()), lanes_of(Settings()), StderrLog())
     for name, config in {"chat": {}, "judge": {}, "embed": {}, "rater": {"schema": fields("mood")}}.items():
         registry.add_model(name, ModelConfig(**config))
@@ -29,7 +29,7 @@ def check(chain, row):
     registry.add_handler("two", lambda mood, reason: mood + reason)
     registry.add_handler("model/all-MiniLM-L6-v2", lambda rows: rows, batch_size=2)
     names = [name if name in {"one", "two"} else f"model/{name}" for name in chain.split()]
-    return check_chain("then", registry.handlers, names, [row])
+    return Chain("then", names, registry.specs.get, {names[-1]: prompt} if prompt else {}).check_answer(row)
 
 
 @pytest.mark.parametrize(
@@ -73,6 +73,32 @@ def test_a_chain_that_cannot_work_is_refused(chain, row, reason):
 )
 def test_a_chain_that_may_work_is_accepted(chain, row):
     assert check(chain, row) is None
+
+
+@pytest.mark.parametrize(
+    "chain, row, prompt",
+    [
+        ("rater judge", {}, "{result} {result.mood} {review}"),
+        ("chat judge", {"schema": {"type": "object"}}, "{result.anything}"),
+        ("chat embed", {"schema": {"type": "array"}}, "{result[0]}"),
+        ("one judge", {}, "{result.anything}"),
+    ],
+)
+def test_a_stage_with_a_template_takes_any_answer(chain, row, prompt):
+    assert check(chain, row, prompt) is None
+
+
+@pytest.mark.parametrize(
+    "chain, prompt, reason",
+    [
+        ("rater judge", "{result.moood}", r"schema \(mood\), so \{result.moood\} in the prompt of model/judge"),
+        ("chat judge", "{result.mood}", "answers with text"),
+        ("one embed judge", "{result.mood}", "answers with a vector"),
+    ],
+)
+def test_a_template_that_needs_a_field_that_the_answer_lacks_is_refused(chain, prompt, reason):
+    with pytest.raises(InvalidInput, match=reason):
+        check(chain, {}, prompt)
 
 
 def test_batch_run_checks_the_chain_with_its_schema():

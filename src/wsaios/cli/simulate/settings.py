@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from wsaios.cli.simulate.options import ReplayOptions
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, TASKS, Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
@@ -14,7 +15,6 @@ from wsaios.scheduler.planning.ordering import given as given_policy
 from wsaios.scheduler.planning.ordering import ordering_of, shares
 from wsaios.simulation.replay import LANE, ReplaySettings
 from wsaios.simulation.trace import Trace, TraceOptions
-from wsaios.tables.formats.mapping import listed
 
 RECORDED: Final = "recorded"
 """The policy name that selects the ordering stored in the ledger."""

@@ -14,13 +14,13 @@ from wsaios.cli.terminal.progress import progress_for
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.tune.options import TuneOptions
 from wsaios.cli.tune.space import MEASURES, Candidate, Objective, Outcome, Space, explore, halves
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.goal import SamplerName
 from wsaios.scheduler.search.standalone import Search
 from wsaios.simulation.figures import ALL
 from wsaios.simulation.replay import LANE, ReplaySettings
 from wsaios.simulation.trace import Trace
-from wsaios.tables.formats.mapping import listed
 
 
 class _Comparison(msgspec.Struct, frozen=True):

@@ -1,8 +1,10 @@
-"""Escaping of external strings so that they can always be stored."""
+"""Make external strings fit for storing and for messages."""
 
+from collections.abc import Iterable
 from typing import Final
 
 _ENCODING: Final = "utf-8"
+_MAX_LISTED: Final = 20
 
 
 def storable(text: str) -> str:
@@ -10,3 +12,11 @@ def storable(text: str) -> str:
     if text.isascii():
         return text
     return text.encode(_ENCODING, "backslashreplace").decode(_ENCODING)
+
+
+def listed(names: Iterable[str]) -> str:
+    """Return the names quoted and comma-separated. A long list is truncated."""
+    every = list(names)
+    text = ", ".join(map(repr, every[:_MAX_LISTED]))
+    more = len(every) - _MAX_LISTED
+    return f"{text} and {more} more" if more > 0 else text or "none"

@@ -6,6 +6,7 @@ from typing import Any, Literal
 import msgspec
 
 from wsaios.kernel.alert import Degradation
+from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.engine import AttemptRef, Report, Resumed, Work
@@ -410,6 +411,7 @@ class Effects(msgspec.Struct):
         again: Step again as soon as the commit's queries are answered.
         alone: No other step may run before those answers arrive.
         run_traces: The ``traceparent`` of those `runs` that have one, by id.
+        definitions: The definitions that render the payloads in `works`, by batch.
     """
 
     commit: Commit
@@ -430,3 +432,4 @@ class Effects(msgspec.Struct):
     again: bool = False
     alone: bool = False
     run_traces: dict[int, str] = {}
+    definitions: dict[int, BatchDefinition] = {}

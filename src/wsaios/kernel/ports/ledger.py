@@ -237,7 +237,7 @@ class Payload(msgspec.Struct, array_like=True, gc=False):
 class StageAdvance(msgspec.Struct, array_like=True, gc=False):
     """Moves an unfinished task to its next handler: from shard `was` to `shard`, with new arguments.
 
-    The task's checkpoint is deleted.
+    The task's checkpoint is deleted. RAW `data` is appended to a RAW payload instead of replacing it.
     """
 
     id: int

@@ -3,14 +3,19 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, get_args
 
+import msgspec
 from msgspec.structs import replace
 
-from wsaios.kernel.batch_definition import DEFINITION, STOP, BatchDefinition, OnStop, put_definition
+from wsaios.kernel.batch_definition import CHANGEABLE, DEFINITION, STOP, BatchDefinition, OnStop, put_definition
+from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.stage import Meta
-from wsaios.kernel.task import HandlerSpec, NewTask
+from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
 from wsaios.kernel.usage import BILLION
 from wsaios.scheduler.planning.calls import check_integer, seconds
+from wsaios.scheduler.planning.json_schema import check_schema
+from wsaios.scheduler.planning.model_inputs import check_params, check_text
+from wsaios.scheduler.planning.template import Template
 
 Specs = Callable[[str], HandlerSpec | None]
 """Returns the spec of a handler, or None if it is not registered."""
@@ -28,12 +33,38 @@ def _on_stop(field: str, value: object) -> str:
     return str.__str__(value)
 
 
+def _text(field: str, value: object) -> str:
+    return check_text(field, checked(value, field))
+
+
+def _template(field: str, value: object) -> str:
+    return Template.parse(_text(field, value), field).text
+
+
+def _templates(field: str, value: object) -> list[str | None]:
+    given = value if isinstance(value, list | tuple) else [value]
+    return [None if each is None or each == "" else _template(field, each) for each in given]
+
+
+def _column(field: str, value: object) -> str:
+    if not (name := _text(field, value)):
+        raise InvalidInput(field, "must be the name of a column, but is empty")
+    return name
+
+
 _CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
     "hold": _boolean,
     "outage_timeout_s": seconds,
     "on_stop": _on_stop,
     "max_cost": lambda field, value: seconds(field, value, 1 / BILLION, 1e9, what="number"),
     "token_budget": lambda field, value: check_integer(field, value, 1, 10**15),
+    "prompt": _template,
+    "system": _text,
+    "schema": lambda field, value: check_schema(field, checked(value, field)),
+    "params": lambda field, value: check_params(field, checked(value, field)),
+    "then_prompt": _templates,
+    "id_column": _column,
+    "store_columns": _boolean,
 }
 
 
@@ -54,9 +85,15 @@ def split_options(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str,
 def changes_of(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the validated options for a batch that exists. Raises `InvalidInput`, also for an option of its rows."""
     own, others = split_options(options)
-    if others:
-        raise InvalidInput(min(others), f"cannot be changed; valid options: {', '.join(_CHECKS)}")
+    if fixed := (own | others).keys() - CHANGEABLE:
+        raise InvalidInput(min(fixed), f"cannot be changed; valid options: {', '.join(CHANGEABLE)}")
     return own
+
+
+def identity_of(options: Mapping[str, Any]) -> str:
+    """Return a text that is equal for options that ask the same of each row. It is empty if they ask nothing."""
+    fixed = {name: value for name, value in options.items() if name in _CHECKS and name not in CHANGEABLE}
+    return msgspec.json.encode(fixed, order="sorted").decode() if fixed else ""
 
 
 def changed(
@@ -90,5 +127,40 @@ def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, s
     """
     kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP}}
     handlers = [template.handler, *(stage.handler for stage in template.then)]
-    put_definition(kept, changed(BatchDefinition(), options, handlers, specs))
+    put_definition(kept, new_definition(options, handlers, specs))
     return kept
+
+
+def new_definition(options: Mapping[str, Any], handlers: Sequence[str], specs: Specs) -> BatchDefinition:
+    """Return the definition that validated `options` give a batch with these stages.
+
+    Raises:
+        InvalidInput: an option could have no effect.
+    """
+    fields, first = dict(options), specs(handlers[0])
+    embeds = first is not None and first.model is not None and first.model.embeds
+    for name in ("prompt", "system", "schema", "params"):
+        if name in fields and not handlers[0].startswith(MODEL):
+            raise InvalidInput(name, f"applies only to a model, and {handlers[0]} is not one")
+        if name in fields and embeds and name in {"system", "schema"}:
+            raise InvalidInput(name, f"does not apply to {handlers[0]}, which is an embedding model")
+    prompts = stage_prompts("then_prompt", fields.pop("then_prompt", ()), handlers[1:])
+    definition = changed(BatchDefinition(then_prompts=prompts), fields, handlers, specs)
+    return replace(definition, embeds=embeds) if definition.renders else definition
+
+
+def stage_prompts(field: str, templates: Sequence[str | None], stages: Sequence[str]) -> dict[str, str]:
+    """Return the templates by handler. They belong to the models among the later `stages`, in order.
+
+    Raises:
+        InvalidInput: their number is not that of the models.
+    """
+    models = [name for name in stages if name.startswith(MODEL)]
+    if templates and not models:
+        raise InvalidInput(field, "applies only to a later stage that is a model, such as model/judge")
+    if templates and len(templates) != len(models):
+        reason = (
+            f"give one for each later model ({', '.join(models)}), in order; an empty one passes the answer as it is"
+        )
+        raise InvalidInput(field, reason)
+    return {name: text for name, text in zip(models, templates, strict=False) if text}

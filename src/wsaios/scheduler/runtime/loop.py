@@ -32,6 +32,7 @@ from wsaios.scheduler.runtime.recovery import (
     CoreFactory,
     Recovery,
 )
+from wsaios.scheduler.runtime.rendered_calls import render_calls
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.runtime.waiters import Waiters
 
@@ -420,7 +421,7 @@ class Loop:
             self._failpoint("driver.before_dispatch")
             # After a long pause another owner may have started the same work; the core is then discarded.
             if self._ledger.holds() or await self._still_owns():
-                await self._dispatch(effects.works, None if pending.committed is None else pending.committed.result())
+                await self._dispatch(effects, None if pending.committed is None else pending.committed.result())
             else:
                 self._unsent += effects.works
             self._failpoint("driver.after_dispatch")
@@ -446,9 +447,15 @@ class Loop:
         if effects.resumes:
             self._engine.resume(effects.resumes)
 
-    async def _dispatch(self, works: list[Work], committed: Committed | None) -> None:
+    async def _dispatch(self, effects: Effects, committed: Committed | None) -> None:
+        works = effects.works
         if committed is not None and committed.payloads:
             _fill(works, committed)
+        if effects.definitions:
+            specs = {} if self.core is None else self.core.executor.handlers
+            works, failed = render_calls(works, effects.definitions, specs)
+            if failed:
+                self.post(Reported(None, failed))
         receipts = await self._engine.submit(works)
         for work, receipt in zip(works, receipts, strict=True):
             if receipt == Receipt.REJECTED:

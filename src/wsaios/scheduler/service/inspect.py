@@ -378,7 +378,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         meta={name: value for name, value in batch.meta.items() if name not in {THEN, DEFINITION, DIGEST, STOP}},
         then=tuple(msgspec.structs.replace(queue) for queue in queues(batch.meta)),
         paused=f"batch:{batch.id}" in paused and not over(batch),
-        definition=definition_of(batch.meta),
+        definition=definition_of(batch.meta).split()[0],
         stopped=stop_of(batch.meta),
     )
 

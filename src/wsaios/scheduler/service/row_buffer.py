@@ -11,6 +11,7 @@ import msgspec
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.planning.calls import TaskBuilder
+from wsaios.scheduler.planning.row_checks import RowCheck
 
 Rows = Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]]
 CHUNK_ROWS: Final = 2000
@@ -20,9 +21,13 @@ _SORTED: Final = msgspec.json.Encoder(order="sorted")
 
 
 class RowBuffer:
-    """Encodes the rows of a batch and collects them into chunks that are worth a commit."""
+    """Encodes the rows of a batch and collects them into chunks that are worth a commit.
 
-    def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None) -> None:
+    `spec` is given if the rows are its arguments. `check` gets each row as it will be stored.
+    """
+
+    def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None, check: RowCheck | None = None) -> None:
+        self._check = check
         self._encode: Callable[[Mapping[str, object], HandlerSpec | None], bytes] = calls.encode
         self._spec = spec
         self.count = 0
@@ -57,6 +62,8 @@ class RowBuffer:
         self.count += 1
         try:
             data = self._encode(row, self._spec)
+            if self._check is not None:
+                self._check(msgspec.json.decode(data))
         except InvalidInput as error:
             raise InvalidInput(f"row {self.count}, {error.field}", error.reason) from error
         self.rows.append(data)
@@ -73,8 +80,8 @@ class RowBuffer:
 class KeyedRowBuffer(RowBuffer):
     """Also computes a digest of `prefix` and the rows taken so far, in which the order of arguments does not count."""
 
-    def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None, prefix: str) -> None:
-        super().__init__(calls, spec)
+    def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None, check: RowCheck | None, prefix: str) -> None:
+        super().__init__(calls, spec, check)
         self._encode = partial(calls.encode, keyed=True)
         self._hash = blake2b(prefix.encode(), digest_size=16)
 

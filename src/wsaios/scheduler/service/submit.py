@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from wsaios.kernel.batch_definition import DIGEST, definition_of, pauses, stop_of
+from wsaios.kernel.batch_definition import CHANGEABLE, DIGEST, definition_of, pauses, stop_of
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import (
     IdempotencyConflict,
@@ -44,11 +44,12 @@ from wsaios.kernel.ports.events import (
     Submit,
     Token,
 )
-from wsaios.kernel.task import Batch, HandlerSpec, NewTask
-from wsaios.scheduler.planning.batch_options import split_options, with_definition
+from wsaios.kernel.task import Batch, Codec, HandlerSpec, NewTask
+from wsaios.scheduler.planning.batch_options import identity_of, split_options, with_definition
 from wsaios.scheduler.planning.callbacks import move_callback_to_batch, refuse_unsigned
 from wsaios.scheduler.planning.calls import TaskBuilder, with_defaults
 from wsaios.scheduler.planning.lanes import check_kind
+from wsaios.scheduler.planning.row_checks import RowCheck
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.row_buffer import KeyedRowBuffer, RowBuffer, Rows
@@ -177,14 +178,16 @@ class SubmitService:
         keep: bool = False,
         key: str | None = None,
         meta: Mapping[str, Any] | None = None,
+        checked: bool = False,
     ) -> Batch:
         """Accept a batch atomically: if any row cannot be read or is invalid, no row is accepted.
 
         If a batch already has the option `idempotency_key`, return that one. The options of the batch as a whole are
-        applied to it, and it is resumed if a stop has paused it.
+        applied to it, and it is resumed if a stop has paused it. `checked` says that the caller has already checked the
+        rows against the definition and the stages.
 
         Raises:
-            IdempotencyConflict: the key belongs to a batch with other handlers, rows or callback.
+            IdempotencyConflict: the key belongs to a batch with other handlers, rows, prompts or callback.
             InvalidInput: a row is invalid; the error gives its 1-based number.
             Interrupted: the ledger became unavailable during the upload; nothing was accepted.
             Unacknowledged: the ledger became unavailable while the batch was being sealed; it is unknown whether the
@@ -202,16 +205,24 @@ class SubmitService:
         refuse_unsigned(template.callback, signs=self._signs)
         kept = with_definition(move_callback_to_batch(template, kept), own, template, self._spec)
         batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)
+        definition, check = definition_of(kept), None
+        if (definition.renders or template.then) and not checked:
+            handlers = [template.handler, *(stage.handler for stage in template.then)]
+            check = RowCheck(definition, handlers, self._spec, self._limits.payload_bytes)
+        if definition.renders:
+            template.codec, spec = Codec.RAW.value, None
         if template.idempotency_key:
-            return await self._submit_once(batch, template, rows, own)
-        gathered = RowBuffer(self._calls, spec)
-        sealed: Batch = await self._upload(batch, template, rows, gathered, SealBatch)
+            gathered = KeyedRowBuffer(self._calls, spec, check, template.digest + identity_of(own))
+            running = {name: value for name, value in own.items() if name in CHANGEABLE}
+            return await self._submit_once(batch, template, rows, gathered, running)
+        sealed: Batch = await self._upload(batch, template, rows, RowBuffer(self._calls, spec, check), SealBatch)
         return sealed
 
-    async def _submit_once(self, batch: Batch, template: NewTask, rows: Rows, options: dict[str, Any]) -> Batch:
-        """Accept a batch unless its idempotency key has one. `options` are those of the batch as a whole."""
+    async def _submit_once(
+        self, batch: Batch, template: NewTask, rows: Rows, gathered: KeyedRowBuffer, options: dict[str, Any]
+    ) -> Batch:
+        """Accept a batch unless its idempotency key has one. `options` are those that can be changed."""
         key, tenant, window_us = template.idempotency_key, template.tenant, template.idempotency_window_us
-        gathered = KeyedRowBuffer(self._calls, self._spec(template.handler), template.digest)
         found: Batch | None = await self._staged(self._post(lambda token: FindKeyedBatch(token, tenant, key)), 0)
         if found is None:
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.inference.serving.identity import changes
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
@@ -15,7 +16,6 @@ from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import files_of
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
-from wsaios.tables.formats.mapping import listed
 
 _SEALED: Final = "sealed"
 _META_LABELS: Final = (

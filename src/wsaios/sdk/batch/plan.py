@@ -26,6 +26,7 @@ from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
 from wsaios.scheduler.planning.calls import check_integer, check_name, stages_of
+from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.scheduler.service.batch_results import FIELDS
 from wsaios.sdk.batch.budget import Budget
@@ -237,9 +238,8 @@ def prepare(
     for stage in request.then:
         _add_stage(stage, _attempt_options(request), registry, folder)
     if request.then:
-        from wsaios.inference.serving.chains import check_chain  # noqa: PLC0415  # most runs have no chain
-
-        check_chain("--then", handlers, (request.callee, *request.then), [{} if prompts is None else prompts.shared])
+        chain = Chain("--then", (request.callee, *request.then), registry.specs.get, {})
+        chain.check_answer({} if prompts is None else prompts.shared)
     specs = tuple(registry.specs.values())
     request.budget.check(request.model, models, handlers)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts)

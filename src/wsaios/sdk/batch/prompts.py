@@ -13,9 +13,9 @@ from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.usage import BILLION
 from wsaios.scheduler.planning.model_inputs import estimate_tokens, model_input, parse_params
+from wsaios.scheduler.planning.template import Template
 from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines
-from wsaios.sdk.batch.rows.template import Template
 
 _SHOWN_ROWS: Final = 3
 

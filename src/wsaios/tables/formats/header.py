@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.views import amount
-from wsaios.tables.formats.mapping import listed
 from wsaios.tables.formats.numbers import is_number
 from wsaios.tables.formats.rows import Findings, Row
 

@@ -4,11 +4,11 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
 from wsaios.kernel.codec.json_errors import DECODE_ERRORS, fault_of
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
 from wsaios.tables.formats.chunks import as_text
 from wsaios.tables.formats.header import matches
 from wsaios.tables.formats.json_values import decode_row, without_nan
-from wsaios.tables.formats.mapping import listed
 from wsaios.tables.formats.repeated_keys import repeated_key
 from wsaios.tables.formats.rows import Findings, Row
 

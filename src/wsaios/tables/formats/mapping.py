@@ -1,16 +1,15 @@
 """Map input columns to handler arguments and row ids."""
 
 from collections.abc import Iterable
-from itertools import islice
 from typing import Any, Final
 
 import msgspec
 
 from wsaios.kernel.codec.json_errors import json_type_name
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.tables.formats.rows import Row
 
-_MAX_LISTED: Final = 20
 _SEPARATORS: Final = frozenset(",;\t|")
 _EXACT_INTEGERS: Final = 2**53
 
@@ -84,11 +83,3 @@ def missing_column(row: Row, column: str, source: str, hint: str = "") -> InputE
     if len(row.values) == 1 and _SEPARATORS & set(next(iter(row.values))):
         hint += "; if these are several columns, name their separator with --delimiter"
     return InputError(source, row.place, f"no column {column!r}; available columns: {listed(row.values)}{hint}")
-
-
-def listed(names: Iterable[str]) -> str:
-    """Return the names quoted and comma-separated. A long list is truncated."""
-    every = list(names)
-    text = ", ".join(map(repr, islice(every, _MAX_LISTED)))
-    more = len(every) - _MAX_LISTED
-    return f"{text} and {more} more" if more > 0 else text or "none"

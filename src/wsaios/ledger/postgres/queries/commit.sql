@@ -85,9 +85,10 @@ FROM unnest(:ids::bigint[], :stored_fences::bigint[], :were::bigint[], :shards::
 WHERE live.id = given.id AND live.fence = given.stored_fence AND live.shard = given.was;
 
 -- name: payloads_change
--- Replace the arguments of live tasks.
+-- Replace the arguments of live tasks. Raw data (codec 2) is appended to a raw payload.
 -- Parameters: ids, codecs, data
-UPDATE payload SET codec = given.codec, data = given.data
+UPDATE payload SET codec = given.codec,
+    data = CASE WHEN payload.codec = 2 AND given.codec = 2 THEN payload.data || given.data ELSE given.data END
 FROM unnest(:ids::text::bigint[], :codecs::text::smallint[], :data::bytea[]) AS given (id, codec, data)
 WHERE payload.id = given.id;
 

@@ -75,9 +75,13 @@ FROM jsonb_each(:rows) AS rows
 WHERE live.id = rows.value ->> 0 AND live.fence = rows.value ->> 1 AND live.shard = rows.value ->> 2;
 
 -- name: payloads_change
--- Replace the arguments of live tasks.
+-- Replace the arguments of live tasks. Raw data (codec 2) is appended to a raw payload.
 -- Parameters: rows: [[id, codec, offset, length], …]; data
-UPDATE payload SET codec = rows.value ->> 1, data = substr(:data, 1 + rows.value ->> 2, rows.value ->> 3)
+UPDATE payload SET codec = rows.value ->> 1, data = iif(
+    payload.codec = 2 AND rows.value ->> 1 = 2,
+    CAST(payload.data || substr(:data, 1 + rows.value ->> 2, rows.value ->> 3) AS BLOB),
+    substr(:data, 1 + rows.value ->> 2, rows.value ->> 3)
+)
 FROM jsonb_each(:rows) AS rows
 WHERE payload.id = rows.value ->> 0;
 

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import STOP
+from wsaios.kernel.batch_definition import RESULT_SEPARATOR, STOP, definition_of
 from wsaios.kernel.errors import IllegalTransition
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Resumed
@@ -119,6 +119,11 @@ class TaskTable(WorkingSet):
             attempts.append(Attempt(number, fence, body.attempts, codec, data, tenant, batch, None, body.traceparent))
         if batch:
             self.stage_counts.add_incoming(shard, len(tasks))
+            if (
+                batch not in self.effects.definitions
+                and (definition := definition_of(self.batches[batch].meta)).renders
+            ):
+                self.effects.definitions[batch] = definition
         return attempts
 
     def pass_on(self, task: Task, shard: Shard, result: bytes) -> Task:
@@ -137,7 +142,11 @@ class TaskTable(WorkingSet):
         advanced = Task(task.id, shard.id, _READY, task.fence + 1, key, None, task.expires_us, body, task.stored_fence)
         self.tasks[task.id] = self._dirty[task.id] = advanced
         self.notes.pop(task.id, None)
-        payload = self._new_payloads[task.id] = Payload(task.id, Codec.JSON, b"[" + result + b"]")
+        if shard.batch and definition_of(self.batches[shard.batch].meta).renders:
+            # Only the ledger has the row, so it appends the result, and the next attempt fetches both.
+            payload = Payload(task.id, Codec.RAW, RESULT_SEPARATOR + result)
+        else:
+            payload = self._new_payloads[task.id] = Payload(task.id, Codec.JSON, b"[" + result + b"]")
         self.commit.passed.append(
             StageAdvance(task.id, task.stored_fence, task.shard, shard.id, payload.codec, payload.data)
         )

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import BatchDefinition, definition_of, handlers_of, put_definition
+from wsaios.kernel.batch_definition import definition_of, handlers_of, put_definition
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownBatch
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.ports.events import AbortBatch, DefineBatch, OpenBatch, ReleaseBatch, SealBatch, StageRows, Token
@@ -109,7 +109,8 @@ class Batches:
         """Change the definition of a batch. A stop stays in effect until the batch is resumed."""
 
         def change(batch: Batch) -> None:
-            before = BatchDefinition() if event.anew else definition_of(batch.meta)
+            before = definition_of(batch.meta)
+            before = before.split()[1] if event.anew else before
             put_definition(
                 batch.meta, changed(before, event.options, handlers_of(batch), self._table.executor.handlers.get)
             )

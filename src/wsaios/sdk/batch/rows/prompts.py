@@ -11,7 +11,7 @@ from wsaios.inference.formats.batch_lines import parse_line
 from wsaios.inference.formats.requests import CHAT, is_request
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS, check_text, conversation_of, starts_with_system
-from wsaios.sdk.batch.rows.template import Template, decoded
+from wsaios.scheduler.planning.template import MissingColumn, Template, decoded
 from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.formats.mapping import missing_column
 from wsaios.tables.formats.numbers import plain_number
@@ -51,7 +51,7 @@ class Prompts(msgspec.Struct, frozen=True):
     Attributes:
         embeds: whether the model takes `text`, rather than `prompt` or `messages`.
         template: the template, or None to use the columns that are named like the arguments.
-        shared: `system`, `params` and `schema`, if given. Every task stores them, so that any scheduler asks the same.
+        shared: `system`, `params` and `schema`, if given.
         lines: set if each row is a whole request. The `params` in `shared` then override those of its body.
         token_limit: the parameter that gets the column `max_tokens`.
         task_rows: whether a row may also have a task's other arguments: `params` and `schema`, or `url` and `body`.
@@ -87,7 +87,10 @@ class Prompts(msgspec.Struct, frozen=True):
             InputError: a column is missing or has the wrong type.
         """
         if self.template is not None:
-            return {"text" if self.embeds else "prompt": self.template.render(row, source), **self.shared}
+            try:
+                return {"text" if self.embeds else "prompt": self.template.render(row.values), **self.shared}
+            except InvalidInput as error:
+                raise template_error(error, row, source) from None
 
         def note(topic: str, text: str) -> None:
             if findings is not None and topic not in findings.notes:
@@ -174,6 +177,13 @@ class Prompts(msgspec.Struct, frozen=True):
             return f" where it is not a whole number above 0, as in {row.place}"
         arguments["params"] = params | {self.token_limit: count}
         return None
+
+
+def template_error(error: InvalidInput, row: Row, source: str) -> InputError:
+    """Return the error of a template that cannot be rendered, with the row's place in its file."""
+    if isinstance(error, MissingColumn):
+        return missing_column(row, error.column, source, error.hint)
+    return InputError(source, row.place, error.reason)
 
 
 def sent_columns(findings: Findings) -> list[str]:

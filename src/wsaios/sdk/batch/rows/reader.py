@@ -6,12 +6,13 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
-from wsaios.tables.formats.mapping import ColumnMapping, listed, missing_column, row_id
+from wsaios.tables.formats.mapping import ColumnMapping, missing_column, row_id
 from wsaios.tables.formats.rows import Findings, Kind, Row
 
 MAX_ROWS: Final = 1_000_000_000

@@ -156,9 +156,6 @@ async def _submit(
 ) -> AcceptedBatch:
     """Submit rows, which can be iterated more than once, unless the Idempotency-Key already has its batch."""
     options = given.given("handler", "rows", "name", "keep")
-    chain = [handler, *(each if isinstance(each, str) else each.handler for each in given.then or ())]
-    if given.then and all(map(call.guard.offers, chain)):
-        await asyncio.to_thread(call.gateway.check_chain, chain, rows)
     meta: dict[str, Any] = {"name": given.name} if given.name else {}
     if id_column:
         meta[ID_COLUMN] = id_column

@@ -1,21 +1,30 @@
 """Prompt templates with ``{column}`` placeholders, which may have a path: ``{turns[0]}``, ``{meta.lang}``."""
 
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import lru_cache
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from wsaios.kernel.codec.json_errors import json_type_name
-from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.tables.formats.mapping import listed, missing_column
-from wsaios.tables.formats.rows import Row
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.errors import InvalidInput
 
 _TOKEN: Final = re.compile(r"(\{\{|\}\}|\{[^{}]+\}|[{}])")
 _STEP: Final = re.compile(r"""\.([^.\[\]]+)|\["([^"]*)"\]|\['([^']*)'\]|\[([^\[\]]+)\]""")
 _INDEX: Final = re.compile(r"-?[0-9]{1,9}")
 _BRACES: Final = "write {{ and }} for literal braces"
+
+
+class MissingColumn(InvalidInput):
+    """A row lacks the column of a placeholder. `hint` is the advice with which the message ends."""
+
+    def __init__(self, column: str, values: Mapping[str, Any], hint: str) -> None:
+        super().__init__("prompt", f"no column {column!r}; available columns: {listed(values)}{hint}")
+        self.column = column
+        self.hint = hint
 
 
 class Template(msgspec.Struct, frozen=True):
@@ -54,19 +63,38 @@ class Template(msgspec.Struct, frozen=True):
         """The columns to look for: each placeholder as it is written, then the column at which each path starts."""
         return (*self.columns, *(steps[0].before for each in self.columns if (steps := _steps(each))))
 
-    def render(self, row: Row, source: str) -> str:
+    def render(self, values: Mapping[str, Any]) -> str:
         """Insert the row's values verbatim. Null is inserted as nothing, and any other non-string as JSON.
 
         Raises:
-            InputError: the row lacks a column or a path.
+            InvalidInput: the row lacks a path, or a column (`MissingColumn`).
         """
         parts = [self.literals[0]]
         for column, literal in zip(self.columns, self.literals[1:], strict=True):
-            value = row.values[column] if column in row.values else _follow(column, row, source)
+            value = value_of(column, values)
             if not isinstance(value, str):
                 value = "" if value is None else msgspec.json.encode(value).decode()
             parts += (value, literal)
         return "".join(parts)
+
+
+@lru_cache(maxsize=64)
+def template_of(text: str) -> Template:
+    """Parse a template that has been validated. Recent ones are cached."""
+    return Template.parse(text, "prompt")
+
+
+def value_of(placeholder: str, values: Mapping[str, Any]) -> object:
+    """Return a placeholder's value. A column of exactly that name wins over a path. Raises as `Template.render`."""
+    return values[placeholder] if placeholder in values else _follow(placeholder, values)
+
+
+def path_from(column: str, placeholder: str) -> tuple[str, ...] | None:
+    """Return the keys and indexes that follow `column` in a placeholder, or None if it starts elsewhere."""
+    steps = _steps(placeholder)
+    if placeholder == column:
+        return ()
+    return tuple(step.key for step in steps) if steps and steps[0].before == column else None
 
 
 class _Step(msgspec.Struct, frozen=True):
@@ -97,14 +125,14 @@ def _steps(placeholder: str) -> tuple[_Step, ...]:
     return tuple(steps)
 
 
-def _follow(placeholder: str, row: Row, source: str) -> object:
+def _follow(placeholder: str, values: Mapping[str, Any]) -> object:
     """Return the value at a path, which starts at the longest column name that it begins with."""
     steps = _steps(placeholder)
-    start = max((at for at, step in enumerate(steps) if step.before in row.values), default=None)
+    start = max((at for at, step in enumerate(steps) if step.before in values), default=None)
     if start is None:
         hint = f"; a path needs the column {steps[0].before!r}" if steps else ""
-        raise missing_column(row, placeholder, source, f"{hint}; check the placeholder in the prompt, or {_BRACES}")
-    value = row.values[steps[start].before]
+        raise MissingColumn(placeholder, values, f"{hint}; check the placeholder in the prompt, or {_BRACES}")
+    value = values[steps[start].before]
     for step in steps[start:]:
         value = decoded(value)
         if isinstance(value, dict) and step.key in value:
@@ -113,7 +141,7 @@ def _follow(placeholder: str, row: Row, source: str) -> object:
             value = value[int(step.key)]
         else:
             reason = f"the placeholder {{{placeholder}}} has no value: {step.before!r} {_described(value)}"
-            raise InputError(source, row.place, reason)
+            raise InvalidInput("prompt", reason)
     return value
 
 

@@ -1,0 +1,147 @@
+"""Turn the rows of a batch into the arguments of its handlers, as its definition says.
+
+A batch whose definition `renders` stores each row as it was given, in JSON but under `Codec.RAW`. Earlier releases
+refuse that codec, so they fail such a row instead of sending it as it is. Each stage appends its result to the row.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.scheduler.planning.model_inputs import GENERATION_ARGUMENTS, check_params
+from wsaios.scheduler.planning.template import template_of
+
+RESULT: Final = "result"
+"""The name under which the template of a later stage finds the previous answer."""
+_ARGUMENTS: Final = "$arguments"
+_MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "text", "url", "body"})
+_decode_row: Final = msgspec.json.Decoder(dict[str, Any]).decode
+
+
+class _Arguments(msgspec.Struct, array_like=True):
+    """The arguments that a reader has built from a row: the column of each, or else its value."""
+
+    columns: dict[str, str]
+    values: dict[str, Any]
+
+
+def render_row(
+    definition: BatchDefinition, row: Mapping[str, Any], handler: str, spec: HandlerSpec | None = None
+) -> dict[str, Any]:
+    """Return the arguments with which a row calls `handler`, the first one of its batch.
+
+    Without a template the row is the arguments, apart from its id and the columns that only later stages use. Its own
+    system text, schema and parameters take precedence over the definition's.
+
+    Raises:
+        InvalidInput: the row lacks a value that the template needs, or the definition cannot apply to it.
+    """
+    if definition.prompt is not None:
+        embeds = definition.embeds if spec is None or spec.model is None else spec.model.embeds
+        return {"text" if embeds else "prompt": template_of(definition.prompt).render(row), **definition.shared}
+    own, shared = _own_arguments(definition, row, handler, spec), definition.shared
+    if not shared:
+        return own
+    if own.keys() == {"url", "body"}:
+        raise InvalidInput(min(shared), "does not apply to a row that is a whole request; put it in the row's body")
+    arguments = own | shared | own
+    if "params" in own and "params" in shared:
+        arguments["params"] = shared["params"] | check_params("params", own["params"])
+    return arguments
+
+
+def render_stage(template: str, row: Mapping[str, Any], result: object) -> str:
+    """Return the prompt of a later stage, from the row and the previous handler's result.
+
+    Raises:
+        InvalidInput: the template needs a value that neither has.
+    """
+    return template_of(template).render({**row, RESULT: result})
+
+
+def render_payload(definition: BatchDefinition, stored: bytes, handler: str, spec: HandlerSpec | None) -> bytes:
+    """Return the JSON payload with which a stored row calls the handler of its current stage.
+
+    Raises:
+        InvalidInput: see `render_row` and `render_stage`.
+    """
+    row, result = split_stored(stored)
+    if result is not None:
+        template = definition.then_prompts.get(handler)
+        if template is None:
+            return b"[%b]" % result
+        return msgspec.json.encode([render_stage(template, decode_row(row), msgspec.json.decode(result))])
+    arguments = render_row(definition, decode_row(row), handler, spec)
+    if definition.prompt is not None and len(arguments) == 1 and (spec is None or spec.model is None):
+        # Only a worker knows whether this model takes `prompt` or `text`, and both kinds take a bare string.
+        return msgspec.json.encode(list(arguments.values()))
+    return msgspec.json.encode(arguments)
+
+
+def split_stored(stored: bytes) -> tuple[bytes, bytes | None]:
+    """Return the JSON of a stored row, and that of the last result if the row has passed a stage."""
+    row, separator, results = stored.partition(RESULT_SEPARATOR)
+    return row, results.rpartition(RESULT_SEPARATOR)[2] if separator else None
+
+
+def decode_row(row: bytes) -> dict[str, Any]:
+    """Decode the row that `split_stored` returns. Raises `InvalidInput` if it is not one."""
+    try:
+        return _decode_row(row)
+    except msgspec.MsgspecError as error:
+        raise InvalidInput("row", f"the ledger no longer has its columns: {error}") from None
+
+
+def row_with_arguments(
+    columns: Mapping[str, Any], arguments: Mapping[str, Any], shared: Mapping[str, Any]
+) -> Mapping[str, Any]:
+    """Return a row to submit, which keeps the input's `columns` and from which `render_row` gets `arguments`.
+
+    It is for readers that map or convert columns. It repeats neither a column's value nor one of `shared`.
+    """
+    found = _Arguments({}, {})
+    by_value = {id(value): column for column, value in columns.items()}
+    for name, value in arguments.items():
+        if name in shared and value is shared[name]:
+            continue
+        column = name if name in columns and columns[name] is value else by_value.get(id(value))
+        if column is None:
+            found.values[name] = value
+        else:
+            found.columns[name] = column
+    return {**columns, _ARGUMENTS: [found.columns, found.values]}
+
+
+def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the input's columns in a stored row."""
+    return {name: value for name, value in row.items() if name != _ARGUMENTS}
+
+
+def _own_arguments(
+    definition: BatchDefinition, row: Mapping[str, Any], handler: str, spec: HandlerSpec | None
+) -> dict[str, Any]:
+    if _ARGUMENTS in row:
+        try:
+            given = msgspec.convert(row[_ARGUMENTS], _Arguments)
+            return {name: row[column] for name, column in given.columns.items()} | given.values
+        except (msgspec.ValidationError, KeyError):
+            raise InvalidInput(_ARGUMENTS, "this name is reserved; rename the column") from None
+    unused = {column for text in definition.then_prompts.values() for column in template_of(text).wanted}
+    if handler.startswith(MODEL):
+        embeds = definition.embeds if spec is None or spec.model is None else spec.model.embeds
+        taken = _MODEL_ARGUMENTS if embeds else _MODEL_ARGUMENTS - {"text"}
+        if "prompt" in row or "messages" in row or "text" in row:
+            taken -= {"url", "body"}
+    elif spec is None or spec.accepts is None:
+        taken = frozenset(unused)
+    else:
+        taken = spec.accepts
+    return {
+        name: value
+        for name, value in row.items()
+        if name in taken or (name not in unused and name != definition.id_column)
+    }

@@ -1,0 +1,61 @@
+"""Check the rows of a batch against its definition and its stages, before any of them is accepted."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.codec.json_errors import json_type_name
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.signature import check_names
+from wsaios.scheduler.planning.batch_options import Specs
+from wsaios.scheduler.planning.chains import Chain
+from wsaios.scheduler.planning.model_inputs import model_input
+from wsaios.scheduler.planning.rendering import columns_of, render_row
+
+
+class RowCheck:
+    """Checks the rows of one batch in order. `handlers` are those of its stages, and `specs` describes them.
+
+    Creating it raises `InvalidInput` if the stages cannot work together, whatever the rows are.
+    """
+
+    def __init__(self, definition: BatchDefinition, handlers: Sequence[str], specs: Specs, max_bytes: int) -> None:
+        self._definition = definition
+        self._handler, self._spec = handlers[0], specs(handlers[0])
+        self._max_bytes = max_bytes
+        self._chain = Chain("then", handlers, specs, definition.then_prompts)
+        self._ids: dict[str | int, int] = {}
+
+    def __call__(self, row: Mapping[str, Any]) -> None:
+        """Raise `InvalidInput` unless the next row gives a valid call, and has all that the later stages need."""
+        definition = self._definition
+        arguments = self._rendered(row) if definition.renders else row
+        self._chain.check_answer(arguments)
+        if definition.then_prompts:
+            self._chain.check_columns(columns_of(row))
+        if definition.id_column is not None:
+            self._check_id(definition.id_column, row.get(definition.id_column))
+
+    def _rendered(self, row: Mapping[str, Any]) -> dict[str, Any]:
+        spec = self._spec
+        arguments = render_row(self._definition, row, self._handler, spec)
+        if (size := len(msgspec.json.encode(arguments))) > self._max_bytes:
+            raise InvalidInput("arguments", f"they are {size:,} bytes as JSON; the limit is {self._max_bytes:,}")
+        if spec is not None:
+            check_names(arguments, spec)
+            if spec.model is not None and self._definition.prompt is None and arguments.keys() != {"url", "body"}:
+                model_input(arguments, embeds=spec.model.embeds, system=None, params={})
+        return arguments
+
+    def _check_id(self, column: str, value: object) -> None:
+        if type(value) is float and value.is_integer():
+            value = int(value)
+        if value is None or (isinstance(value, str) and not value.strip()):
+            raise InvalidInput(column, "the row has no id in this column")
+        if isinstance(value, bool) or not isinstance(value, str | int):
+            raise InvalidInput(column, f"an id must be a string or an integer, not {json_type_name(value)}")
+        if value in self._ids:
+            raise InvalidInput(column, f"the id {value!r:.80} already appears in row {self._ids[value]}")
+        self._ids[value] = len(self._ids) + 1

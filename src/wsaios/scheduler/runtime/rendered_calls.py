@@ -1,0 +1,37 @@
+"""Complete the calls of batches whose definition renders their rows, just before an engine gets them."""
+
+from collections.abc import Mapping
+
+from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Report, Verdict, Work
+from wsaios.kernel.task import Codec, Failure, HandlerSpec
+from wsaios.scheduler.planning.rendering import render_payload
+
+
+def render_calls(
+    works: list[Work], definitions: Mapping[int, BatchDefinition], specs: Mapping[str, HandlerSpec]
+) -> tuple[list[Work], list[Report]]:
+    """Replace stored rows by their arguments. Return the calls to make, and a failure for each row that has none."""
+    failed: list[Report] = []
+    for work in works:
+        complete: list[Attempt] = []
+        for attempt in work.attempts:
+            try:
+                if (definition := definitions.get(attempt.batch)) is not None:
+                    _render(attempt, definition, work.handler, specs.get(work.handler))
+                complete.append(attempt)
+            except InvalidInput as error:
+                failure = Failure("InvalidInput", f"no request could be made for {work.handler}: {error}")
+                failed.append(
+                    Ended(attempt.task, attempt.fence, Verdict.GIVEN_UP, failure=failure, cause=Cause.REQUEST)
+                )
+        work.attempts = complete
+    return [work for work in works if work.attempts], failed
+
+
+def _render(attempt: Attempt, definition: BatchDefinition, handler: str, spec: HandlerSpec | None) -> None:
+    if attempt.codec == Codec.RAW:
+        attempt.payload, attempt.codec = render_payload(definition, attempt.payload, handler, spec), Codec.JSON.value
+    elif handler in definition.then_prompts:
+        raise InvalidInput("row", "an earlier release has replaced its columns by the previous result")
