@@ -23,6 +23,7 @@ def _any_of(*patterns: str) -> re.Pattern[str]:
 
 
 _ERRORS_FROM: Final = 400
+_PAYMENT_REQUIRED: Final = 402
 _BY_STATUS: Final = {
     400: Cause.REQUEST,
     401: Cause.ACCOUNT,
@@ -75,6 +76,7 @@ _BY_TEXT: Final = (
         _any_of(
             r"context_length_exceeded|maximum context length|exceeds the available context size|request too large",
             r"content_filter|content_policy_violation|data_inspection_failed|requires moderation",
+            r"input (\(\d+ tokens\) )?is too large to process",  # llama.cpp, with status 500
         ),
     ),
 )
@@ -138,6 +140,8 @@ def cause_of(error: BaseException) -> Cause:
 
 def _classify_response(error: BaseException, response: Response) -> ProviderError | None:
     cause, wait_s = _cause(error, response), _wait_s(error, response)
+    if response.status == _PAYMENT_REQUIRED and wait_s is not None:
+        cause = Cause.RATE_LIMIT  # OpenRouter: the calls in flight have reserved the credit
     told_to_wait = cause == Cause.RATE_LIMIT or (cause == Cause.OVERLOAD and wait_s is not None)
     # HTTP steps and callbacks decide for themselves which other statuses they retry.
     own = type(error).__module__.startswith("wsaios.engines.http")

@@ -5,9 +5,10 @@ from typing import Final
 
 from wsaios.config.models import Price
 from wsaios.engines.invoke.usage import Metered
+from wsaios.inference.formats.endings import may_be_incomplete
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
-from wsaios.kernel.usage import LENGTH, NOTHING, Spend
+from wsaios.kernel.usage import NOTHING, Spend
 
 _MAX_TOKENS: Final = 10**9
 _REASON_CHARS: Final = 64
@@ -31,7 +32,7 @@ class Meter:
         """Return a row's `result` with its usage. `output` is the final answer, which may come from a cache."""
         spend = self._spent[row]
         if isinstance(output, ModelOutput) and output.finish_reason is not None:
-            spend += Spend(truncated=int(output.finish_reason == LENGTH), finish_reason=_reason(output))
+            spend += Spend(truncated=int(may_be_incomplete(output)), finish_reason=_reason(output))
         return result if spend is NOTHING else Metered(result, spend)
 
     def amounts(self, input_tokens: int, output_tokens: int) -> dict[str, float]:

@@ -20,6 +20,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
     Attributes:
         own: The columns that the file always has, among them ``result``.
         truncated: The column that marks results which the token limit cut off. It exists only if there are any.
+        thinking: The column with what a model wrote before its answer. It exists only if a row has any.
         inputs: The columns that are copied from the input.
         fields: The keys of a result that get a column each, except in JSON Lines.
         error: The column that says why a row has no result, or None if the file has no such column.
@@ -27,6 +28,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
 
     own: tuple[str, ...]
     truncated: str
+    thinking: str
     inputs: tuple[str, ...]
     fields: tuple[str, ...]
     error: str | None
@@ -41,12 +43,13 @@ class ResultLayout(msgspec.Struct, frozen=True):
         keep_failed: bool = False,
     ) -> "ResultLayout":
         """Return the layout with these columns. `inputs` must differ from `own`."""
-        truncated, error = (free_name(name, inputs, _RESULT_PREFIX) for name in ("truncated", "error"))
-        return cls(tuple(own), truncated, tuple(inputs), tuple(fields), error if keep_failed else None)
+        optional = ("truncated", "thinking", "error")
+        truncated, thinking, error = (free_name(name, inputs, _RESULT_PREFIX) for name in optional)
+        return cls(tuple(own), truncated, thinking, tuple(inputs), tuple(fields), error if keep_failed else None)
 
     @property
     def width(self) -> int:
-        """The number of columns in a table without truncated results."""
+        """The number of columns in a table without truncated results and thinking."""
         return len(self.own) + len(self.inputs) + len(self.fields) + (self.error is not None)
 
     def table(
@@ -55,6 +58,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
         stop: threading.Event,
         *,
         any_truncated: bool,
+        any_thinking: bool = False,
         as_lines: bool = False,
         skip: str | None = None,
     ) -> Table:
@@ -63,7 +67,8 @@ class ResultLayout(msgspec.Struct, frozen=True):
         With `as_lines` the table is for JSON Lines again, so it gets neither. For `skip`, see `Table`.
         """
         marker = {self.truncated: False} if any_truncated else {}
-        first, last = (*self.own, *marker, *self.inputs), () if self.error is None else (self.error,)
+        thinking = (self.thinking,) if any_thinking else ()
+        first, last = (*self.own, *marker, *thinking, *self.inputs), () if self.error is None else (self.error,)
         if as_lines:
             return Table((*first, *last), lines, stop, skip=skip)
         fields = {column: key for key, column in free_names(self.fields, (*first, *last), _RESULT_PREFIX).items()}

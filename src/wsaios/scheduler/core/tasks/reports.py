@@ -45,7 +45,7 @@ from wsaios.kernel.retry import (
     wait_us,
 )
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Effective, Failure, Flag, Task
+from wsaios.kernel.task import MODEL, Effective, Failure, Flag, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import HUNG
 from wsaios.scheduler.core.dispatch.breakers import Breakers, ProviderFault
@@ -63,6 +63,7 @@ _RUNNING: Final = int(State.RUNNING)
 _INTERRUPTED: Final = "its program was interrupted"
 _MAX_INTERRUPTS: Final = 3
 _MAX_DOUBLINGS: Final = 4
+_LONGEST_SHARED_WAIT_S: Final = 120.0
 _SELF_CANCELLED: Final = Failure("Cancelled", "the attempt cancelled itself")
 GIVEN_BACK: Final = "given back before it began"
 """Stored in histories and compared there, like `_INTERRUPTED`: do not reword."""
@@ -149,9 +150,19 @@ class Reports:
         if report.verdict == _SUCCEEDED:
             limiters.record_outcome((report.task, report.fence), None, now_us)
         elif report.verdict in _ASKED_TO_WAIT:
-            limiters.record_outcome((report.task, report.fence), wait_us(report.retry_after_s), now_us)
+            limiters.record_outcome((report.task, report.fence), wait_us(self._shared_wait_s(report)), now_us)
         elif report.failure is not None and report.failure.kind in REFUSALS:
             limiters.record_outcome((report.task, report.fence), 0, now_us)
+
+    def _shared_wait_s(self, report: Ended) -> float:
+        """Return how long the other tasks wait when this one is told to.
+
+        A provider may tell a request that exceeds its token quota to wait for a day, while it serves all others.
+        If a long wait does concern the whole account, each row is refused once and then waits by itself.
+        """
+        task = self._table.tasks.get(report.task)
+        of_model = task is not None and self._table.shards[task.shard].handler.startswith(MODEL)
+        return 0.0 if of_model and report.retry_after_s > _LONGEST_SHARED_WAIT_S else report.retry_after_s
 
     def _other(self, report: Report) -> None:
         if type(report) is ProgressReport:
