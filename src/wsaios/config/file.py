@@ -17,6 +17,7 @@ from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
 from wsaios.config.mqtt import MqttConfig, mqtt_config
+from wsaios.config.payloads import PayloadsConfig
 from wsaios.config.plugins import PluginsConfig
 from wsaios.config.scheduling import PolicyConfig, limits_config, policy_config, rules_config
 from wsaios.config.traces import TracesConfig, traces_config
@@ -53,6 +54,7 @@ class Config(msgspec.Struct, frozen=True):
     file_name: str = FILE_NAME
     document: dict[str, Any] = {}
     mqtt: MqttConfig | None = None
+    payloads: PayloadsConfig = PayloadsConfig()
 
     @property
     def file(self) -> Path:
@@ -127,5 +129,6 @@ _SECTIONS: Final[dict[str, Parser]] = {
     "alerts": alerts_config,
     "anomalies": anomalies_config,
     "mqtt": mqtt_config,
+    "payloads": partial(convert, kind=PayloadsConfig),
 }
 """The parser of each top-level table. Each is a field of `Config`."""

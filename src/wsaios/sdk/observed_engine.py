@@ -8,6 +8,7 @@ from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.messages import ended_by
+from wsaios.kernel.blobs import MODEL_BYTES
 from wsaios.kernel.ports.engine import Ended, OutcomeSink, Receipt, Report, Verdict, Work, WorkerLost
 from wsaios.kernel.ports.span import Attributes, Emit, Span
 from wsaios.kernel.task import LaneSpec
@@ -23,9 +24,15 @@ class ObservedEngine(LocalEngine):
     """
 
     def __init__(
-        self, handlers: Handlers, lanes: Mapping[str, LaneSpec], warn: Warn, emit: Emit | None, attributes: Attributes
+        self,
+        handlers: Handlers,
+        lanes: Mapping[str, LaneSpec],
+        warn: Warn,
+        emit: Emit | None,
+        attributes: Attributes,
+        max_model_bytes: int = MODEL_BYTES,
     ) -> None:
-        super().__init__(handlers, lanes, warn=warn)
+        super().__init__(handlers, lanes, max_model_bytes=max_model_bytes, warn=warn)
         self._emit = emit
         self._attributes = attributes
         self._verdicts = Counter[Verdict]()

@@ -112,7 +112,12 @@ class WorkerProgram:
         self._machine = machine
         emit = None if registry.traces is None else registry.traces.emit
         self._engine = ObservedEngine(
-            registry.handlers, lanes, warn, emit, {"wsaios.worker.id": worker, "wsaios.lane": self.lane}
+            registry.handlers,
+            lanes,
+            warn,
+            emit,
+            {"wsaios.worker.id": worker, "wsaios.lane": self.lane},
+            registry.models.config.payloads.model_bytes,
         )
         self.worker = Worker(
             worker,

@@ -16,7 +16,7 @@ from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.engine import Ended, Yielded
 from wsaios.kernel.ports.trace_context import enter_attempts
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.task import MODEL, LaneSpec
 
 
 class CoroutineLane:
@@ -27,11 +27,18 @@ class CoroutineLane:
     """
 
     def __init__(
-        self, spec: LaneSpec, tracker: Tracker, writer: JsonWriter, base: contextvars.Context, grace_s: float
+        self,
+        spec: LaneSpec,
+        tracker: Tracker,
+        writer: JsonWriter,
+        base: contextvars.Context,
+        grace_s: float,
+        model_writer: JsonWriter,
     ) -> None:
         self.slots = spec.slots
         self._tracker = tracker
         self._writer = writer
+        self._model_writer = model_writer
         self._arguments = Arguments(tracker.contexts, writer, tracker.call_state_on_loop)
         self._base = base
         self._grace_s = grace_s
@@ -157,7 +164,7 @@ class CoroutineLane:
         run.begun = True
         CALL.set((self, run))
         enter_attempts(run.attempts)
-        call = BatchCall(run, self._writer)
+        call = BatchCall(run, self._model_writer if run.work.handler.startswith(MODEL) else self._writer)
         run.partial_outcomes = call.outcomes
         function = run.handler.function
         while (next_call := call.next()) is not None:

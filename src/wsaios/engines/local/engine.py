@@ -15,6 +15,7 @@ from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.thread_lane import ThreadLane
 from wsaios.engines.local.tracker import Tracker, Warn, silent
+from wsaios.kernel.blobs import MODEL_BYTES, RAISE_LIMIT
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
@@ -34,6 +35,7 @@ class LocalEngine:
     Args:
         lanes: The lane specifications, read at every `start`.
         max_result_bytes: The maximum size of a result as JSON.
+        max_model_bytes: The same for a model's answer.
         max_stuck: How many timed-out threads each lane replaces at most; None means as many as it has slots.
         grace_s: How long a timed-out coroutine may run before it counts as stuck, how long a timed-out or cancelled
             function may run before its worker process is killed, and how long `stop` waits.
@@ -50,6 +52,7 @@ class LocalEngine:
         lanes: Mapping[str, LaneSpec],
         *,
         max_result_bytes: int = MAX_RESULT_BYTES,
+        max_model_bytes: int = MODEL_BYTES,
         max_stuck: int | None = None,
         grace_s: float = 1.0,
         now_us: Callable[[], int] = utc_us,
@@ -58,6 +61,7 @@ class LocalEngine:
         self._handlers = handlers
         self._specs = lanes
         self._writer = JsonWriter(max_result_bytes)
+        self._model_writer = JsonWriter(max_model_bytes, RAISE_LIMIT)
         self._max_result_bytes = max_result_bytes
         self._max_stuck = max_stuck
         self._grace_s = grace_s
@@ -75,7 +79,7 @@ class LocalEngine:
         base = contextvars.copy_context()
         for name, spec in self._specs.items():
             if spec.kind == "async":
-                self._lanes[name] = CoroutineLane(spec, tracker, self._writer, base, self._grace_s)
+                self._lanes[name] = CoroutineLane(spec, tracker, self._writer, base, self._grace_s, self._model_writer)
             elif spec.kind == "process":
                 self._lanes[name] = ProcessLane(spec, tracker, self._max_result_bytes, self._grace_s)
             else:

@@ -25,9 +25,10 @@ class _BadKey:
 
 
 class JsonWriter:
-    """Encodes values as JSON, up to a maximum size in bytes."""
+    """Encodes values as JSON, up to a maximum size in bytes. `remedy` ends the error for a larger one."""
 
-    def __init__(self, max_bytes: int) -> None:
+    def __init__(self, max_bytes: int, remedy: str = "store it elsewhere and pass a reference to it") -> None:
+        self._remedy = remedy
         self._max_bytes = max_bytes
 
     def write(self, value: object, what: str = "result") -> bytes | Failure:
@@ -43,7 +44,7 @@ class JsonWriter:
             return Failure("ResultNotJson", _first_flaw(value, what, _not_encodable) or f"{what}: {error}")
         if len(data) > self._max_bytes:
             sizes = f"{len(data)} bytes, the limit is {self._max_bytes}"
-            return Failure("ResultTooLarge", f"{what} has {sizes}; store it elsewhere and pass a reference to it")
+            return Failure("ResultTooLarge", f"{what} has {sizes}; {self._remedy}")
         # The encoder writes NaN and Infinity as null, so the slow check is needed only if the output contains null.
         if data.find(b"null") >= 0 and value is not None:
             flaw = _first_flaw(value, what, _not_finite)

@@ -10,6 +10,7 @@ from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.ledger import Ledger
 from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.runtime.prune_blobs import BlobSweep
 
 Fact = tuple[str, str, Any]
 RETENTION_S: Final = 7 * 86_400.0
@@ -20,6 +21,8 @@ _FIRST_S: Final = 60.0
 _LAST_S: Final = 2.0
 _ROWS: Final = 1000
 _PAUSE_S: Final = 0.05
+_UPLOAD_US: Final = 3_600_000_000
+"""How long a blob is kept at least, because a client stores it before the task that refers to it."""
 
 
 def retention_of(facts: Iterable[Fact]) -> float:
@@ -75,7 +78,22 @@ class Pruning:
             total += deleted
             if deleted >= _ROWS:
                 await asyncio.sleep(pause_s)
-        return total
+        return total + await self._prune_blobs(pause_s)
+
+    async def _prune_blobs(self, pause_s: float) -> int:
+        if self._retention_us is None:
+            return 0
+        sweep = BlobSweep(self._ledger, self._clock.now_us() - max(self._retention_us, _UPLOAD_US))
+        more = True
+        while more and self._loop.running():
+            more = await self._loop.run_between_steps(self._sweep, sweep)
+            if more:
+                await asyncio.sleep(pause_s)
+        return sweep.deleted
+
+    def _sweep(self, sweep: BlobSweep) -> bool:
+        core = self._loop.core
+        return core is not None and sweep.step(core.table.epoch, core.table.now_us)
 
     def _prune(self, before_us: int) -> int:
         # This runs between two steps, so the core's set of shards cannot change during the call.

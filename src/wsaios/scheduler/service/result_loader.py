@@ -5,10 +5,12 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
+from wsaios.kernel.blobs import STORED_RESULT
 from wsaios.kernel.errors import UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.ledger import Reads
+from wsaios.scheduler.service.blobs import BlobReader
 
 _MAX_IDS_PER_QUERY: Final = 2000
 
@@ -20,6 +22,7 @@ class ResultLoader:
         """Use `read` to run the methods of `reads` off the event loop."""
         self._reads = reads
         self._read = read
+        self._blobs = BlobReader(reads, read)
         self._wanted: defaultdict[int, list[asyncio.Future[Closed | None]]] = defaultdict(list)
         self._loading: asyncio.Task[None] | None = None
 
@@ -74,5 +77,6 @@ class ResultLoader:
         rows, unknown = await self._read(self._reads.ends, numbers)
         found: dict[int, Closed | BaseException] = {number: UnknownTask(encode(number)) for number in unknown}
         for outcome, result, handler in rows:
-            found[outcome.id] = Closed(outcome, result, handler)
+            whole = await self._blobs.result(result) if result.startswith(STORED_RESULT) else result
+            found[outcome.id] = Closed(outcome, whole, handler)
         return found

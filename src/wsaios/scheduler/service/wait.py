@@ -11,6 +11,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from wsaios.kernel.blobs import STORED_RESULT
 from wsaios.kernel.errors import (
     LedgerUnavailable,
     TaskFailed,
@@ -26,6 +27,7 @@ from wsaios.kernel.task import Batch, Outcome
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.waiters import BatchOrRun
+from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.scheduler.service.completion_buffer import CompletionBuffer
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.scheduler.service.inspect import Inspector, Read, batch_view
@@ -49,6 +51,7 @@ class WaitService:
         self._read = read
         self._inspector = inspector
         self._ends = ResultLoader(reads, read)
+        self._blobs = BlobReader(reads, read)
 
     async def result(self, number: int, timeout_s: float | None = None) -> Any:
         """Wait for a task to finish and return its result.
@@ -203,7 +206,11 @@ class WaitService:
             while part.length:
                 page = await read_with_retry(self._loop, self._read, self._reads.outcomes, first, part.last, _OUTCOMES)
                 for outcome, result in page:
-                    if part.place_of(outcome.id) is not None:
+                    if part.place_of(outcome.id) is None:
+                        continue
+                    if result.startswith(STORED_RESULT):
+                        yield outcome, await read_with_retry(self._loop, self._blobs.result, result)
+                    else:
                         yield outcome, result
                 if len(page) < _OUTCOMES:
                     break

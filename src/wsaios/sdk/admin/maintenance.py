@@ -17,6 +17,7 @@ from wsaios.ledger.postgres.driver.address import dump_command
 from wsaios.ledger.sqlite.backup import backup as copy_of_file
 from wsaios.scheduler.planning.calls import seconds
 from wsaios.scheduler.runtime.prune import retention_of
+from wsaios.scheduler.runtime.prune_blobs import BlobSweep
 
 MAX_DAYS: Final = 36_500.0
 _DAY_S: Final = 86_400
@@ -113,7 +114,12 @@ def _prune_briefly(url: str, clock: SystemClock, age_s: float | None) -> tuple[i
             removed += deleted
             if time.monotonic() >= until_s:
                 break
-        return removed, deleted >= _ROWS
+        if deleted >= _ROWS:
+            return removed, True
+        sweep = BlobSweep(store, clock.now_us() - retention_us)
+        while sweep.step(opening.epoch, clock.now_us()):
+            store.renew()
+        return removed + sweep.deleted, False
     finally:
         store.close()
 

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from wsaios.config.access import Quota
+from wsaios.kernel.chunks import STORED, tenant_key
 from wsaios.kernel.errors import Forbidden, QuotaExceeded
 from wsaios.kernel.limit import EACH
 from wsaios.kernel.states import State
@@ -18,8 +19,6 @@ from wsaios.scheduler.api.requests import A, GetUsage, OverviewOf, Responder
 R = TypeVar("R")
 Measurement = tuple[float, float]
 """The amount in use, and the seconds after which a refused caller should try again."""
-STORED: Final = "stored_bytes"
-"""The record collection of what else counts as stored: sizes in decimal, under the tenant, U+001F and any name."""
 _PAGE: Final = 10_000
 _NONE: Final = Quota()
 _MAX_AGE_S: Final = 1.0
@@ -147,7 +146,7 @@ class Quotas:
 
     async def _stored(self, tenant: str, _: str) -> Measurement:
         size_bytes, after = (await self._ask(OverviewOf(tenant))).size_bytes, ""
-        while page := await Records(self._ask, STORED).scan(f"{tenant}\x1f", after, _PAGE):
+        while page := await Records(self._ask, STORED).scan(tenant_key(tenant), after, _PAGE):
             size_bytes, after = size_bytes + sum(int(record.value) for record in page), page[-1].key
         # Room is made only when finished tasks are pruned or files are deleted.
         return size_bytes, 3600.0

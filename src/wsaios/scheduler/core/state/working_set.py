@@ -11,6 +11,7 @@ from wsaios.kernel.ports.ledger import Commit, Payload, Query, ReadyAfter, Recov
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, NewTask, Shard, Task, grade_of
 from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.core.state.blob_uses import record_blob_uses
 from wsaios.scheduler.planning.callbacks import Ended
 
 SEALED: Final = "its batch was sealed"
@@ -161,6 +162,7 @@ class WorkingSet:
             advanced = {one.id for one in commit.passed}
             commit.saved = [each for each in commit.saved if each.id not in advanced]
         self._settle_batches()
+        record_blob_uses(commit, self.shards)
         commit.id_high, commit.now_us = self.id_high, self.now_us
         self.drafting = False
         asked = self._asked

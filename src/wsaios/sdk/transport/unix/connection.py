@@ -29,7 +29,7 @@ from wsaios.scheduler.api.messages import (
 )
 from wsaios.scheduler.api.requests import A, AnyRequest, BatchAbort, BatchOpen, FollowEnd, FollowOpen, Request
 from wsaios.sdk.transport.retry import ConnectionLost
-from wsaios.sdk.transport.unix.frames import BadFrame, FrameReader, FrameWriter
+from wsaios.sdk.transport.unix.frames import MAX_ANSWER_BYTES, BadFrame, FrameReader, FrameWriter
 
 _HELLO_S: Final = 10.0
 _LATE_S: Final = 5.0
@@ -54,7 +54,7 @@ class Connection(asyncio.Protocol):
         """Create the protocol object. `ledger` is the ledger's name in messages, and `path` is the socket's path."""
         self._ledger = ledger
         self._path = path
-        self._frames = FrameReader()
+        self._frames = FrameReader(MAX_ANSWER_BYTES)
         self._loop = asyncio.get_running_loop()
         self._welcome: asyncio.Future[None] = self._loop.create_future()
         self._pending: dict[int, asyncio.Future[msgspec.Raw]] = {}

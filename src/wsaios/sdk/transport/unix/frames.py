@@ -4,7 +4,11 @@ import asyncio
 from collections import deque
 from typing import Final
 
+from wsaios.kernel.blobs import MAX_MODEL_BYTES
+
 MAX_FRAME_BYTES: Final = 16 << 20
+MAX_ANSWER_BYTES: Final = MAX_MODEL_BYTES + MAX_FRAME_BYTES
+"""The limit for a frame from the scheduler, which may carry a model's whole answer."""
 _PREFIX: Final = 4
 
 
@@ -12,14 +16,14 @@ class BadFrame(Exception):
     """A frame is too long or violates the protocol."""
 
 
-def framed(body: bytes) -> bytes:
+def framed(body: bytes, limit_bytes: int = MAX_FRAME_BYTES) -> bytes:
     """Return the body with its length prefix.
 
     Raises:
         BadFrame: the body is longer than the peer accepts.
     """
-    if len(body) > MAX_FRAME_BYTES:
-        raise BadFrame(f"a message of {len(body)} bytes exceeds the limit of {MAX_FRAME_BYTES}")
+    if len(body) > limit_bytes:
+        raise BadFrame(f"a message of {len(body)} bytes exceeds the limit of {limit_bytes}")
     return len(body).to_bytes(_PREFIX, "big") + body
 
 
@@ -59,7 +63,8 @@ class FrameReader:
 class FrameWriter:
     """Buffers frames and writes them once per event loop iteration, with backpressure when the peer does not read."""
 
-    def __init__(self, transport: asyncio.WriteTransport) -> None:
+    def __init__(self, transport: asyncio.WriteTransport, limit_bytes: int = MAX_FRAME_BYTES) -> None:
+        self._limit_bytes = limit_bytes
         self._transport = transport
         self._loop = asyncio.get_running_loop()
         self._frames: list[bytes] = []
@@ -72,7 +77,7 @@ class FrameWriter:
         Raises:
             BadFrame: the body is too long.
         """
-        frame = framed(body)
+        frame = framed(body, self._limit_bytes)
         if not self._frames:
             self._loop.call_soon(self.flush)
         self._frames.append(frame)

@@ -12,7 +12,7 @@ from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.errors import EncodedError, encode_error
 from wsaios.scheduler.api.messages import Closing, Done, Drop, Failed, FromClient, Hello, Refused, RequestFrame, Welcome
 from wsaios.scheduler.api.requests import Request
-from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES, BadFrame, FrameReader, FrameWriter
+from wsaios.sdk.transport.unix.frames import MAX_ANSWER_BYTES, MAX_FRAME_BYTES, BadFrame, FrameReader, FrameWriter
 
 _HELLO_BYTES: Final = 65_536
 
@@ -77,7 +77,7 @@ class ClientSession(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Register the session and wait for the handshake, or close it if too many clients are connected."""
         self._transport = cast("asyncio.Transport", transport)
-        self._out = FrameWriter(self._transport)
+        self._out = FrameWriter(self._transport, MAX_ANSWER_BYTES)
         self._loop = asyncio.get_running_loop()
         self._gone: asyncio.Future[None] = self._loop.create_future()
         sessions = self._host.sessions
@@ -243,8 +243,8 @@ class ClientSession(asyncio.Protocol):
     def _answer(self, number: int, value: object) -> bytes:
         # The client decodes the value as `Raw`. Passing the value itself here encodes the frame in one pass.
         body = self._encode(Done(number, cast("msgspec.Raw", value)))
-        if len(body) > MAX_FRAME_BYTES:
-            raise InvalidInput("answer", f"a message of {len(body)} bytes exceeds the limit of {MAX_FRAME_BYTES}")
+        if len(body) > MAX_ANSWER_BYTES:
+            raise InvalidInput("answer", f"a message of {len(body)} bytes exceeds the limit of {MAX_ANSWER_BYTES}")
         return body
 
     def _encode_error(self, frame: RequestFrame, error: Exception) -> EncodedError:

@@ -1,20 +1,19 @@
 """Files, stored as chunks in the ledger's records."""
 
 import time
-from collections.abc import AsyncIterable, AsyncIterator, Collection, Iterable
+from collections.abc import AsyncIterable, AsyncIterator, Collection
 from contextlib import suppress
 from typing import Final, Literal
 
 import msgspec
 
+from wsaios.kernel.chunks import CHUNK_BYTES, chunk_keys, deleting, tenant_key, writing
 from wsaios.kernel.errors import NotPossible, WsaiosError
 from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import PutRecords, Responder
-from wsaios.server.access.quotas import STORED
-from wsaios.server.rest.openai_jobs.ids import FILE, is_id, key_of
+from wsaios.server.rest.openai_jobs.ids import FILE, is_id
 
-CHUNK_BYTES: Final = 1 << 20
 KEPT_S: Final = 30 * 86_400
 """How long batches and their files are kept by default."""
 ABANDONED_S: Final = 120
@@ -57,20 +56,20 @@ class FileStore:
 
     async def get(self, tenant: str, file_id: str) -> FileObject | None:
         """Return a tenant's file, or None if it has no such file."""
-        found = await self._files.get(key_of(tenant, file_id)) if is_id(file_id, FILE) else None
+        found = await self._files.get(tenant_key(tenant, file_id)) if is_id(file_id, FILE) else None
         return None if found is None else msgspec.json.decode(found, type=FileObject)
 
     async def listed(self, tenant: str, after: str, *, descending: bool) -> AsyncIterator[FileObject]:
         """Yield a tenant's files that follow the id `after` (empty: all), in order of creation or reversed."""
-        cursor = after and key_of(tenant, after)
-        while page := await self._files.scan(key_of(tenant), cursor, _PAGE, descending=descending):
+        cursor = after and tenant_key(tenant, after)
+        while page := await self._files.scan(tenant_key(tenant), cursor, _PAGE, descending=descending):
             for record in page:
                 yield msgspec.json.decode(record.value, type=FileObject)
             cursor = page[-1].key
 
     async def read(self, file: FileObject) -> AsyncIterator[bytes]:
         """Yield a file's content. Raises `NotPossible` if it is deleted or expires meanwhile."""
-        for key in _chunk_keys(file):
+        for key in chunk_keys(file.id, file.bytes):
             chunk = await self._chunks.get(key)
             if chunk is None:
                 raise NotPossible("read", file.id, "deleted or expired")
@@ -89,10 +88,9 @@ class FileStore:
         try:
             written_at = time.time()
             async for chunk in _chunked(pieces):
-                key = _chunk_key(file, file.bytes)
+                changes = writing(_CHUNKS, file.id, tenant_key(tenant, file.id), file.bytes, chunk, _expires_us(file))
                 file.bytes += len(chunk)
                 marker = msgspec.json.encode(_Unfinished(tenant, file, time.time(), job))
-                changes = [RecordChange(_CHUNKS, key, chunk, _expires_us(file)), _size(tenant, file)]
                 await self._ask(PutRecords([*changes, RecordChange(_UNFINISHED, file.id, marker)]))
                 if not job:
                     written_at = _still_written(file, written_at)
@@ -100,7 +98,7 @@ class FileStore:
             with suppress(WsaiosError):
                 await self.delete(tenant, file)
             raise
-        described = RecordChange(_FILES, key_of(tenant, file.id), msgspec.json.encode(file), _expires_us(file))
+        described = RecordChange(_FILES, tenant_key(tenant, file.id), msgspec.json.encode(file), _expires_us(file))
         return [described, RecordChange(_UNFINISHED, file.id, None)]
 
     async def commit(self, changes: list[RecordChange]) -> None:
@@ -109,9 +107,9 @@ class FileStore:
 
     async def delete(self, tenant: str, file: FileObject) -> None:
         """Delete a file and its content, whether or not it was published."""
-        key = key_of(tenant, file.id)
-        places = [(_FILES, key), (STORED, key), (_UNFINISHED, file.id), *((_CHUNKS, at) for at in _chunk_keys(file))]
-        await self._ask(PutRecords([RecordChange(collection, at, None) for collection, at in places]))
+        key = tenant_key(tenant, file.id)
+        described = [RecordChange(_FILES, key, None), RecordChange(_UNFINISHED, file.id, None)]
+        await self._ask(PutRecords([*described, *deleting(_CHUNKS, file.id, key, file.bytes)]))
 
     async def delete_abandoned(self, open_jobs: Collection[str]) -> None:
         """Delete what is left of the files whose server died while it wrote them."""
@@ -138,18 +136,6 @@ async def _chunked(pieces: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
             del buffer[:CHUNK_BYTES]
     if buffer:
         yield bytes(buffer)
-
-
-def _chunk_key(file: FileObject, offset: int) -> str:
-    return f"{file.id}/{offset // CHUNK_BYTES}"
-
-
-def _chunk_keys(file: FileObject) -> Iterable[str]:
-    return (_chunk_key(file, offset) for offset in range(0, file.bytes, CHUNK_BYTES))
-
-
-def _size(tenant: str, file: FileObject) -> RecordChange:
-    return RecordChange(STORED, key_of(tenant, file.id), b"%d" % file.bytes, _expires_us(file))
 
 
 def _expires_us(file: FileObject) -> int:

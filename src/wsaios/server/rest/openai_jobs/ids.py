@@ -18,8 +18,3 @@ def new_id(prefix: str) -> str:
 def is_id(text: str, prefix: str) -> bool:
     """Return whether a text has the form of an id with this prefix."""
     return text.startswith(prefix) and _DIGITS.fullmatch(text, len(prefix)) is not None
-
-
-def key_of(tenant: str, name: str = "") -> str:
-    """Return the key of a tenant's record; without a name, how all its keys begin."""
-    return f"{tenant}\x1f{name}"

@@ -9,11 +9,12 @@ from typing import Final, Literal
 
 import msgspec
 
+from wsaios.kernel.chunks import tenant_key
 from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import PutRecords, Responder
 from wsaios.server.access.identity import Identity
-from wsaios.server.rest.openai_jobs.ids import BATCH, is_id, key_of
+from wsaios.server.rest.openai_jobs.ids import BATCH, is_id
 
 Status = Literal["validating", "failed", "in_progress", "finalizing", "completed", "expired", "cancelling", "cancelled"]
 IDS_PER_PAGE: Final = 200
@@ -126,7 +127,7 @@ class Job(msgspec.Struct):
     @property
     def key(self) -> str:
         """The key of its records."""
-        return key_of(self.creator.tenant, self.batch.id)
+        return tenant_key(self.creator.tenant, self.batch.id)
 
 
 class Jobs:
@@ -169,7 +170,7 @@ class Jobs:
 
     async def get(self, tenant: str, batch_id: str) -> Job | None:
         """Return a tenant's job, or None if it has no such job."""
-        return await self.by_key(key_of(tenant, batch_id)) if is_id(batch_id, BATCH) else None
+        return await self.by_key(tenant_key(tenant, batch_id)) if is_id(batch_id, BATCH) else None
 
     async def by_key(self, key: str) -> Job | None:
         """Return the job with this key, if there is one."""
@@ -178,7 +179,7 @@ class Jobs:
 
     async def page(self, tenant: str, after: str, limit: int) -> list[Job]:
         """Return a tenant's jobs that are older than the id `after` (empty: all), newest first."""
-        found = await self._jobs.scan(key_of(tenant), after and key_of(tenant, after), limit, descending=True)
+        found = await self._jobs.scan(tenant_key(tenant), after and tenant_key(tenant, after), limit, descending=True)
         return [msgspec.json.decode(record.value, type=Job) for record in found]
 
     async def open_keys(self) -> list[str]:

@@ -1,0 +1,35 @@
+"""Record which tasks refer to which blobs, in the commit that accepts or finishes those tasks."""
+
+from collections.abc import Mapping
+
+from wsaios.kernel import blobs
+from wsaios.kernel.chunks import tenant_key
+from wsaios.kernel.ports.ledger import Commit
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL, Shard
+
+
+def record_blob_uses(commit: Commit, shards: Mapping[int, Shard]) -> None:
+    """Complete a commit: note the references in its arguments, and move its large model results to blobs."""
+    mark = blobs.MARK
+    if referring := [each for each in commit.payloads if mark in each.data]:
+        shard_of = {task.id: task.shard for task in commit.accepted}
+        for payload in referring:
+            tenant = shards[shard_of[payload.id]].tenant
+            _use(commit, str(payload.id), [tenant_key(tenant, name) for name in blobs.names_in(payload.data)])
+    if large := [each for each in commit.results if len(each.data) > MAX_PAYLOAD_BYTES]:
+        outcomes = {outcome.id: outcome for outcome in commit.ended}
+        for result in large:
+            outcome = outcomes[result.id]
+            # The core itself reads the results of workflow steps from the ledger, so those stay where they are.
+            if outcome.body.step is None and shards[outcome.shard].handler.startswith(MODEL):
+                key = tenant_key(shards[outcome.shard].tenant, blobs.Blob.of(result.data).name)
+                _use(commit, f"{result.id}/result", [key])
+                commit.records += blobs.writing(key, 0, result.data)
+                result.data = blobs.STORED_RESULT + key.encode()
+
+
+def _use(commit: Commit, holder: str, keys: list[str]) -> None:
+    if keys:
+        commit.records.append(RecordChange(blobs.USES, holder, "\n".join(keys).encode()))
+        commit.records += [blobs.touching(key, commit.now_us) for key in keys]

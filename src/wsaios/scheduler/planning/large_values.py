@@ -1,0 +1,66 @@
+"""Move the large values out of a model's arguments, so that the task carries only references to blobs."""
+
+import binascii
+import re
+from base64 import b64decode, b64encode
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.blobs import JSON, MARK, MEDIA_TYPE, Blob
+
+_DATA_URL: Final = re.compile(rf"data:({MEDIA_TYPE});base64,")
+_MIN_BYTES: Final = 1 << 10
+"""A smaller value stays in the arguments, since it is not worth a record of its own."""
+
+
+def split_large(payload: bytes, inline_bytes: int) -> tuple[bytes, list[Blob]]:
+    """Return encoded arguments of at most `inline_bytes`, if that is possible, and the blobs that they refer to.
+
+    Data URLs go first, so that a photo is stored once however many requests have it.
+    """
+    found: dict[str, Blob] = {}
+    arguments = _without_data_urls(msgspec.json.decode(payload), found)
+    if len(msgspec.json.encode(arguments)) > inline_bytes:
+        arguments = {name: _without_values(value, found) for name, value in arguments.items()}
+    return msgspec.json.encode(arguments), list(found.values())
+
+
+def decode_data_url(text: str) -> tuple[str, bytes] | None:
+    """Return the media type and the content of a base64 data URL; None unless they encode to exactly this text."""
+    head = _DATA_URL.match(text)
+    if head is None or not text.isascii():
+        return None
+    encoded = text[head.end() :].encode()
+    try:
+        data = b64decode(encoded, validate=True)
+    except binascii.Error:
+        return None
+    return (head[1], data) if data and b64encode(data) == encoded else None
+
+
+def _without_data_urls(value: Any, found: dict[str, Blob]) -> Any:
+    if isinstance(value, dict):
+        return {name: _without_data_urls(each, found) for name, each in value.items()}
+    if isinstance(value, list):
+        return [_without_data_urls(each, found) for each in value]
+    if isinstance(value, str) and len(value) >= _MIN_BYTES and (url := decode_data_url(value)) is not None:
+        return _reference(url[1], url[0], found)
+    return value
+
+
+def _without_values(value: Any, found: dict[str, Blob]) -> Any:
+    """Replace a value with a reference. If it holds references, replace its parts, since blobs do not nest."""
+    data = msgspec.json.encode(value)
+    if len(data) < _MIN_BYTES:
+        return value
+    if MARK in data and isinstance(value, dict):
+        return {name: _without_values(each, found) for name, each in value.items()}
+    if MARK in data and isinstance(value, list):
+        return [_without_values(each, found) for each in value]
+    return _reference(data, JSON, found)
+
+
+def _reference(data: bytes, kind: str, found: dict[str, Blob]) -> str:
+    blob = Blob.of(data)
+    return found.setdefault(blob.name, blob).reference(kind)

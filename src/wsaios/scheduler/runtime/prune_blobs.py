@@ -1,0 +1,70 @@
+"""Delete the blobs that no task refers to any more."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from wsaios.kernel import blobs
+from wsaios.kernel.ports.ledger import Answer, ById, Commit, Ledger, Query, RecordsBetween
+from wsaios.kernel.record import Record, RecordChange
+
+_USES_PER_STEP: Final = 1000
+_BLOBS_PER_STEP: Final = 20
+_LAST_KEY: Final = "\U0010ffff"
+
+
+class BlobSweep:
+    """One pass that finds the blobs of the remaining tasks, and deletes the others that were last wanted long ago.
+
+    The owner may commit between two steps. Whatever refers to a blob also sets the time at which it was last wanted,
+    and one step both reads that time and deletes, so a reference that the pass has missed still protects its blob.
+
+    Attributes:
+        deleted: The number of blobs deleted so far.
+    """
+
+    def __init__(self, ledger: Ledger, before_us: int) -> None:
+        self.deleted = 0
+        self._ledger = ledger
+        self._before_us = before_us
+        self._epoch = self._now_us = 0
+        self._steps = self._sweep()
+
+    def step(self, epoch: int, now_us: int) -> bool:
+        """Do a small part of the pass as the ledger's owner, and return whether more remains. Blocks."""
+        self._epoch, self._now_us = epoch, now_us
+        return next(self._steps, False)
+
+    def _sweep(self) -> Iterator[bool]:
+        used: set[str] = set()
+        for page in self._pages(blobs.USES):
+            tasks = {record.key: int(record.key.partition("/")[0]) for record in page}
+            answer = self._ask(ById(tuple(set(tasks.values()))))
+            remaining = {task.id for task in answer.tasks} | {outcome.id for outcome in answer.outcomes}
+            for record in page:
+                if tasks[record.key] in remaining:
+                    used.update(record.value.decode().split("\n"))
+            self._write([RecordChange(blobs.USES, key, None) for key, task in tasks.items() if task not in remaining])
+            yield True
+        low = ""
+        while page := self._page(blobs.LAST_USED, low):
+            unused = [each.key for each in page if each.key not in used and int(each.value) < self._before_us]
+            self._write([change for key in unused[:_BLOBS_PER_STEP] for change in blobs.deleting(key)])
+            self.deleted += len(unused[:_BLOBS_PER_STEP])
+            low = unused[_BLOBS_PER_STEP] if len(unused) > _BLOBS_PER_STEP else page[-1].key + "\0"
+            yield True
+
+    def _pages(self, collection: str) -> Iterator[list[Record]]:
+        low = ""
+        while page := self._page(collection, low):
+            yield page
+            low = page[-1].key + "\0"
+
+    def _page(self, collection: str, low: str) -> list[Record]:
+        return self._ask(RecordsBetween(collection, low, _LAST_KEY, _USES_PER_STEP, descending=False, now_us=0)).records
+
+    def _ask(self, query: Query) -> Answer:
+        return self._ledger.commit(Commit(self._epoch, self._now_us, questions=[query])).answers[0]
+
+    def _write(self, changes: list[RecordChange]) -> None:
+        if changes:
+            self._ledger.commit(Commit(self._epoch, self._now_us, records=changes))
