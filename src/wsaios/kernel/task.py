@@ -212,6 +212,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
         elapsed_us: See `wsaios.kernel.policy.Facts`.
         due_us: The due time of a task that was cancelled before it was due.
         spend: The tokens and cost of all its attempts and stages so far.
+        thinking: What a model wrote before its latest answer.
     """
 
     accepted_us: int
@@ -237,6 +238,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
     elapsed_us: int = 0
     due_us: int = 0
     spend: Spend | None = None
+    thinking: str = ""
 
 
 class Task(msgspec.Struct, array_like=True, gc=False):

@@ -17,8 +17,6 @@ OUTPUT_TOKENS: Final = "output_tokens"
 COST: Final = "cost"
 UNITS: Final = frozenset({TOKENS, INPUT_TOKENS, OUTPUT_TOKENS, COST})
 """The units of `Context.used` that are recorded."""
-LENGTH: Final = "length"
-"""The finish reason of an answer that the token limit cut off."""
 USD: Final = "USD"
 DAY_US: Final = 86_400_000_000
 _MAX_COST: Final = 1e18

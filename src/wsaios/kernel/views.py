@@ -32,7 +32,8 @@ class Status(msgspec.Struct, frozen=True):
         then: The handlers of the remaining pipeline stages.
         usage: The tokens and cost of all its attempts; None if none were reported.
         finish_reason: Why the model's latest answer ended, such as ``stop`` or ``length``.
-        truncated: Whether the token limit cut off a model's result, in any pipeline stage.
+        truncated: Whether a model's result, in any pipeline stage, was cut off or has an unknown finish reason.
+        thinking: What the model wrote before its latest answer.
     """
 
     id: str
@@ -58,6 +59,7 @@ class Status(msgspec.Struct, frozen=True):
     usage: Usage | None = None
     finish_reason: str | None = None
     truncated: bool = False
+    thinking: str = ""
 
 
 UNOWNED: Final = "no scheduler owns this ledger now"
@@ -140,9 +142,10 @@ class RowResult(msgspec.Struct, frozen=True):
         row: Its 1-based position.
         state: The state in which its task finished, ``"unfinished"`` or ``"pruned"``.
         result: The result as JSON; empty unless the task succeeded.
-        truncated: Whether the token limit cut off the result.
+        truncated: As in `Status`.
         input_id: Its value in the id column of an upload. Only `BatchRowsOf` gives it.
         arguments: Its arguments as JSON, if `BatchRowsOf` asked for them and the ledger has them; otherwise empty.
+        thinking: As in `Status`.
     """
 
     row: int
@@ -153,6 +156,7 @@ class RowResult(msgspec.Struct, frozen=True):
     truncated: bool = False
     input_id: str | int | None = None
     arguments: bytes = b""
+    thinking: str = ""
 
 
 class RunView(msgspec.Struct, frozen=True):

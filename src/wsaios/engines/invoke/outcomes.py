@@ -15,8 +15,20 @@ from wsaios.kernel.task import Failure
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
 _VERDICTS: Final = {Cause.RATE_LIMIT: Verdict.REFUSED, Cause.OVERLOAD: Verdict.REFUSED, Cause.REQUEST: Verdict.GIVEN_UP}
-_NOT_PLAIN: Final = (BaseException, Metered)
 _CANCELLED: Final = Failure("Cancelled", "cancellation was requested")
+
+
+class WithThinking:
+    """A model's result or exception for one row, together with what the model wrote before it."""
+
+    __slots__ = ("thinking", "value")
+
+    def __init__(self, value: object, thinking: str) -> None:
+        self.value = value
+        self.thinking = thinking
+
+
+_NOT_PLAIN: Final = (BaseException, Metered, WithThinking)
 
 
 def returned(attempt: Attempt, value: object, writer: JsonWriter) -> Ended:
@@ -25,7 +37,10 @@ def returned(attempt: Attempt, value: object, writer: JsonWriter) -> Ended:
         if isinstance(value, BaseException):
             return raised((attempt,), value)[0]
         end = returned(attempt, value.value, writer)
-        end.spend = value.spend
+        if isinstance(value, WithThinking):
+            end.thinking = value.thinking
+        else:
+            end.spend = value.spend
         return end
     data = writer.write(value)
     if isinstance(data, Failure):

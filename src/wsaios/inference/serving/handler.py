@@ -20,7 +20,7 @@ from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.serving.online import OnlineRows
 from wsaios.inference.serving.rate_limits import RateLimits
-from wsaios.inference.serving.results import checked_answer, result_of
+from wsaios.inference.serving.results import UnknownReasons, checked_answer, result_of, with_thinking
 from wsaios.inference.serving.spans import ModelSpans
 from wsaios.inference.serving.structured import ResponseFormats, Structured
 from wsaios.inference.serving.whole_requests import answer_requests
@@ -62,6 +62,7 @@ class ServedModel:
             backend.on_allowance = self.limits.announce
         self.cache: AnswerCache | None = None
         self.fallback: ServedModel | None = None
+        self._unknown_reasons = UnknownReasons(name, pool.warn)
         self._formats = ResponseFormats()
         self._spans: ModelSpans | None = None
 
@@ -132,7 +133,9 @@ class ServedModel:
         cache = None if online.streamed else self.cache
         outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context.tenants))
         for given, output in zip(inputs, outputs, strict=True):
-            results[given.row] = meter.metered(given.row, output, online.result(given.row, result_of(output)))
+            self._unknown_reasons.check(output)
+            result = with_thinking(online.result(given.row, result_of(output)), output)
+            results[given.row] = meter.metered(given.row, output, result)
         return results
 
     async def _answer(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:

@@ -1,9 +1,11 @@
 """Decide what becomes of a model's answer: a result, a failure, or another attempt. This holds for every backend."""
 
+from collections.abc import Callable
 from typing import Any, Final
 
 from msgspec.structs import replace
 
+from wsaios.engines.invoke.outcomes import WithThinking
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.formats.endings import Ending, ending_of
 from wsaios.inference.formats.thinking import split_thinking
@@ -11,10 +13,30 @@ from wsaios.inference.serving.calls import Answer
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
 
 _QUOTED_CHARS: Final = 1000
+_THINKING_CHARS: Final = 1 << 20
+_MAX_WARNINGS: Final = 10
 
 
 class _Unusable(GiveUp):
     kind = UnusableAnswer.__name__
+
+
+class UnknownReasons:
+    """Warns once about each finish reason of a model that is not known."""
+
+    def __init__(self, model: str, warn: Callable[..., None]) -> None:
+        self._model = model
+        self._warn = warn
+        self._seen: set[str] = set()
+
+    def check(self, answer: Answer) -> None:
+        """Take note of an answer."""
+        if isinstance(answer, ModelOutput) and ending_of(answer) == Ending.UNKNOWN:
+            reason = f"{answer.finish_reason!s:.64}"
+            if reason not in self._seen and len(self._seen) < _MAX_WARNINGS:
+                self._seen.add(reason)
+                message = "answers with an unknown finish reason may be incomplete, and are marked as truncated"
+                self._warn(message, model=self._model, finish_reason=reason)
 
 
 def checked_answer(given: ModelInput, answer: Answer, *, from_provider: bool, online: bool) -> Answer:
@@ -61,6 +83,14 @@ def result_of(answer: Answer) -> Any:
         result["tool_calls"] = answer.tool_calls
     if answer.logprobs is not None:
         result["logprobs"] = answer.logprobs
+    return result
+
+
+def with_thinking(result: object, answer: Answer) -> object:
+    """Return a row's result or error, with the thinking that led to it if there is any."""
+    output = answer.paid if isinstance(answer, UnusableAnswer) else answer
+    if isinstance(output, ModelOutput) and output.thinking:
+        return WithThinking(result, str(output.thinking)[:_THINKING_CHARS])
     return result
 
 

@@ -135,6 +135,7 @@ class Ended(msgspec.Struct, gc=False):
         cause: The kind of provider error, if the failure is one.
         spend: The tokens of the attempt, whatever its verdict, and any cost that the handler reported itself.
         charges: For a model, the requests that `spend` sums up.
+        thinking: What a model wrote before its answer.
     """
 
     task: int
@@ -149,6 +150,7 @@ class Ended(msgspec.Struct, gc=False):
     cause: Cause = Cause.NONE
     spend: Spend | None = None
     charges: tuple[Charge, ...] = ()
+    thinking: str = ""
 
 
 class Freed(msgspec.Struct):

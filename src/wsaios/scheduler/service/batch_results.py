@@ -35,20 +35,22 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
     """Return up to `limit` rows that follow the first `after`; fewer once their results exceed 8 MiB."""
     window = list(_window(batch, after, limit))
     found: dict[int, tuple[str, bytes, Failure | None, bool]] = {}
+    thinking: dict[int, str] = {}
     size_bytes, last = 0, 0
     async for outcome, result in waits.outcomes([(part.first, part.length) for part in window]):
         state = State(outcome.state)
         failure = None if state == State.SUCCEEDED else outcome.failure or Failure("", outcome.body.reason or "")
         truncated = failure is None and outcome.body.spend is not None and outcome.body.spend.truncated > 0
         found[outcome.id] = (state.word, result, failure, truncated)
-        size_bytes += len(result)
+        thinking[outcome.id] = outcome.body.thinking
+        size_bytes += len(result) + len(outcome.body.thinking)
         if size_bytes > _PAGE_BYTES:
             last = outcome.id
             break
     absent = ("pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished", b"", None, False)
     page = []
     for row, number in enumerate(walk(window), after + 1):
-        page.append(RowResult(row, encode(number), *found.get(number, absent)))
+        page.append(RowResult(row, encode(number), *found.get(number, absent), thinking=thinking.get(number, "")))
         if number == last:
             break
     return page

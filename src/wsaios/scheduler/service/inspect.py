@@ -96,6 +96,7 @@ class Inspector:
             usage=None if body.spend is None else body.spend.view(),
             finish_reason=None if body.spend is None else body.spend.finish_reason,
             truncated=body.spend is not None and body.spend.truncated > 0,
+            thinking=body.thinking,
         )
 
     async def history(self, number: int) -> list[Transition]:

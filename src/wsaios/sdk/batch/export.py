@@ -46,7 +46,7 @@ class BatchExport:
         self._layout = layout
         self._names = names
         self._original = original
-        self._any_truncated = False
+        self._any_truncated = self._any_thinking = False
         self.states: Counter[str] = Counter()
 
     @classmethod
@@ -101,6 +101,7 @@ class BatchExport:
                 inputs = await asyncio.to_thread(list, islice(originals, len(page)))
             self.states.update(row.state for row in page)
             self._any_truncated |= any(row.truncated for row in page)
+            self._any_thinking |= any(row.thinking for row in page)
             yield _encode_lines([self._line(row, *given) for row, given in zip(page, inputs, strict=False)])
         if originals is not None:
             await asyncio.to_thread(next, originals, None)  # reading past the last row verifies the file
@@ -120,7 +121,7 @@ class BatchExport:
         with tempfile.TemporaryFile(dir=path.parent) as file:
             await self._copy_lines(file)
             stop = threading.Event()
-            table = self._layout.table(file, stop, any_truncated=self._any_truncated)
+            table = self._layout.table(file, stop, any_truncated=self._any_truncated, any_thinking=self._any_thinking)
             return await in_thread(lambda: write_table(table, path), stop)
 
     async def _copy_lines(self, file: IO[bytes]) -> None:
@@ -140,6 +141,8 @@ class BatchExport:
             line[_INPUT_ID] = input_id
         if row.truncated:
             line[layout.truncated] = True
+        if row.thinking:
+            line[layout.thinking] = row.thinking
         line.update((column, inputs[name]) for name, column in self._names.items() if name in inputs)
         if layout.error is not None:
             line[layout.error] = failure and error_text(failure.kind or row.state.capitalize(), failure.message)

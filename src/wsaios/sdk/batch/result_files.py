@@ -98,6 +98,8 @@ class ResultFiles:
         self._results = results
         self._errors = errors
         self._failed = False
+        self._any_thinking = False
+        self._error_thinking = False
         self.truncated = 0
         self._layout = layout
         self._inputs = None if kept is None else kept.values()
@@ -112,6 +114,8 @@ class ResultFiles:
             self._add_openai_line(str(row_id), outcome, result)
             return
         more = {} if self._inputs is None else next(self._inputs, {})
+        if thinking := outcome.body.thinking:
+            more = {self._layout.thinking: thinking, **more}
         if outcome.state == _SUCCEEDED:
             self._add_result(row_id, result, {self._layout.truncated: True, **more} if truncated else more, None)
             return
@@ -121,6 +125,8 @@ class ResultFiles:
         error = {"id": row_id, "row": number, "type": kind, "message": message}
         if len(self._stages) > 1:
             error["handler"] = self._stages[-1 - len(outcome.body.then)]
+        if thinking:
+            error["thinking"], self._error_thinking = thinking, True
         self._errors.write(_encode(error) + b"\n")
         self._failed = True
         if self._layout.error is not None:
@@ -129,6 +135,7 @@ class ResultFiles:
     def _add_result(self, row_id: RowId, result: bytes, more: dict[str, Any], error: str | None) -> None:
         if self._layout.error is not None:
             more[self._layout.error] = error
+        self._any_thinking |= self._layout.thinking in more
         rest = b"," + _encode(more)[1:-1] if more else b""
         self._results.write(b'{"id":%b,"result":%b%b}\n' % (_encode(row_id), result, rest))
 
@@ -154,7 +161,8 @@ class ResultFiles:
         outputs = [(self._paths.results, self._results, self._table(self._layout))]
         if self._failed:
             handler = ("handler",) if len(self._stages) > 1 else ()
-            errors = Table((*_ERROR_COLUMNS, *handler), self._errors, self._stop)
+            thinking = ("thinking",) if self._error_thinking else ()
+            errors = Table((*_ERROR_COLUMNS, *handler, *thinking), self._errors, self._stop)
             outputs.append((self._paths.errors, self._errors, errors))
         warnings = []
         for path, lines, table in outputs:
@@ -188,7 +196,14 @@ class ResultFiles:
     def _table(self, layout: ResultLayout) -> Table:
         """Return the results in this layout. One without an error column has no failed rows."""
         as_lines, skip = self._write_table is None, self._layout.error if layout.error is None else None
-        return layout.table(self._results, self._stop, any_truncated=self.truncated > 0, as_lines=as_lines, skip=skip)
+        return layout.table(
+            self._results,
+            self._stop,
+            any_truncated=self.truncated > 0,
+            any_thinking=self._any_thinking,
+            as_lines=as_lines,
+            skip=skip,
+        )
 
     def _equal_with_fewer_columns(self) -> bool:
         if not (self._paths.results.exists() and self._errors_equal()):

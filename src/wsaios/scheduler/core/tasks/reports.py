@@ -111,8 +111,8 @@ class Reports:
             if type(report) is not Ended:
                 self._other(report)
                 continue
-            if report.spend is not None:
-                self.spending.record(report, report.spend)
+            if report.spend is not None or report.thinking:
+                self._record_answer(report)
             if report.verdict == _SUCCEEDED:
                 if self._caps.accounts:
                     self._caps.record_success(report)
@@ -132,6 +132,14 @@ class Reports:
                     table.close(task, _DONE, reason, result=report.result)
             else:
                 self._ended(report)
+
+    def _record_answer(self, report: Ended) -> None:
+        """Record what an attempt used, and a model's thinking, whatever the verdict."""
+        if report.spend is not None:
+            self.spending.record(report, report.spend)
+        task = self._table.tasks.get(report.task)
+        if report.thinking and task is not None and task.fence == report.fence:
+            task.body.thinking = storable(report.thinking)
 
     def learn(self, events: Sequence[Event]) -> None:
         """Feed all of a step's finished attempts to the adaptive limits, before any report is applied.

@@ -61,7 +61,8 @@ class BatchChanges(Body, kw_only=True):
 class Row(msgspec.Struct):
     """A row of a batch, counted from 1. `state` is how its task `id` finished, ``unfinished`` or ``pruned``.
 
-    `input_id` is its value in the id column, and is present only if the upload named one.
+    `input_id` is its value in the id column, and is present only if the upload named one. `truncated` and
+    `thinking` are as for a task, and are present only where they apply.
     """
 
     row: int
@@ -70,6 +71,8 @@ class Row(msgspec.Struct):
     result: msgspec.Raw
     failure: Error | None
     input_id: str | int | msgspec.UnsetType | None = msgspec.UNSET
+    truncated: bool | msgspec.UnsetType = msgspec.UNSET
+    thinking: str | msgspec.UnsetType = msgspec.UNSET
 
 
 @routes.add("GET", "/batches", Role.VIEWER)
@@ -174,4 +177,5 @@ def _batch(view: BatchView) -> Batch:
 def _row(found: RowResult, *, has_ids: bool) -> Row:
     result = msgspec.Raw(found.result) if found.result else NULL
     input_id = found.input_id if has_ids else msgspec.UNSET
-    return Row(found.row, found.id, found.state, result, error_of(found.failure), input_id)
+    truncated, thinking = found.truncated or msgspec.UNSET, found.thinking or msgspec.UNSET
+    return Row(found.row, found.id, found.state, result, error_of(found.failure), input_id, truncated, thinking)
