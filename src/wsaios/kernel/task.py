@@ -7,6 +7,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from wsaios.kernel.limit import Amounts, Limit
+from wsaios.kernel.prices import PriceList
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.states import State
 from wsaios.kernel.usage import Spend
@@ -128,6 +129,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         reserved_share: The share of its concurrency limit that is kept free for the interactive class.
         unpriced: Whether it is a model without a price.
         reports_usage: False if it takes no `Context`, and so cannot report tokens or cost.
+        price: What the tokens of a model cost.
         batched: Whether it takes a list of rows; None if only workers know.
         model: Set if it is known to be a model.
     """
@@ -147,6 +149,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
     reserved_share: float = 0.0
     unpriced: bool = False
     reports_usage: bool = True
+    price: PriceList | None = None
     batched: bool | None = None
     model: ModelSpec | None = None
 
