@@ -25,6 +25,7 @@ class Rule(msgspec.Struct, frozen=True):
     Attributes:
         degrades: Whether the scheduler enters degraded mode, where that is configured, if the alert lasts.
         lanes: The complete rules of the lanes that differ.
+        batches: Whether the rows of batches that make progress count. In a file, giving `above` turns it on.
     """
 
     above: _Threshold
@@ -32,6 +33,7 @@ class Rule(msgspec.Struct, frozen=True):
     enabled: bool = True
     degrades: bool = True
     lanes: dict[str, "Rule"] = {}
+    batches: bool = False
 
 
 class WebhookConfig(msgspec.Struct, frozen=True):
@@ -87,6 +89,7 @@ class AlertsConfig(msgspec.Struct, frozen=True):
         interval_s: The time between two samples.
         clear_s: How long a value must be back below its threshold before the alert resolves.
         watch_s: How long an alert may last after the latest scale-out before the scheduler degrades.
+        stall_s: How long a batch may go without a finished row, before its rows count like other tasks.
         keep_s: How long a resolved alert is listed.
     """
 
@@ -94,6 +97,7 @@ class AlertsConfig(msgspec.Struct, frozen=True):
     interval_s: Annotated[float, msgspec.Meta(ge=0.01, le=60)] = 1.0
     clear_s: _Seconds = 30.0
     watch_s: _Seconds = 180.0
+    stall_s: _Seconds = 60.0
     keep_s: Annotated[float, msgspec.Meta(ge=1, le=1e9)] = 7 * 86_400.0
     queue_length: Rule = Rule(5000)
     # Busy workers do no harm while the queue is short and the latency low.
@@ -118,6 +122,8 @@ def alerts_config(path: str, section: object) -> AlertsConfig:
 def _rule(name: str, default: Rule, path: str, table: object) -> Rule:
     given = dict(check_table(path, table, Rule.__struct_fields__))
     lanes = check_table(f"{path}.lanes", given.pop("lanes", {}))
+    if "above" in given:
+        given.setdefault("batches", True)
     rule = convert(path, msgspec.structs.asdict(default) | given, Rule)
     if name == "utilization" and rule.above >= 1:
         raise InvalidInput(f"{path}.above", f"must be a share below 1, such as 0.85, not {rule.above:g}")

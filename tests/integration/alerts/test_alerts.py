@@ -6,6 +6,7 @@ import asyncio
 import json
 
 import pytest
+from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from tests.integration.alerts.site import QUICK, alerts_when, until
@@ -67,6 +68,18 @@ async def test_a_lane_in_which_nothing_starts_has_a_latency(site):
     assert (alert.name, alert.subject) == ("latency", "lane:narrow")
 
 
+async def test_a_batch_alerts_only_once_it_has_stalled(site):
+    config = QUICK.replace("above = 2,", "above = 2, batches = false,")
+    scheduler = await site.open(f"{config}stall_s = 3600\n")
+    await site.overload(scheduler)
+    monitor = scheduler._monitor
+    await until(lambda: monitor._term and monitor._term.thresholds._backlog["queue_length", "lane:narrow"].on)
+    assert not (await scheduler.alerts()).active
+    monitor.configure(replace(monitor.config, stall_s=0.05))
+    (alert,) = (await alerts_when(scheduler, lambda found: found.active)).active
+    assert (alert.name, alert.value) == ("queue_length", 4)
+
+
 async def test_paused_work_does_not_count(site):
     scheduler = await site.open()
     batch = await site.overload(scheduler)
@@ -77,7 +90,7 @@ async def test_paused_work_does_not_count(site):
 
 
 async def test_the_default_threshold_counts_tasks_that_are_only_in_the_ledger(site):
-    scheduler = await site.open(QUICK.replace("above = 2, ", ""))
+    scheduler = await site.open(QUICK.replace("above = 2, ", "batches = true, "))
     await scheduler.submit_many("block", [{}] * 5002)
     (alert,) = (await alerts_when(scheduler, lambda found: found.active)).active
     assert alert.value in {5001, 5002}

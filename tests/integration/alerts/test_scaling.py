@@ -50,17 +50,20 @@ def celery(tmp_path_factory):
         yield QUICK + CELERY.format(server.url) + FAST
 
 
-async def test_a_process_pool_grows_and_its_surplus_workers_exit(site):
-    scheduler = site.make(PROCESSES)
+@pytest.mark.parametrize("batches, name", [("true", "queue_length"), ("false", "backlog")])
+async def test_a_process_pool_grows_and_its_surplus_workers_exit(site, batches, name):
+    scheduler = site.make(PROCESSES.replace("above = 2,", f"above = 2, batches = {batches},"))
     scheduler.add_handler("wait", wait_for_file, lane="process")
     await scheduler.start()
     batch = await scheduler.submit_many("wait", [{"folder": str(site.folder)}] * 6)
     await until(lambda: len(list(site.folder.glob("*.pid"))) == 2)
     assert b'wsaios_desired_replicas{lane="process"} 2.0' in await scheduler._enable_metrics().scrape()
+    assert bool((await scheduler.alerts()).active) == (batches == "true")
 
     (site.folder / "go").touch()
     assert (await batch.wait()).ended == {"succeeded": 6}
     (alert,) = (await scaled_in(scheduler)).history
+    assert alert.name == name
     assert details(alert) == [("scale_out", "from 1 to 2 workers", True), ("scale_in", "from 2 to 1 worker", False)]
     await until(lambda: sum(Path("/proc", each.stem).exists() for each in site.folder.glob("*.pid")) == 1)
     assert b'wsaios_slots{lane="process"} 1.0' in await scheduler._enable_metrics().scrape()

@@ -79,14 +79,23 @@ class AlertLog:
         kept = {alert.id for alert in (*self.firing(), *self.acting())}
         self.alerts = {key: alert for key, alert in self.alerts.items() if key in kept}
 
+    def note(self, condition: Condition, now_s: float) -> str:
+        """Add an entry to the history that never fires, so that actions can be recorded for it. Return its id."""
+        alert = replace(self._new(condition, now_s), state="resolved", resolved_at=_moment(now_s))
+        self._put(alert)
+        return alert.id
+
     def _fire(self, condition: Condition, now_s: float) -> Alert:
+        alert = self._new(condition, now_s)
+        self._put(alert)
+        self.events.append(("alert.firing", alert.id))
+        return alert
+
+    def _new(self, condition: Condition, now_s: float) -> Alert:
         self._count += 1
         key = f"alert_{int(now_s * 1000):011x}{self._count % 0x10000:04x}"
         numbers = _finite(condition.value), _finite(condition.threshold)
-        alert = Alert(key, condition.name, condition.subject, "firing", condition.message, *numbers, _moment(now_s))
-        self._put(alert)
-        self.events.append(("alert.firing", key))
-        return alert
+        return Alert(key, condition.name, condition.subject, "firing", condition.message, *numbers, _moment(now_s))
 
     def _put(self, alert: Alert) -> None:
         self.alerts[alert.id] = alert

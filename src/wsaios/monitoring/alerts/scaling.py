@@ -1,8 +1,8 @@
-"""Decide how many workers a lane gets: double them while an alert fires, and remove them slowly afterwards."""
+"""Decide how many workers a lane gets: double them during an alert or a backlog, and remove them slowly afterwards."""
 
 import math
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -74,9 +74,17 @@ class Scaling:
         self._demand: dict[str, Demand] = {}
 
     def step(
-        self, config: AlertsConfig, sample: Sample, pools: Mapping[str, PoolSize], conditions: Mapping[str, Condition]
+        self,
+        config: AlertsConfig,
+        sample: Sample,
+        pools: Mapping[str, PoolSize],
+        conditions: Mapping[str, Condition],
+        backlog: Sequence[Condition] = (),
     ) -> None:
-        """Decide for each lane in `pools`. `conditions` are those of the firing alerts, by id."""
+        """Decide for each lane in `pools`.
+
+        `conditions` are those of the firing alerts, by id. `backlog` are those that add workers without an alert.
+        """
         for lane in self.scaled.keys() - pools.keys():
             self._scale_in(lane, 0, "scaling is no longer configured", sample.now_s)
         for lane, pool in pools.items():
@@ -86,14 +94,16 @@ class Scaling:
                 scaled.least = max(scaled.least, pool.least) if pool.shared else pool.least
                 self._scale_in(lane, pool.most, "the maximum was lowered", sample.now_s)
             target = max(0.01, config.rule("utilization", lane).above * _HEADROOM)
-            causes = [key for key, each in conditions.items() if each.name in RULES and each.subject == f"lane:{lane}"]
+            causes = [(key, each) for key, each in conditions.items() if each.name in RULES]
+            causes += [("", each) for each in backlog]
+            causes = [(key, each) for key, each in causes if each.subject == f"lane:{lane}"]
             if not causes:
                 self._when_calm(lane, load.utilization / target, options, sample.now_s)
                 continue
             self._demand.pop(lane, None)
             # With free slots, tasks wait for something that more workers would not give them, such as a rate limit.
             if load.utilization > target or (load.queued and not load.slots):
-                self._scale_out(lane, pool, options, causes[0], conditions[causes[0]].message, sample.now_s)
+                self._scale_out(lane, pool, options, *causes[0], sample.now_s)
 
     def applied(self, lane: str, now_s: float) -> None:
         """Note that a lane has been given its wanted size. If that is its own size, nothing is left to undo."""
@@ -101,7 +111,9 @@ class Scaling:
             del self.scaled[lane]
             self._log.undo(now_s, lambda action: action.kind == "scale_out" and action.target == f"lane:{lane}")
 
-    def _scale_out(self, lane: str, pool: PoolSize, options: ScaleConfig, alert: str, cause: str, now_s: float) -> None:
+    def _scale_out(
+        self, lane: str, pool: PoolSize, options: ScaleConfig, alert: str, cause: Condition, now_s: float
+    ) -> None:
         before = self.scaled.get(lane)
         if before is not None and now_s - before.changed_s < options.cooldown_s:
             return
@@ -109,8 +121,9 @@ class Scaling:
         wanted = min(pool.most, max(1, 2 * size))
         if wanted > size:
             least = before.least if before else size if pool.shared else pool.least
+            alert = alert or (before.alert if before else self._log.note(cause, now_s))
             self.scaled[lane] = Scaled(wanted, least, alert, now_s, now_s)
-            self._log.record(alert, "scale_out", f"lane:{lane}", _change(size, wanted), cause, now_s)
+            self._log.record(alert, "scale_out", f"lane:{lane}", _change(size, wanted), cause.message, now_s)
 
     def _when_calm(self, lane: str, needed: float, options: ScaleConfig, now_s: float) -> None:
         """Scale in if the lane has `needed` only a share of its workers for a whole period."""

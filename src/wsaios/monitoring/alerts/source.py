@@ -15,6 +15,7 @@ class LaneSample(msgspec.Struct, frozen=True):
         latency_s: The 95th percentile of the time from being ready to starting, since the previous sample. While
             tasks are queued and none starts, it grows with the time.
         urgent_queued, urgent_latency_s: The same without bulk tasks.
+        without_batches: The load apart from the rows of batches that make progress; None if there are no such rows.
     """
 
     slots: int
@@ -23,6 +24,7 @@ class LaneSample(msgspec.Struct, frozen=True):
     latency_s: float = 0.0
     urgent_queued: int = 0
     urgent_latency_s: float = 0.0
+    without_batches: "LaneSample | None" = None
 
     @property
     def utilization(self) -> float:

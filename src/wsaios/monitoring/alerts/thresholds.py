@@ -50,6 +50,7 @@ class Thresholds(Source):
         """Continue the alerts that were `firing` under the previous leader."""
         self.config = config
         self._flags = defaultdict[tuple[str, str], tuple[Debounce, Debounce]](lambda: (Debounce(), Debounce()))
+        self._backlog = defaultdict[tuple[str, str], Debounce](Debounce)
         for alert in firing:
             for flag in self._flags[alert.name, alert.subject]:
                 flag.on = True
@@ -63,7 +64,7 @@ class Thresholds(Source):
                 if not rule.enabled:
                     self._flags.pop((name, subject), None)
                     continue
-                values = _values(name, load)
+                values = _values(name, load if rule.batches else load.without_batches or load)
                 fires, urgent = (
                     flag.update(sample.now_s, rule.for_s, config.clear_s, wanted=value > rule.above)
                     for flag, value in zip(self._flags[name, subject], values, strict=True)
@@ -71,6 +72,16 @@ class Thresholds(Source):
                 if fires:
                     message = _MESSAGES[name].format(value=values[0], lane=lane, above=rule.above)
                     yield Condition(name, subject, message, values[0], rule.above, rule.degrades and urgent)
+
+    def backlog(self, sample: Sample) -> Iterator[Condition]:
+        """Yield the conditions that hold if the rows of all batches count. They fire no alert, but they add workers."""
+        for lane, load in sample.lanes.items():
+            for name in RULES:
+                rule, subject, value = self.config.rule(name, lane), f"lane:{lane}", _values(name, load)[0]
+                wanted = rule.enabled and load.without_batches is not None and value > rule.above
+                if self._backlog[name, subject].update(sample.now_s, rule.for_s, self.config.clear_s, wanted=wanted):
+                    message = _MESSAGES[name].format(value=value, lane=lane, above=rule.above)
+                    yield Condition("backlog", subject, message, value, rule.above)
 
 
 def _values(name: str, load: LaneSample) -> tuple[float, float]:

@@ -154,7 +154,7 @@ class Monitor:
             pause_s = self.config.interval_s
             try:
                 if core is not None and self._wiring.loop.running():
-                    sample = await self._sampler.sample(core)
+                    sample = await self._sampler.sample(core, self.config.stall_s)
                     pause_s = max(pause_s, min(_MAX_PAUSE_S, (time.monotonic() - begun_s) * _PAUSE_FACTOR))
                     term = await self._step(core, sample)
                     if not self.config.enabled and not term.log.alerts:
@@ -173,7 +173,7 @@ class Monitor:
         conditions = term.log.update(self._conditions(term, sample) if config.enabled else (), now_s)
         # A scheduler that is draining starts nothing, and more workers or a hold would not change that.
         if not core.cycle.held:
-            term.scaling.step(config, sample, self._sizes(), conditions)
+            term.scaling.step(config, sample, self._sizes(), conditions, list(term.thresholds.backlog(sample)))
             term.degrading.step(config, now_s, conditions, term.scaling.scaled)
             await self._check_canaries(term, config, now_s)
         await self._save(term, config, now_s)

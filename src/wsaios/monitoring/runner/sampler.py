@@ -5,21 +5,24 @@ from collections.abc import Sequence
 from itertools import accumulate
 from typing import Final
 
+from msgspec.structs import replace
+
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.ports.events import Closed, Effects
 from wsaios.kernel.ports.filters import ID_MAX
 from wsaios.kernel.states import State
-from wsaios.kernel.task import lane_of
+from wsaios.kernel.task import Shard, lane_of
 from wsaios.monitoring.alerts.canaries import Canaries
 from wsaios.monitoring.alerts.source import LaneSample, RunningTask, Sample, Source
+from wsaios.monitoring.runner.batch_progress import BatchProgress
 from wsaios.scheduler.core.core import Core
 
 _CALLS_PER_COMMIT: Final = 8
 """Of a commit that starts more calls, only about this many are measured, and each stands for the others."""
 _KEPT: Final = 5000
 _PERCENTILE: Final = 0.95
-Queue = tuple[str, bool]
-"""A lane, and whether the tasks are above the bulk class."""
+Queue = tuple[str, bool, bool]
+"""A lane, whether the tasks are above the bulk class, and whether they are rows of a batch that makes progress."""
 
 
 class Sampler:
@@ -36,6 +39,8 @@ class Sampler:
         self._commits = 0
         self._blocked_us: dict[int, int] = {}
         self._ready_us: dict[Queue, int] = {}
+        self._progress = BatchProgress()
+        self._healthy: set[int] = set()
 
     def begin(self) -> None:
         """Start to collect, without what an earlier period as the leader left."""
@@ -56,27 +61,36 @@ class Sampler:
         if self._keeps_finished:
             self._finished.extend([Closed(each.outcome, b"", each.handler) for each in effects.closed[-_KEPT:]])
 
-    async def sample(self, core: Core) -> Sample:
+    async def sample(self, core: Core, stall_s: float) -> Sample:
         """Return the current load. Raises `WsaiosError` if the ledger cannot be read."""
+        self._healthy = self._progress.healthy(core, self._wiring.clock.now_us() / 1e6, stall_s)
         queued = await self._count(core)
-        now_us, slots = self._wiring.clock.now_us(), core.executor.slots
-        latency_s = self._latencies(queued, now_us)
-        lanes = {
-            lane: LaneSample(
-                slots.slots(lane),
-                slots.slots(lane) - slots.free(lane),
-                queued[lane, True] + queued[lane, False],
-                max(latency_s.get((lane, True), 0.0), latency_s.get((lane, False), 0.0)),
-                queued[lane, True],
-                latency_s.get((lane, True), 0.0),
-            )
-            for lane in core.executor.lanes
-        }
+        now_us = self._wiring.clock.now_us()
+        lanes = self._lanes(core, queued, self._latencies(queued, now_us))
         finished = list(self._finished)
         self._finished.clear()
         self._keeps_finished = any(source.reads_finished for source in self._sources)
         running = _running(core) if any(source.reads_running for source in self._sources) else []
         return Sample(now_us / 1e6, lanes, finished, running)
+
+    def _queue(self, lane: str, shard: Shard) -> Queue:
+        return lane, shard.grade > 0, shard.batch in self._healthy
+
+    def _lanes(self, core: Core, queued: Counter[Queue], latency_s: dict[Queue, float]) -> dict[str, LaneSample]:
+        slots, lanes = core.executor.slots, {}
+        running = Counter[tuple[str, bool]]()
+        for ref in slots if self._healthy else ():
+            if (reservation := slots.reservation(ref)) is not None:
+                running[reservation.lane, reservation.shard.batch in self._healthy] += 1
+        for lane in core.executor.lanes:
+            size, busy = slots.slots(lane), slots.slots(lane) - slots.free(lane)
+            others, rows = ([(lane, urgent, healthy) for urgent in (True, False)] for healthy in (False, True))
+            lanes[lane] = _load(size, busy, others + rows, queued, latency_s)
+            if running[lane, True] or any(queued[each] or each in latency_s for each in rows):
+                share = 1 - running[lane, True] / (running[lane, True] + running[lane, False] or 1)
+                apart = _load(size, round(busy * share), others, queued, latency_s)
+                lanes[lane] = replace(lanes[lane], without_batches=apart)
+        return lanes
 
     def _started(self, core: Core, effects: Effects) -> None:
         self._commits += 1
@@ -85,7 +99,7 @@ class Sampler:
             task = table.tasks.get(work.attempts[0].task)
             if task is not None and task.state == State.RUNNING and len(history := task.body.history) > 1:
                 ready_us = max(history[-2][1], self._blocked_us.get(task.shard, 0))
-                queue = work.lane, table.shards[task.shard].grade > 0
+                queue = self._queue(work.lane, table.shards[task.shard])
                 self._waits.append((queue, history[-1][1] - ready_us, stride))
 
     async def _count(self, core: Core) -> Counter[Queue]:
@@ -100,9 +114,9 @@ class Sampler:
             if window.parked == "seal" or not core.cycle.allows(window.shard, lane):
                 self._blocked_us[number] = now_us
             elif window.complete:
-                queued[lane, window.shard.grade > 0] += window.ready(len(window))
+                queued[self._queue(lane, window.shard)] += window.ready(len(window))
             else:
-                in_ledger[lane, window.shard.grade > 0].append(number)
+                in_ledger[self._queue(lane, window.shard)].append(number)
         for queue, shards in in_ledger.items():
             queued[queue] += await self._wiring.reader.call(self._wiring.reads.ahead, shards, ID_MAX, ID_MAX, ID_MAX)
         return queued
@@ -118,6 +132,15 @@ class Sampler:
         ready_us = stalled | ready_us
         self._ready_us = {queue: ready_us[queue] for queue in stalled}
         return {queue: max(0, now_us - at_us) / 1e6 for queue, at_us in ready_us.items()}
+
+
+def _load(
+    slots: int, busy: int, queues: list[Queue], queued: Counter[Queue], latency_s: dict[Queue, float]
+) -> LaneSample:
+    def totals(some: list[Queue]) -> tuple[int, float]:
+        return sum(queued[each] for each in some), max(latency_s.get(each, 0.0) for each in some)
+
+    return LaneSample(slots, busy, *totals(queues), *totals([each for each in queues if each[1]]))
 
 
 def _percentile(weighted: list[tuple[int, int]]) -> int:

@@ -12,6 +12,7 @@ export const CHINESE = {
   "Approve": "批准",
   "Attempts": "尝试次数",
   "Batch": "批次",
+  "Batch backlog": "批次积压",
   "Batch size": "批大小",
   "Batches": "批次",
   "Best setting": "最佳配置",

@@ -10,6 +10,7 @@ const HISTORY = 50;
 
 const names = () => new Map([
   ["queue_length", t("Queue length")],
+  ["backlog", t("Batch backlog")],
   ["utilization", t("Utilization")],
   ["latency", t("Latency")],
   ["overdue", t("Overdue task")],
