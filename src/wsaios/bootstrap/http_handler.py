@@ -3,14 +3,15 @@
 from typing import Any
 
 from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.engines.private_hosts import PrivateHosts
 from wsaios.kernel.errors import InvalidInput
 
 
 class HttpHandler:
     """The handler for actions of type ``api``: makes one HTTP request, with a guard against private addresses."""
 
-    def __init__(self, *, allow_private: bool) -> None:
-        self._allow_private = allow_private
+    def __init__(self, private: PrivateHosts) -> None:
+        self._private = private
         self._client: Any = None
 
     async def __call__(
@@ -35,11 +36,10 @@ class HttpHandler:
         from wsaios.engines.http import CallRefused, HttpAction, ReplyRefused, StatusFailed  # noqa: PLC0415
 
         if self._client is None:
-            self._client = HttpAction()
+            self._client = HttpAction(private=self._private)
         try:
-            private = self._allow_private and allow_private
             return await self._client.call(
-                method, url, json=json, params=params, timeout_s=timeout, allow_private=private
+                method, url, json=json, params=params, timeout_s=timeout, allow_private=allow_private
             )
         except (CallRefused, InvalidInput, ReplyRefused) as error:
             return GiveUp(str(error))

@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 
 from wsaios.engines.callback import keys_of
+from wsaios.engines.private_hosts import ALL_HOSTS, PrivateHosts
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
@@ -52,6 +53,8 @@ class Settings(msgspec.Struct, frozen=True):
         serves: False makes the scheduler work for its own process only: it accepts no clients and pursues no goals.
         http_allow_private: let actions of type ``api``, ``http`` steps and callbacks call addresses that are not
             public. ``WSAIOS_HTTP_ALLOW_PRIVATE=1`` has the same effect.
+        http_private_hosts: allow such addresses only for these host names, addresses and networks, such as
+            ``("hooks.internal", "10.2.0.0/16")``. ``WSAIOS_HTTP_PRIVATE_HOSTS`` adds more, separated by commas.
         lease_s: how long the owner of a PostgreSQL ledger may fail to renew its lease before another may take over.
         bounds: limits on running work. They are stored in the ledger, alongside any stored under other names.
         quotas: the caps on tokens and cost by tenant, or by ``*`` for each tenant that is not listed.
@@ -74,6 +77,7 @@ class Settings(msgspec.Struct, frozen=True):
     bounds: tuple[Limit, ...] = ()
     callback_secret: str | None = None
     quotas: dict[str, Cap | None] = {}
+    http_private_hosts: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         """Wrap the secret so that it stays out of logs and tracebacks."""
@@ -92,9 +96,17 @@ def callback_keys(settings: Settings) -> tuple[bytes, ...]:
     return keys_of(settings.callback_secret or os.environ.get("WSAIOS_CALLBACK_SECRET") or "")
 
 
-def allows_private(settings: Settings) -> bool:
-    """Return whether HTTP calls may go to addresses that are not public."""
-    return settings.http_allow_private or os.environ.get("WSAIOS_HTTP_ALLOW_PRIVATE") == "1"
+def private_hosts(settings: Settings) -> PrivateHosts:
+    """Return the hosts that HTTP calls may reach although their addresses are not public.
+
+    Raises:
+        InvalidInput: an entry is not a host name, an address or a network.
+    """
+    if isinstance(settings.http_private_hosts, str):
+        raise InvalidInput("http_private_hosts", "must be a list of hosts, not one string")
+    listed = os.environ.get("WSAIOS_HTTP_PRIVATE_HOSTS", "").replace(",", " ").split()
+    hosts = PrivateHosts.of([*settings.http_private_hosts, *listed])
+    return ALL_HOSTS if settings.http_allow_private or os.environ.get("WSAIOS_HTTP_ALLOW_PRIVATE") == "1" else hosts
 
 
 def check_settings(settings: Settings) -> None:
@@ -110,3 +122,4 @@ def check_settings(settings: Settings) -> None:
     seconds("lease_s", settings.lease_s, MIN_LEASE_S, 3600.0)
     ordering_of(Ordering(), settings.policy, fair_share=settings.fair_share)
     limits_of(settings.bounds)
+    private_hosts(settings)

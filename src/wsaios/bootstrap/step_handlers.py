@@ -103,6 +103,9 @@ class StepHandlers:
         """Choose the child's definition. A tenant's workflow gets only what the tenant could start by name."""
         owner, colon, _ = parent.name.rpartition(":")
         known = await self._published(owner + colon, name)
+        if owner and not known.reserved and await self._is_reserved(parent.name):
+            # The owner's workflow has a name like a tenant's. It must not run what that tenant has published.
+            owner, known = "", await self._workflows.versions.published(name)
         if version is None:
             return await self._workflows.versions.chosen(known.name, {})
         found = known.numbered(version)
@@ -111,6 +114,12 @@ class StepHandlers:
         if owner and not known.name.startswith(owner + colon) and version not in known.route:
             raise UnknownWorkflow(name, f"version {version} of this shared workflow gets no new runs")
         return await self._workflows.plan(found.version)
+
+    async def _is_reserved(self, name: str) -> bool:
+        try:
+            return (await self._workflows.versions.published(name)).reserved
+        except UnknownWorkflow:
+            return False
 
     async def _published(self, prefix: str, name: str) -> Published:
         try:

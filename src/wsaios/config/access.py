@@ -16,13 +16,20 @@ from wsaios.scheduler.planning.limits import rate_of
 _Name = Annotated[str, msgspec.Meta(min_length=1)]
 _Count = Annotated[int, msgspec.Meta(ge=0)]
 _Amount = Annotated[float, msgspec.Meta(ge=1e-6, le=MAX_AMOUNT)]
+_Role = Literal["viewer", "submitter", "operator", "admin"]
 _ALGORITHMS: Final = (*(kind + bits for kind in ("HS", "RS", "PS", "ES") for bits in ("256", "384", "512")), "EdDSA")
 SPIFFE_ID: Final = re.compile(r"spiffe://[a-z0-9._-]+(/(?!\.\.?(/|$))[A-Za-z0-9._-]+)*")
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
 
 class JwtConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """How JWTs are verified: with a secret for the HS algorithms, otherwise with the keys at `jwks_url`."""
+    """How JWTs are verified: with a secret for the HS algorithms, otherwise with the keys at `jwks_url`.
+
+    Attributes:
+        tenant_claim, role_claim: The name of a claim, or a path into one, such as ``realm_access.roles``.
+        roles: Our role for each of the issuer's. If it is given, no other role of the issuer counts.
+        default_tenant: The tenant of tokens that have no tenant claim.
+    """
 
     algorithm: str
     issuer: _Name
@@ -31,13 +38,15 @@ class JwtConfig(msgspec.Struct, frozen=True, kw_only=True):
     jwks_url: str | None = None
     tenant_claim: _Name = "tenant"
     role_claim: _Name = "role"
+    roles: dict[str, _Role] = {}
+    default_tenant: str | None = None
 
 
 class Workload(msgspec.Struct, frozen=True):
     """The tenant and the role of the callers that have a SPIFFE ID."""
 
     tenant: str
-    role: Literal["viewer", "submitter", "operator", "admin"]
+    role: _Role
 
 
 class Quota(msgspec.Struct, frozen=True, kw_only=True):
@@ -154,6 +163,8 @@ def _jwt(path: str, table: object) -> JwtConfig:
     if getattr(config, needed) is None or getattr(config, other) is not None:
         raise InvalidInput(path, f"the algorithm {config.algorithm} needs {needed}, and no {other}")
     check_variable(key_path(path, "secret_env"), config.secret_env)
+    if config.default_tenant is not None and not re.fullmatch(TENANT_NAME, config.default_tenant):
+        raise InvalidInput(key_path(path, "default_tenant"), "must be the name of a tenant")
     if config.jwks_url is not None and not _is_secure(config.jwks_url):
         raise InvalidInput(key_path(path, "jwks_url"), "must be an https URL, or an http URL on this machine")
     return config

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
+from wsaios.engines.private_hosts import PrivateHosts
 from wsaios.engines.provider.retry_after import RETRY_AFTER_STATUSES
 from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.planning.callbacks import HOW_TO_SIGN
@@ -61,9 +62,9 @@ def signed(keys: Sequence[bytes], message: str, at_s: int, body: bytes) -> dict[
 class Callback:
     """The handler that delivers callbacks."""
 
-    def __init__(self, keys: Sequence[bytes], *, allow_private: bool, now_s: Callable[[], float] = time.time) -> None:
+    def __init__(self, keys: Sequence[bytes], *, private: PrivateHosts, now_s: Callable[[], float] = time.time) -> None:
         self._keys = keys
-        self._allow_private = allow_private
+        self._private = private
         self._now_s = now_s
         self._client: Any = None
 
@@ -78,11 +79,11 @@ class Callback:
         from wsaios.engines.http import CallRefused, HttpAction, HttpCallFailed, StatusFailed  # noqa: PLC0415
 
         if self._client is None:
-            self._client = HttpAction()
+            self._client = HttpAction(private=self._private)
         data, now_s = body.encode(), self._now_s()
         headers = signed(self._keys, context.task_id, int(now_s), data)
         try:
-            status = await self._client.post(url, data, headers, timeout_s=TIMEOUT_S, allow_private=self._allow_private)
+            status = await self._client.post(url, data, headers, timeout_s=TIMEOUT_S, allow_private=True)
         except (CallRefused, InvalidInput) as error:
             raise GiveUp(str(error)) from error
         except StatusFailed as error:

@@ -169,11 +169,16 @@ class PublishedVersion(msgspec.Struct, frozen=True):
 
 
 class Published(msgspec.Struct):
-    """A published workflow with its versions in order; `route` maps version numbers to percentages of new runs."""
+    """A published workflow with its versions in order; `route` maps version numbers to percentages of new runs.
+
+    `reserved` says that the name looks like a tenant's, ``TENANT:NAME``, but that the owner published it first. That
+    tenant cannot change it.
+    """
 
     name: str
     versions: list[PublishedVersion] = []
     route: dict[int, int] = {}
+    reserved: bool = False
 
     def numbered(self, number: int) -> PublishedVersion | None:
         """Return the version with this number, or None."""

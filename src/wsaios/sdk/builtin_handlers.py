@@ -5,7 +5,7 @@ from collections.abc import Callable
 from wsaios.bootstrap.celery_apps import celery_handlers
 from wsaios.bootstrap.http_handler import HttpHandler
 from wsaios.bootstrap.lanes import CALLBACK_LANE
-from wsaios.bootstrap.settings import Settings, allows_private, callback_keys
+from wsaios.bootstrap.settings import Settings, callback_keys, private_hosts
 from wsaios.engines.callback import CALLBACK_OPTIONS, Callback
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER
@@ -19,9 +19,9 @@ class BuiltinHandlers:
     """
 
     def __init__(self, registry: Registry, settings: Settings, log: Log, leaving: Callable[[], bool]) -> None:
-        keys, private = callback_keys(settings), allows_private(settings)
-        self._api = HttpHandler(allow_private=private)
-        self._callback = Callback(keys, allow_private=private)
+        keys, private = callback_keys(settings), private_hosts(settings)
+        self._api = HttpHandler(private)
+        self._callback = Callback(keys, private=private)
         registry.add_handler(API_HANDLER, self._api)
         if keys:
             registry.add_handler(CALLBACK_HANDLER, self._callback, CALLBACK_OPTIONS, lane=CALLBACK_LANE)

@@ -13,6 +13,7 @@ from wsaios.kernel.task import HandlerSpec
 from wsaios.sdk.batch.export import BatchExport
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting
+from wsaios.server.access.caller import is_offered
 from wsaios.server.access.gate import Access
 from wsaios.server.models import model_api, online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
@@ -99,7 +100,7 @@ class Server:
         """Describe a handler, once for each time that it is registered. One that `access` hides has no view."""
         registry = self._view.registry
         spec, handler = registry.specs.get(name), registry.handlers.get(name)
-        if spec is None or spec.implicit:
+        if spec is None or not is_offered(spec):
             return None
         known = self._views.get(name)
         if known is None or known[0] is not spec:

@@ -100,7 +100,7 @@ async def test_a_jwt_needs_the_secret_the_algorithm_and_every_claim(monkeypatch)
         for token in (
             *(_token(key="t" * 64), _token(None, "none"), _token(algorithm="HS512"), "a.b.c", "\udc80"),
             *(_token(exp=time.time() - 60), _token(nbf=time.time() + 600), _token(aud="x"), _token(iss="x")),
-            *(_token(role="boss"), _token(role=["admin"]), _token(tenant="a:b"), _token(tenant=1)),
+            *(_token(role="boss"), _token(role=["boss", ["admin"]]), _token(tenant="a:b"), _token(tenant=1)),
             *(_token(**{claim: None}) for claim in ("iss", "aud", "sub", "exp", "tenant", "role")),
         ):
             with pytest.raises(Unauthenticated):
@@ -144,3 +144,65 @@ async def test_signing_keys_come_from_the_jwks_url_and_can_be_rotated(monkeypatc
             with pytest.raises(Unauthenticated, match="cannot be downloaded"):
                 await authenticate(token("old"))
             assert (await authenticate(token("new"))).tenant == "a"
+            # From here on, the key server accepts requests and never answers.
+            asked, release = asyncio.Event(), asyncio.Event()
+
+            def hang(_verifier):
+                loop.call_soon_threadsafe(asked.set)
+                asyncio.run_coroutine_threadsafe(release.wait(), loop).result()
+
+            loop = asyncio.get_running_loop()
+            monkeypatch.setattr("wsaios.server.access.jwt_verifier._KEYS_MAX_AGE_S", 0)
+            monkeypatch.setattr("wsaios.server.access.jwt_verifier.JwtVerifier._fetch", hang)
+            try:
+                assert (await authenticate(token("new"))).tenant == "a"
+                await asked.wait()
+                assert (await authenticate(token("new"))).tenant == "a"
+            finally:
+                release.set()
+
+
+ENTRA = {"tid": "1111-2222", "roles": ["Batch.Read", "Batch.Run"]}
+KEYCLOAK = {
+    "realm_access": {"roles": ["offline_access", "admin"]},
+    "resource_access": {"my.app": {"roles": ["viewer"]}},
+}
+AUTH0 = {"org_id": "org_1", "https://example.com/roles": ["operator", "viewer"]}
+
+
+@pytest.mark.parametrize(
+    "config, claims, expected",
+    [
+        (
+            'tenant_claim = "tid"\nrole_claim = "roles"\nroles = {"Batch.Run" = "submitter"}',
+            ENTRA,
+            "1111-2222 submitter",
+        ),
+        ('tenant_claim = "tid"\nrole_claim = "roles"', ENTRA, None),
+        ('default_tenant = "acme"\nrole_claim = "realm_access.roles"', KEYCLOAK, "acme admin"),
+        ('default_tenant = "acme"\nrole_claim = "realm_access.roles"\nroles = {ops = "admin"}', KEYCLOAK, None),
+        ('default_tenant = "acme"\nrole_claim = "resource_access.my.app.roles"', KEYCLOAK, "acme viewer"),
+        ('default_tenant = "acme"', {"tenant": "", "role": "viewer"}, None),
+        ('role_claim = "realm_access.roles"', KEYCLOAK, None),
+        ('tenant_claim = "org_id"\nrole_claim = "https://example.com/roles"', AUTH0, "org_1 operator"),
+    ],
+)
+async def test_roles_are_read_from_lists_and_nested_claims(monkeypatch, config, claims, expected):
+    monkeypatch.setenv("TEST_SECRET", SECRET)
+    token = _token(**({"tenant": None, "role": None} | claims))
+    async with started(
+        "sqlite:///work.db", f'{JWT}algorithm = "HS256"\nsecret_env = "TEST_SECRET"\n{config}'
+    ) as service:
+        if expected is None:
+            with pytest.raises(Unauthenticated):
+                await service.access.authenticate(token)
+        else:
+            identity = await service.access.authenticate(token)
+            assert f"{identity.tenant} {identity.role.word}" == expected
+
+
+async def test_a_new_ledger_and_its_logs_are_private(service, tmp_path):
+    await service.a.submit()
+    modes = {each.name: each.stat().st_mode & 0o777 for each in tmp_path.glob("work.db*")}
+    assert {"work.db", "work.db-wal"} <= modes.keys()
+    assert set(modes.values()) == {0o600}

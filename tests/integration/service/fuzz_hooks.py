@@ -21,4 +21,4 @@ def _steered(value, key=None):
         return {name: _steered(item, name) for name, item in value.items() if name not in {"callback", "http"}}
     if isinstance(value, list):
         return [_steered(item, key) for item in value]
-    return "echo" if isinstance(value, str) and (key == "handler" or value == "wsaios.api") else value
+    return "echo" if isinstance(value, str) and key == "handler" else value

@@ -12,6 +12,7 @@ from wsaios.engines.callback import MAX_POSTPONE_S, Callback, keys_of, signed
 from wsaios.engines.http import HttpCallFailed
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import RetryAfter
+from wsaios.engines.private_hosts import ALL_HOSTS
 from wsaios.engines.provider.classify import classify
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
@@ -66,7 +67,7 @@ async def test_a_receiver_that_is_busy_for_days_is_called_more_and_more_rarely()
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     passed_s = 0.0
     pauses: list[float] = []
-    callback = Callback(keys_of(SECRET), allow_private=True, now_s=lambda: 1e9 + passed_s)
+    callback = Callback(keys_of(SECRET), private=ALL_HOSTS, now_s=lambda: 1e9 + passed_s)
     while passed_s <= MAX_POSTPONE_S and len(pauses) < 200:
         with pytest.raises(RetryAfter) as put_off:
             await callback(url, "{}", 1e9, context)
@@ -90,7 +91,7 @@ async def test_a_failure_without_retry_after_follows_the_ordinary_schedule(statu
         writer.close()
 
     context = Context(Call(), [Attempt(1, 1, 1, 0, b"", "acme")], "call", lambda _: None, JsonWriter(100))
-    callback = Callback(keys_of(SECRET), allow_private=True)
+    callback = Callback(keys_of(SECRET), private=ALL_HOSTS)
     async with await asyncio.start_server(answer, "127.0.0.1", 0) as server:
         with pytest.raises(HttpCallFailed, match=f"status {status}" if status else "disconnected") as failed:
             await callback(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}", "{}", 0, context)

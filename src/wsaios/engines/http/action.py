@@ -15,6 +15,7 @@ import msgspec
 from wsaios.engines.http.errors import CallRefused, CallTimedOut, ReplyRefused, Unreachable
 from wsaios.engines.http.network import GuardedNetwork, GuardedTransport, Resolve, system_resolve
 from wsaios.engines.http.reply import failure_of, result_of, shown
+from wsaios.engines.private_hosts import ALL_HOSTS, NO_HOSTS, PrivateHosts
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 
@@ -32,7 +33,8 @@ class HttpAction:
 
     A host name is resolved once per connection, and all its addresses are checked. The same applies to redirects, of
     which at most 3 are followed. Proxy settings in the environment are ignored, and calls share nothing but open
-    connections. `ports` restricts the destination ports; None allows all.
+    connections. `ports` restricts the destination ports; None allows all. `private` are the hosts that a
+    call may reach if it allows private addresses.
     """
 
     def __init__(
@@ -43,7 +45,9 @@ class HttpAction:
         ports: Collection[int] | None = None,
         max_reply_bytes: int = DEFAULT_REPLY_BYTES,
         now_s: Callable[[], float] = time.time,
+        private: PrivateHosts = ALL_HOSTS,
     ) -> None:
+        self._private = private
         self._resolve = resolve
         self._network = network or httpcore.AnyIOBackend()
         self._ports = ports
@@ -166,7 +170,7 @@ class HttpAction:
         if allow_private not in self._transports:
             if self._ssl_context is None:
                 self._ssl_context = _ssl_context()
-            network = GuardedNetwork(self._resolve, self._network, allow_private=allow_private)
+            network = GuardedNetwork(self._resolve, self._network, self._private if allow_private else NO_HOSTS)
             self._transports[allow_private] = GuardedTransport(network, self._ssl_context)
         return self._transports[allow_private]
 

@@ -10,6 +10,7 @@ import httpx
 
 from wsaios.engines.http.addresses import refusal
 from wsaios.engines.http.errors import CallRefused, Unreachable
+from wsaios.engines.private_hosts import PrivateHosts
 
 Resolve = Callable[[str, int], Awaitable[list[str]]]
 
@@ -33,10 +34,10 @@ class GuardedNetwork(httpcore.AsyncNetworkBackend):
     The layers above still use the host name for the Host header, SNI and certificate verification.
     """
 
-    def __init__(self, resolve: Resolve, inner: httpcore.AsyncNetworkBackend, *, allow_private: bool) -> None:
+    def __init__(self, resolve: Resolve, inner: httpcore.AsyncNetworkBackend, private: PrivateHosts) -> None:
         self._resolve = resolve
         self._inner = inner
-        self._allow_private = allow_private
+        self._private = private
 
     async def connect_tcp(
         self,
@@ -71,7 +72,7 @@ class GuardedNetwork(httpcore.AsyncNetworkBackend):
         if not addresses:
             raise Unreachable(_host_and_port(host, port), f"the name {host!r} has no address")
         for address in addresses:
-            reason = refusal(address, allow_private=self._allow_private)
+            reason = refusal(address, allow_private=self._private.allow(host, address))
             if reason is not None:
                 raise CallRefused(_host_and_port(host, port), f"{address} {reason}{self._hint(address)}", address)
         return addresses
@@ -80,8 +81,8 @@ class GuardedNetwork(httpcore.AsyncNetworkBackend):
         if refusal(address, allow_private=True) is not None:
             return ""
         return (
-            "; to allow this address, use Settings(http_allow_private=True) or set "
-            "WSAIOS_HTTP_ALLOW_PRIVATE=1 in the scheduler's environment; "
+            "; to allow this host, list it in Settings(http_private_hosts=…) or in WSAIOS_HTTP_PRIVATE_HOSTS in the "
+            "scheduler's environment; Settings(http_allow_private=True) or WSAIOS_HTTP_ALLOW_PRIVATE=1 allows all; "
             "a workflow step also needs `allow_private: true`"
         )
 

@@ -156,6 +156,7 @@ class Publish(msgspec.Struct):
     note: str = ""
     who: str = ""
     routed: bool = True
+    by_tenant: bool = False
 
 
 class Route(msgspec.Struct):

@@ -47,7 +47,7 @@ def backup(location: Location, file: str, advance: Advance) -> int:
                 raise LedgerBroken(location.name, "it is a SQLite database of another program; choose another file")
             reject_unfinished_copy(source, location.name)
         partial = _with_suffix(target, _PARTIAL)
-        with _temporary_file(partial, ledger.stat().st_mode & 0o777) as fd:
+        with _temporary_file(partial) as fd:
             with translated(str(target)):
                 _copy(source, partial, fd, advance)
             _publish(partial, target)
@@ -86,11 +86,11 @@ def _exists_error(target: Path) -> InvalidInput:
 
 
 @contextmanager
-def _temporary_file(partial: Path, mode: int) -> Iterator[int]:
+def _temporary_file(partial: Path) -> Iterator[int]:
     """Yield the descriptor of a new, locked temporary file that replaces any leftover one, and delete it afterwards."""
     fd = _open_empty(partial)
     try:
-        os.fchmod(fd, mode)
+        os.fchmod(fd, 0o600)
         yield fd
     finally:
         partial.unlink(missing_ok=True)

@@ -3,7 +3,7 @@
 import errno
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Literal
 
@@ -36,6 +36,8 @@ def connect(path: Path | None, synchronous: Synchronous = "FULL") -> apsw.Connec
     Raises:
         LedgerUnavailable: this process was forked while the file was open.
     """
+    if path is not None:
+        _create_private(path)
     connection = apsw.Connection(":memory:") if path is None else _open(path)
     connection.set_busy_timeout(BUSY_MS)
     connection.pragma("synchronous", synchronous)
@@ -90,6 +92,14 @@ def translated(ledger: str, path: Path | None = None) -> Iterator[None]:
         raise to_ledger_error(ledger, error) from error
     except msgspec.DecodeError as error:
         raise LedgerBroken(ledger, f"a row cannot be read ({error}); restore the file from a backup") from error
+
+
+def _create_private(path: Path) -> None:
+    """Create the file, if it is new, so that only its owner can read it. SQLite gives its logs the same mode."""
+    # O_EXCL matters: closing a descriptor of an existing file would release this process's SQLite locks on it. If
+    # the file cannot be created, SQLite reports why.
+    with suppress(OSError):
+        os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
 
 
 def _open(path: Path, flags: int = apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE) -> apsw.Connection:

@@ -9,11 +9,12 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from wsaios.bootstrap.settings import allows_private
+from wsaios.bootstrap.settings import private_hosts
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.alerts import WebhookConfig
 from wsaios.config.redaction import REDACTED
 from wsaios.engines.callback import TIMEOUT_S, keys_of, signed
+from wsaios.engines.private_hosts import ALL_HOSTS
 from wsaios.kernel.alert import Alert
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.record import Record, RecordChange
@@ -95,10 +96,10 @@ class Webhook:
 
         wiring, message = self._wiring, record.key.removeprefix(_OUTBOX)
         headers = signed(signing_keys(config), message, wiring.clock.now_us() // 1_000_000, record.value)
-        private = config.allow_private or allows_private(wiring.settings)
+        private = ALL_HOSTS if config.allow_private else private_hosts(wiring.settings)
         try:
-            async with aclosing(HttpAction()) as client:
-                await client.post(config.url, record.value, headers, timeout_s=TIMEOUT_S, allow_private=private)
+            async with aclosing(HttpAction(private=private)) as client:
+                await client.post(config.url, record.value, headers, timeout_s=TIMEOUT_S, allow_private=True)
         except (CallRefused, InvalidInput, StatusFailed) as error:
             if isinstance(error, StatusFailed) and not error.permanent:
                 raise

@@ -314,7 +314,8 @@ class Dispatcher:
 
     async def _publish(self, request: PublishOn) -> int:
         plan = await asyncio.to_thread(self._service.workflows.check, request.definition)
-        return await self._service.workflows.versions.publish(plan, request.note, request.who)
+        versions = self._service.workflows.versions
+        return await versions.publish(plan, request.note, request.who, by_tenant=request.by_tenant)
 
     async def _rollout(self, request: StartRollout) -> Rollout:
         plan = await asyncio.to_thread(self._service.workflows.check, request.definition)

@@ -275,6 +275,7 @@ class PublishOn(Write[int], frozen=True, tag="publish"):
     definition: bytes
     note: str
     who: str
+    by_tenant: bool = False
 
 
 class RouteOn(Write[Published], frozen=True, tag="route"):

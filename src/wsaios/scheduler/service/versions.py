@@ -50,11 +50,14 @@ class VersionService:
         self._clock = clock
         self._plan = plan
 
-    async def publish(self, plan: WorkflowPlan, note: str, who: str, *, routed: bool = True) -> int:
+    async def publish(
+        self, plan: WorkflowPlan, note: str, who: str, *, routed: bool = True, by_tenant: bool = False
+    ) -> int:
         """Publish a plan, if `routed` as the version for all new runs of its name, and return its version number."""
         self._ready(plan)
         stored = StoredDefinition(plan.version, plan.name, 0, plan.content)
-        return int(await self._post(lambda token: Publish(token, stored, note, who, routed), 1, len(plan.content)))
+        posted = self._post(lambda token: Publish(token, stored, note, who, routed, by_tenant), 1, len(plan.content))
+        return int(await posted)
 
     async def route(self, workflow_name: str, shares: Mapping[int, int]) -> Published:
         """Split the new runs of a workflow between versions. `shares` maps version numbers to percentages.

@@ -6,7 +6,7 @@ from typing import Any, Final, Literal
 
 from wsaios.kernel.errors import Forbidden, UnknownBatch, UnknownRun, UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.kernel.task import CALLBACK_HANDLER, DEFAULT_TENANT, PRIORITY_MAX, HandlerSpec
+from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, DEFAULT_TENANT, PRIORITY_MAX, HandlerSpec
 from wsaios.scheduler.api.requests import BatchStatusOf, Request, Responder, RunStatus, StatusOf
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.access.quotas import Quotas
@@ -17,6 +17,15 @@ Owners = dict[tuple[Kind, int], str]
 _OWNERS_KEPT: Final = 100_000
 _STATUS: Final[dict[Kind, Any]] = {"task": StatusOf, "batch": BatchStatusOf, "run": RunStatus}
 _UNKNOWN: Final = {"task": UnknownTask, "batch": UnknownBatch, "run": UnknownRun}
+
+
+def is_offered(spec: HandlerSpec | None) -> bool:
+    """Return whether this is a handler that the owner registered, and may therefore be named over the network.
+
+    That leaves out the built-in handlers, which would fetch any address or sign any payload, and the functions that
+    were imported only because a local workflow or trigger names them.
+    """
+    return spec is not None and not spec.implicit and spec.name not in {API_HANDLER, CALLBACK_HANDLER}
 
 
 class Caller:
@@ -51,13 +60,8 @@ class Caller:
             raise Forbidden(f"this concerns all tenants, so it needs an admin of the tenant {DEFAULT_TENANT!r}")
 
     def offers(self, handler: str) -> bool:
-        """Return whether a handler may be named over the network.
-
-        Two registered kinds may not: functions that were imported only because a local workflow or trigger names them,
-        and the callback handler, which would sign any payload.
-        """
-        spec = self.specs.get(handler)
-        return spec is not None and not spec.implicit and handler != CALLBACK_HANDLER
+        """Return whether a handler may be named over the network."""
+        return is_offered(self.specs.get(handler))
 
     @property
     def max_priority(self) -> int:

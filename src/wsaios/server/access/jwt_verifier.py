@@ -3,11 +3,13 @@
 import asyncio
 import os
 import time
+from http.client import HTTPException
 from typing import Any, Final
 
 from wsaios.config.access import JwtConfig
 from wsaios.kernel.errors import InvalidInput, MissingExtra, Unauthenticated
-from wsaios.server.access.identity import Identity, check_tenant, role_of
+from wsaios.server.access.identity import Identity
+from wsaios.server.access.jwt_claims import identity_of
 
 try:
     import jwt
@@ -39,7 +41,7 @@ class JwtVerifier:
         self._keys: dict[str | None, Any] = {}
         self._fault = ""
         self._fetched_s = self._tried_s = float("-inf")
-        self._lock = asyncio.Lock()
+        self._fetching: asyncio.Task[None] | None = None
 
     async def verify(self, token: str) -> tuple[Identity, float]:
         """Return the token's identity, and the Unix time at which it expires.
@@ -57,18 +59,20 @@ class JwtVerifier:
                 issuer=config.issuer,
                 audience=config.audience,
                 leeway=LEEWAY_S,
-                options={"require": ["exp", "sub", config.tenant_claim, config.role_claim]},
+                options={"require": ["exp", "sub"]},
             )
-            tenant, role = check_tenant(claims[config.tenant_claim]), role_of(claims[config.role_claim])
-            return Identity(f"jwt:{claims['sub']}", tenant, role), float(claims["exp"]) + LEEWAY_S
+            return identity_of(claims, config), float(claims["exp"]) + LEEWAY_S
         except (jwt.PyJWTError, ValueError, TypeError, OverflowError, RecursionError) as error:
             raise Unauthenticated(f"the token is not valid: {error!s:.200}") from None
 
     async def _key(self, key_id: str | None) -> Any:
-        if key_id not in self._keys or time.monotonic() - self._fetched_s > _KEYS_MAX_AGE_S:
-            async with self._lock:
-                if time.monotonic() - self._tried_s >= _FETCH_INTERVAL_S:
-                    await asyncio.to_thread(self._fetch)
+        """Return a signing key. Only a token with an unknown key waits for a download of the key set."""
+        now_s = time.monotonic()
+        wanted = key_id not in self._keys or now_s - self._fetched_s > _KEYS_MAX_AGE_S
+        if wanted and now_s - self._tried_s >= _FETCH_INTERVAL_S and (self._fetching is None or self._fetching.done()):
+            self._fetching = asyncio.create_task(asyncio.to_thread(self._fetch))
+        if key_id not in self._keys and self._fetching is not None:
+            await asyncio.shield(self._fetching)
         if key_id not in self._keys:
             raise Unauthenticated(f"the token is not valid: {self._fault or 'its signing key is unknown'}")
         return self._keys[key_id]
@@ -78,7 +82,7 @@ class JwtVerifier:
         client = jwt.PyJWKClient(self._config.jwks_url or "", cache_jwk_set=False, timeout=5)
         try:
             keys = [key for key in client.get_jwk_set().keys if key.public_key_use in {"sig", None}]
-        except (jwt.PyJWTError, OSError, ValueError):
+        except (jwt.PyJWTError, OSError, ValueError, HTTPException):
             self._fault = "the signing keys cannot be downloaded from jwks_url"
         else:
             only: dict[str | None, Any] = {None: keys[0].key} if len(keys) == 1 else {}

@@ -61,4 +61,7 @@ def check_call(caller: Caller, handlers: Sequence[str], options: dict[str, Any])
             if shared_key or (option in {"resources", "costs"} and getattr(spec.options, option)):
                 raise Forbidden(f"the handler {handler!r} sets {option}; leave that option out")
     if options.get("concurrency_key") is not None:
-        options["concurrency_key"] = caller.prefix + check_name("concurrency_key", options["concurrency_key"])
+        key = caller.prefix + check_name("concurrency_key", options["concurrency_key"])
+        if any(spec.calls.get("concurrency_key") == key for spec in caller.specs.values()):
+            raise Forbidden(f"the concurrency key {key!r} is a handler's, which all tenants share; choose another")
+        options["concurrency_key"] = key

@@ -38,7 +38,8 @@ async def start(caller: Caller, request: requests.RunStart) -> int:
 async def publish(caller: Caller, request: requests.PublishOn) -> int:
     """Publish a definition in the tenant's namespace, with the credential as its author."""
     definition = _restricted(caller, request.definition)
-    return await caller.forward(replace(request, definition=definition, who=caller.identity.subject))
+    checked = replace(request, definition=definition, who=caller.identity.subject, by_tenant=not caller.is_global)
+    return await caller.forward(checked)
 
 
 async def roll_out(caller: Caller, request: requests.StartRollout) -> Rollout:
@@ -119,8 +120,7 @@ async def all_published(caller: Caller, request: requests.ListPublished) -> list
 async def route(caller: Caller, request: requests.RouteOn) -> Published:
     """Split the runs of one of the tenant's own workflows between its versions."""
     name = await stored_name(caller, request.name)
-    if not name.startswith(caller.prefix):
-        await caller.forward(requests.PublishedOf(name))
+    if (await caller.forward(requests.PublishedOf(name))).reserved or not name.startswith(caller.prefix):
         caller.require_global()
     return replace(await caller.forward(replace(request, name=name)), name=request.name)
 

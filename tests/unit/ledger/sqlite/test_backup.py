@@ -66,7 +66,7 @@ def test_an_owner_opens_a_copy_and_nothing_else_is_left(owner: LedgerOwner, tmp_
     (tmp_path / "work.db").chmod(0o640)
     backup(locate(tmp_path / "work.db"), str(copy), nothing)
     assert [path.name for path in copy.parent.iterdir()] == ["copy.db"]
-    assert copy.stat().st_mode & 0o777 == 0o640
+    assert copy.stat().st_mode & 0o777 == 0o600
     successor = SqliteLedger(copy)
     opening = successor.open(1, "the next one")
     successor.close()

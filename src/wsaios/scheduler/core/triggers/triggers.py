@@ -76,7 +76,17 @@ class TriggerManager:
     def put(self, event: PutTrigger) -> None:
         """Add or update a trigger, after processing the firings that were due under its previous schedule."""
         self._due()
-        trigger = self._registry.put(event.spec)
+        spec, found = event.spec, self._registry.get(event.spec.name)
+        if found is not None and found.spec.owner != spec.owner:
+            if _is_a_tenants(spec):
+                error = NotPossible("declare", f"the trigger {spec.name!r}", "the owner's", "choose another name")
+                self._table.reply(event.token, error=error)
+                return
+            if _is_a_tenants(found.spec):
+                # Neither the tenant's pause nor its queued events carry over to the owner's trigger.
+                self._firing.forget(found)
+                self._registry.remove(spec.name)
+        trigger = self._registry.put(spec)
         if self._state is None and self._registry.on_change():
             # Start from the current state, so that earlier writes do not count as changes.
             self._state = self._snapshot()
@@ -240,3 +250,7 @@ class TriggerManager:
                     number = status.fired + status.skipped + len(trigger.waiting)
                     key = f"{trigger.spec.name}#{number}"
                     self._firing.fire(trigger, Occurrence(self._table.now_us, key, change=details))
+
+
+def _is_a_tenants(spec: TriggerSpec) -> bool:
+    return bool(spec.owner) and spec.name.startswith(f"{spec.owner}:")

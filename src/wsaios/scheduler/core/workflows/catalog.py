@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownWorkflow
 from wsaios.kernel.ports.events import Publish, Route
 from wsaios.kernel.run import Published, PublishedVersion
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -46,7 +46,12 @@ class Catalog:
         """Publish a definition, by default for all new runs. One that was published before keeps its number."""
         table, stored = self._table, event.definition
         stored.created_us = table.now_us
-        known = self._names.setdefault(stored.name, Published(stored.name))
+        reserved = ":" in stored.name and not event.by_tenant
+        known = self._names.setdefault(stored.name, Published(stored.name, reserved=reserved))
+        if known.reserved and event.by_tenant:
+            error = NotPossible("publish", f"the workflow {stored.name!r}", "the owner's", "choose another name")
+            table.reply(event.token, error=error)
+            return
         found = next((each for each in known.versions if each.version == stored.version), None)
         number = found.number if found is not None else len(known.versions) + 1
         if found is None:
