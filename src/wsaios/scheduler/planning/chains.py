@@ -1,4 +1,4 @@
-"""Refuse a chain in which a stage cannot use the row, or the answers of the model before it."""
+"""Refuse a chain in which a stage cannot use the answers of the model before it."""
 
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
@@ -11,7 +11,7 @@ from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.planning.batch_options import Specs
 from wsaios.scheduler.planning.model_inputs import GENERATION_ARGUMENTS
 from wsaios.scheduler.planning.rendering import RESULT
-from wsaios.scheduler.planning.template import path_from, template_of, value_of
+from wsaios.scheduler.planning.template import path_from, template_of
 
 _TYPES: Final[dict[type, str]] = {str: "string", dict: "object", list: "array"}
 _MAX_DEPTH: Final = 4
@@ -45,12 +45,6 @@ class Chain:
         self._specs = specs
         self._names = names
         self._checked: object = ()
-        self._placeholders = [
-            column
-            for text in prompts.values()
-            for column in template_of(text).columns
-            if path_from(RESULT, column) is None
-        ]
         for before, after in pairwise(names[1:]):
             self._check(before, after, {})
 
@@ -60,11 +54,6 @@ class Chain:
         if len(self._names) > 1 and asked != self._checked:
             self._check(self._names[0], self._names[1], arguments)
             self._checked = asked
-
-    def check_columns(self, row: Mapping[str, Any]) -> None:
-        """Check that a row has the values that the templates need. The error is that of `Template.render`."""
-        for placeholder in self._placeholders:
-            value_of(placeholder, row)
 
     def _check(self, before: str, after: str, arguments: Mapping[str, Any]) -> None:
         what, forms = _answers(self._specs(before), arguments)

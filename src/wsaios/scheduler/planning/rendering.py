@@ -4,7 +4,7 @@ A batch whose definition `renders` stores each row as it was given, in JSON but 
 refuse that codec, so they fail such a row instead of sending it as it is. Each stage appends its result to the row.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -13,11 +13,12 @@ from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.scheduler.planning.model_inputs import GENERATION_ARGUMENTS, check_params
-from wsaios.scheduler.planning.template import template_of
+from wsaios.scheduler.planning.template import path_from, template_of
 
 RESULT: Final = "result"
 """The name under which the template of a later stage finds the previous answer."""
-_ARGUMENTS: Final = "$arguments"
+ARGUMENTS: Final = "$arguments"
+"""The reserved column that `row_with_arguments` adds."""
 _MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "text", "url", "body"})
 _decode_row: Final = msgspec.json.Decoder(dict[str, Any]).decode
 
@@ -40,7 +41,7 @@ def render_row(
     Raises:
         InvalidInput: the row lacks a value that the template needs, or the definition cannot apply to it.
     """
-    if definition.prompt is not None:
+    if definition.prompt is not None and ARGUMENTS not in row:
         embeds = definition.embeds if spec is None or spec.model is None else spec.model.embeds
         return {"text" if embeds else "prompt": template_of(definition.prompt).render(row), **definition.shared}
     own, shared = _own_arguments(definition, row, handler, spec), definition.shared
@@ -82,6 +83,11 @@ def render_payload(definition: BatchDefinition, stored: bytes, handler: str, spe
     return msgspec.json.encode(arguments)
 
 
+def stage_columns(templates: Iterable[str]) -> list[str]:
+    """Return the placeholders of later stages' templates that a row must fill: all but those of the answer."""
+    return [each for text in templates for each in template_of(text).columns if path_from(RESULT, each) is None]
+
+
 def split_stored(stored: bytes) -> tuple[bytes, bytes | None]:
     """Return the JSON of a stored row, and that of the last result if the row has passed a stage."""
     row, separator, results = stored.partition(RESULT_SEPARATOR)
@@ -113,23 +119,23 @@ def row_with_arguments(
             found.values[name] = value
         else:
             found.columns[name] = column
-    return {**columns, _ARGUMENTS: [found.columns, found.values]}
+    return {**columns, ARGUMENTS: [found.columns, found.values]}
 
 
 def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
     """Return the input's columns in a stored row."""
-    return {name: value for name, value in row.items() if name != _ARGUMENTS}
+    return {name: value for name, value in row.items() if name != ARGUMENTS}
 
 
 def _own_arguments(
     definition: BatchDefinition, row: Mapping[str, Any], handler: str, spec: HandlerSpec | None
 ) -> dict[str, Any]:
-    if _ARGUMENTS in row:
+    if ARGUMENTS in row:
         try:
-            given = msgspec.convert(row[_ARGUMENTS], _Arguments)
+            given = msgspec.convert(row[ARGUMENTS], _Arguments)
             return {name: row[column] for name, column in given.columns.items()} | given.values
         except (msgspec.ValidationError, KeyError):
-            raise InvalidInput(_ARGUMENTS, "this name is reserved; rename the column") from None
+            raise InvalidInput(ARGUMENTS, "this name is reserved; rename the column") from None
     unused = {column for text in definition.then_prompts.values() for column in template_of(text).wanted}
     if handler.startswith(MODEL):
         embeds = definition.embeds if spec is None or spec.model is None else spec.model.embeds

@@ -12,7 +12,8 @@ from wsaios.kernel.signature import check_names
 from wsaios.scheduler.planning.batch_options import Specs
 from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.model_inputs import model_input
-from wsaios.scheduler.planning.rendering import columns_of, render_row
+from wsaios.scheduler.planning.rendering import ARGUMENTS, render_row, stage_columns
+from wsaios.scheduler.planning.template import value_of
 
 
 class RowCheck:
@@ -26,6 +27,7 @@ class RowCheck:
         self._handler, self._spec = handlers[0], specs(handlers[0])
         self._max_bytes = max_bytes
         self._chain = Chain("then", handlers, specs, definition.then_prompts)
+        self._placeholders = stage_columns(definition.then_prompts.values())
         self._ids: dict[str | int, int] = {}
 
     def __call__(self, row: Mapping[str, Any]) -> None:
@@ -33,8 +35,8 @@ class RowCheck:
         definition = self._definition
         arguments = self._rendered(row) if definition.renders else row
         self._chain.check_answer(arguments)
-        if definition.then_prompts:
-            self._chain.check_columns(columns_of(row))
+        for placeholder in self._placeholders:
+            value_of(placeholder, row, "then_prompt")
         if definition.id_column is not None:
             self._check_id(definition.id_column, row.get(definition.id_column))
 
@@ -43,9 +45,10 @@ class RowCheck:
         arguments = render_row(self._definition, row, self._handler, spec)
         if (size := len(msgspec.json.encode(arguments))) > self._max_bytes:
             raise InvalidInput("arguments", f"they are {size:,} bytes as JSON; the limit is {self._max_bytes:,}")
+        templated = self._definition.prompt is not None and ARGUMENTS not in row
         if spec is not None:
             check_names(arguments, spec)
-            if spec.model is not None and self._definition.prompt is None and arguments.keys() != {"url", "body"}:
+            if spec.model is not None and not templated and arguments.keys() != {"url", "body"}:
                 model_input(arguments, embeds=spec.model.embeds, system=None, params={})
         return arguments
 

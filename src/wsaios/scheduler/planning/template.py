@@ -21,8 +21,8 @@ _BRACES: Final = "write {{ and }} for literal braces"
 class MissingColumn(InvalidInput):
     """A row lacks the column of a placeholder. `hint` is the advice with which the message ends."""
 
-    def __init__(self, column: str, values: Mapping[str, Any], hint: str) -> None:
-        super().__init__("prompt", f"no column {column!r}; available columns: {listed(values)}{hint}")
+    def __init__(self, field: str, column: str, values: Mapping[str, Any], hint: str) -> None:
+        super().__init__(field, f"no column {column!r}; available columns: {listed(values)}{hint}")
         self.column = column
         self.hint = hint
 
@@ -84,9 +84,9 @@ def template_of(text: str) -> Template:
     return Template.parse(text, "prompt")
 
 
-def value_of(placeholder: str, values: Mapping[str, Any]) -> object:
+def value_of(placeholder: str, values: Mapping[str, Any], field: str = "prompt") -> object:
     """Return a placeholder's value. A column of exactly that name wins over a path. Raises as `Template.render`."""
-    return values[placeholder] if placeholder in values else _follow(placeholder, values)
+    return values[placeholder] if placeholder in values else _follow(placeholder, values, field)
 
 
 def path_from(column: str, placeholder: str) -> tuple[str, ...] | None:
@@ -125,13 +125,13 @@ def _steps(placeholder: str) -> tuple[_Step, ...]:
     return tuple(steps)
 
 
-def _follow(placeholder: str, values: Mapping[str, Any]) -> object:
+def _follow(placeholder: str, values: Mapping[str, Any], field: str) -> object:
     """Return the value at a path, which starts at the longest column name that it begins with."""
     steps = _steps(placeholder)
     start = max((at for at, step in enumerate(steps) if step.before in values), default=None)
     if start is None:
         hint = f"; a path needs the column {steps[0].before!r}" if steps else ""
-        raise MissingColumn(placeholder, values, f"{hint}; check the placeholder in the prompt, or {_BRACES}")
+        raise MissingColumn(field, placeholder, values, f"{hint}; check the placeholder in the prompt, or {_BRACES}")
     value = values[steps[start].before]
     for step in steps[start:]:
         value = decoded(value)
@@ -141,7 +141,7 @@ def _follow(placeholder: str, values: Mapping[str, Any]) -> object:
             value = value[int(step.key)]
         else:
             reason = f"the placeholder {{{placeholder}}} has no value: {step.before!r} {_described(value)}"
-            raise InvalidInput("prompt", reason)
+            raise InvalidInput(field, reason)
     return value
 
 

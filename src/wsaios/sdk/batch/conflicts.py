@@ -30,6 +30,7 @@ _META_LABELS: Final = (
     ("max_attempts", "--max-attempts"),
     ("way", "--then, --buffer or --overflow"),
     ("template", "the prompt template"),
+    ("then_prompts", "--then-prompt"),
     ("system", "--system"),
     ("params", "--param"),
     ("schema", "--schema"),

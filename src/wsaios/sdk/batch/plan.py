@@ -34,11 +34,12 @@ from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.sdk.batch.kept_columns import KeptColumns, answer_fields
 from wsaios.sdk.batch.on_workers import allow_missing_class, function_or_stand_in, with_own_actors
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
-from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
+from wsaios.sdk.batch.prompts import PromptOptions, prompts_of, then_prompts_of
 from wsaios.sdk.batch.result_files import Paths, RowId
 from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
+from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
 from wsaios.sdk.registry import Registry
 from wsaios.tables.content import OnBytes
@@ -64,6 +65,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     batch_size: int | None = None
     max_attempts: int | None = None
     then: tuple[str, ...] = ()
+    then_prompts: tuple[str, ...] = ()
     buffer: int = BUFFER
     overflow: str = "wait"
     running: int | None = None
@@ -167,7 +169,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "revisions": self.revisions,
             **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
             "sent_columns": self.sent_columns,
-            **_model_fingerprints(self.intake.prompts, self.models),
+            **_model_fingerprints(self.intake, self.models),
         }
 
     def arguments(self) -> Iterator[Mapping[str, object]]:
@@ -178,6 +180,23 @@ class BatchPlan(msgspec.Struct, frozen=True):
         """
         for entry in entries(self.table.rows(), self.intake):
             yield entry.arguments
+        self.table.verify(self.checked.digest)
+
+    def definition(self) -> dict[str, Any]:
+        """Return the options to submit with `rows`, which say what each row asks. None are needed for plain calls."""
+        plain = self.openai_format or (self.request.model is None and not self.intake.then_prompts)
+        return {} if plain else definition_options(self.intake, self.request.then)
+
+    def rows(self) -> Iterator[Mapping[str, object]]:
+        """Yield every row as it is submitted, in order.
+
+        Raises:
+            InputError: the file has changed since it was validated.
+        """
+        if not self.definition():
+            yield from self.arguments()
+            return
+        yield from stored_rows(entries(self.table.rows(), self.intake), self.intake)
         self.table.verify(self.checked.digest)
 
     def row_ids(self) -> Iterator[RowId]:
@@ -237,12 +256,13 @@ def prepare(
     stages_of(request.callee, request.way or (), "--then")
     for stage in request.then:
         _add_stage(stage, _attempt_options(request), registry, folder)
+    then_prompts = then_prompts_of(request.then_prompts, request.then)
     if request.then:
-        chain = Chain("--then", (request.callee, *request.then), registry.specs.get, {})
+        chain = Chain("--then", (request.callee, *request.then), registry.specs.get, then_prompts)
         chain.check_answer({} if prompts is None else prompts.shared)
     specs = tuple(registry.specs.values())
     request.budget.check(request.model, models, handlers)
-    wanted = wanted_columns(columns, request.id_column, required, accepted, prompts)
+    wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
     on_size(file.size_bytes)
     table = InputTable(file, request.reading, wanted, text_column(wanted, request.id_column))
     try:
@@ -257,6 +277,7 @@ def prepare(
             prompts,
             table.decimal_comma,
             _cells(handler, spreadsheet=table.kind == "xlsx") if request.model is None else None,
+            then_prompts,
         )
         checked = CheckedInput(check(lambda: table.rows(on_bytes), intake, table.findings), table.digest)
     finally:
@@ -266,7 +287,7 @@ def prepare(
     fields = answer_fields((request.callee, *request.then), prompts, models.served)
     layout = ResultLayout.of(inputs=() if kept is None else kept.names, fields=fields, keep_failed=request.keep_failed)
     paths.check_format(checked.rows, layout)
-    key = _key(request, columns, checked, {"reading": table.reading(), **_model_fingerprints(prompts, models)})
+    key = _key(request, columns, checked, {"reading": table.reading(), **_model_fingerprints(intake, models)})
     revisions = _revisions(handlers)
     return BatchPlan(
         request, file, table, intake, checked, paths, registry, specs, key, folder, revisions, kept, layout, on_note
@@ -398,11 +419,14 @@ def _revisions(handlers: Handlers) -> dict[str, str]:
     return {name: revision for name, revision in found.items() if revision is not None}
 
 
-def _model_fingerprints(prompts: Prompts | None, models: Models) -> dict[str, str]:
+def _model_fingerprints(selection: RowSelection, models: Models) -> dict[str, str]:
     """Return the fingerprints of the prompt options and the model settings, for those that are set."""
+    prompts = selection.prompts
     values: dict[str, object] = {} if prompts is None else dict(prompts.shared)
     if prompts is not None and prompts.template is not None:
         values["template"] = prompts.template.text
+    if selection.then_prompts:
+        values["then_prompts"] = selection.then_prompts
     if models.served:
         values["models"] = {name: model_identity(model) for name, model in models.served.items()}
     return {name: fingerprint(value) for name, value in values.items()}

@@ -1,6 +1,6 @@
 """The prompt options of a ``batch run``, and the preview that ``--dry-run`` prints."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,6 +12,7 @@ from wsaios.inference.formats.requests import outputs_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.usage import BILLION
+from wsaios.scheduler.planning.batch_options import stage_prompts
 from wsaios.scheduler.planning.model_inputs import estimate_tokens, model_input, parse_params
 from wsaios.scheduler.planning.template import Template
 from wsaios.sdk.batch.input_file import is_text
@@ -82,6 +83,15 @@ def prompts_of(
     # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
     limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"
     return Prompts(embeds, template, _shared(options, folder), lines, limit)
+
+
+def then_prompts_of(texts: Sequence[str], stages: Sequence[str]) -> dict[str, str]:
+    """Return the templates of ``--then-prompt`` by handler. Raises `InvalidInput` if they do not fit the `stages`."""
+    for text in filter(None, texts):
+        if not is_text(text):
+            raise InvalidInput("--then-prompt", "is not valid UTF-8")
+        Template.parse(text, "--then-prompt")
+    return stage_prompts("--then-prompt", texts, stages)
 
 
 def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None) -> Preview:

@@ -9,7 +9,9 @@ import msgspec
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
-from wsaios.sdk.batch.rows.prompts import Prompts
+from wsaios.scheduler.planning.rendering import RESULT, stage_columns
+from wsaios.scheduler.planning.template import path_from, template_of, value_of
+from wsaios.sdk.batch.rows.prompts import Prompts, template_error
 from wsaios.sdk.batch.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
 from wsaios.tables.formats.mapping import ColumnMapping, missing_column, row_id
@@ -33,6 +35,7 @@ class RowSelection(msgspec.Struct, frozen=True):
         prompts: builds a model's arguments from the mapped columns; None to pass the columns themselves.
         decimal_comma: whether text such as ``1,300`` has a decimal comma; see `plain_number`.
         cells: converts cells to the types of the handler's arguments; None to pass them as they are.
+        then_prompts: the templates of later stages, by handler. Each row must have their columns.
     """
 
     source: str
@@ -45,6 +48,7 @@ class RowSelection(msgspec.Struct, frozen=True):
     prompts: Prompts | None = None
     decimal_comma: bool = False
     cells: TypedCells | None = None
+    then_prompts: dict[str, str] = {}
 
     def __post_init__(self) -> None:
         if self.limit is not None and not 1 <= self.limit <= MAX_ROWS:
@@ -52,12 +56,13 @@ class RowSelection(msgspec.Struct, frozen=True):
 
 
 class InputEntry(msgspec.Struct, frozen=True, gc=False):
-    """A row ready to become a task: its number, its line, its id in the results, and the handler's arguments."""
+    """A row ready to become a task: its number, its line, its id in the results, its arguments and its columns."""
 
     number: int
     line: int
     id: str | int
     arguments: dict[str, Any]
+    columns: dict[str, Any] = {}
 
 
 class CheckedInput(msgspec.Struct, frozen=True):
@@ -73,8 +78,9 @@ def wanted_columns(
     required: frozenset[str],
     accepted: frozenset[str] | None,
     prompts: Prompts | None,
+    then_prompts: Iterable[str] = (),
 ) -> tuple[str, ...]:
-    """Return the columns that a batch looks for, the main one first."""
+    """Return the columns that a batch looks for, the main one first. `then_prompts` are later stages' templates."""
     if mapping.pairs:
         names = [column for _, column in mapping.pairs]
     elif prompts is None:
@@ -85,6 +91,8 @@ def wanted_columns(
         names = list(prompts.template.wanted)
     else:
         names = ["text" if prompts.embeds else "prompt"]
+    later = (name for text in then_prompts for name in template_of(text).wanted)
+    names += (name for name in later if path_from(RESULT, name) is None)
     return tuple(dict.fromkeys(names if id_column is None else [*names, id_column]))
 
 
@@ -110,6 +118,7 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
     encode = msgspec.json.Encoder().encode_into
     payload = bytearray()
     left_out = {id_column}
+    placeholders = stage_columns(selection.then_prompts.values())
     for row in islice(rows, selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
         if selection.prompts is not None:
@@ -125,13 +134,14 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
             if not arguments.keys() >= required:
                 lacking = min(required - arguments.keys())
                 raise missing_column(row, lacking, source, f"; use --map {lacking}=COLUMN to choose one")
+        _check_placeholders(placeholders, row, source)
         if cells is not None:
             arguments = _typed(arguments, cells, row, selection)
         encode(arguments, payload)
         if len(payload) > MAX_PAYLOAD_BYTES:
             reason = f"the arguments are {len(payload):,} bytes as JSON; the limit is {MAX_PAYLOAD_BYTES:,}"
             raise InputError(source, row.place, reason)
-        yield InputEntry(row.number, row.line, identity, arguments)
+        yield InputEntry(row.number, row.line, identity, arguments, row.values)
 
 
 def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findings: Findings | None = None) -> int:
@@ -157,6 +167,14 @@ def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findi
     if not count:
         raise InputError(selection.source, "", "the file has no data rows")
     return count
+
+
+def _check_placeholders(placeholders: list[str], row: Row, source: str) -> None:
+    try:
+        for each in placeholders:
+            value_of(each, row.values)
+    except InvalidInput as error:
+        raise template_error(error, row, source) from None
 
 
 def _typed(arguments: dict[str, Any], cells: TypedCells, row: Row, selection: RowSelection) -> dict[str, Any]:
