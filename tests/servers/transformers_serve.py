@@ -20,6 +20,8 @@ from tests.servers.postgres import free_port, tied
 
 SMOL: Final = "HuggingFaceTB/SmolLM2-135M-Instruct"
 SENTENCES: Final = "sentence-transformers/all-MiniLM-L6-v2"
+FLAN: Final = "google/flan-t5-small"
+SENTIMENT: Final = "distilbert/distilbert-base-uncased-finetuned-sst-2-english"
 _START_S: Final = 240.0
 
 
@@ -27,7 +29,7 @@ def download(name: str) -> Path:
     """Download the missing files of a model, and return its folder."""
     from huggingface_hub import snapshot_download  # noqa: PLC0415  # slow to import
 
-    return Path(snapshot_download(name, allow_patterns=["*.json", "model.safetensors"]))
+    return Path(snapshot_download(name, allow_patterns=["*.json", "vocab.txt", "model.safetensors"]))
 
 
 def required_model(name: str) -> Path:
@@ -92,5 +94,5 @@ def transformers_server(folder: Path) -> Iterator[TransformersServer]:
 
 
 if __name__ == "__main__":
-    for each in (SMOL, SENTENCES):
+    for each in (SMOL, SENTENCES, FLAN, SENTIMENT):
         download(each)

@@ -3,6 +3,7 @@
 import base64
 import struct
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import Any, Final
 
 import msgspec
@@ -82,7 +83,21 @@ def _choice(index: int, output: ModelOutput, *, chat: bool) -> dict[str, Any]:
     if output.tool_calls:
         message |= {"content": text or None, "tool_calls": output.tool_calls}
     content = {"message": message} if chat else {"text": text}
-    return {"index": index, **content, "logprobs": output.logprobs, "finish_reason": output.finish_reason or "stop"}
+    logprobs = output.logprobs if chat else _completion_logprobs(output.logprobs)
+    return {"index": index, **content, "logprobs": logprobs, "finish_reason": output.finish_reason or "stop"}
+
+
+def _completion_logprobs(logprobs: Any) -> Any:
+    """Convert logprobs from the shape of the chat API to that of the completions API."""
+    if not (isinstance(logprobs, dict) and "content" in logprobs):
+        return logprobs
+    entries = logprobs["content"]
+    return {
+        "tokens": [each["token"] for each in entries],
+        "token_logprobs": [each["logprob"] for each in entries],
+        "top_logprobs": [{one["token"]: one["logprob"] for one in (*each["top_logprobs"], each)} for each in entries],
+        "text_offset": list(accumulate((len(each["token"]) for each in entries), initial=0))[:-1],
+    }
 
 
 def _vector(value: Any, *, packed: bool) -> Any:

@@ -1,7 +1,10 @@
 """One row's answer while it is generated: when it ends, and which text may be streamed."""
 
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from typing import Any
 
+from wsaios.inference.huggingface.logprobs import Scored, entry_of
 from wsaios.kernel.ports.model import ModelOutput
 
 
@@ -10,6 +13,7 @@ class Answer:
 
     Attributes:
         finish_reason: ``stop`` or ``length``; None while the answer goes on.
+        scores: The log probabilities of `tokens`, which the generator appends if they are wanted; otherwise None.
     """
 
     def __init__(
@@ -18,6 +22,7 @@ class Answer:
         self.tokens: list[int] = []
         self.max_tokens = max_tokens
         self.finish_reason: str | None = None
+        self.scores: list[Scored] | None = None
         self._decode = decode
         self._end_tokens = end_tokens
         self._stops = stops
@@ -43,7 +48,32 @@ class Answer:
 
     def output(self, input_tokens: int) -> ModelOutput:
         """Return the text that `take_piece` has not returned, with the finish reason and the token counts."""
-        return ModelOutput(self._text()[self._streamed :], self.finish_reason, input_tokens, len(self.tokens))
+        text = self._text()
+        logprobs = None if self.scores is None else {"content": self._entries(self.scores, text)}
+        return ModelOutput(
+            text[self._streamed :], self.finish_reason, input_tokens, len(self.tokens), logprobs=logprobs
+        )
+
+    def _entries(self, scores: list[Scored], text: str) -> list[dict[str, Any]]:
+        """Describe the tokens of `text`, without special ones and those of a stop string."""
+        count = len(self.tokens)
+        while count and self._decode(self.tokens[: count - 1]).startswith(text):
+            count -= 1
+        entries, before = [], list[int]()
+        for each in scores[:count]:
+            if (entry := entry_of(each, partial(self._text_after, before)))["token"] or self._adds_text(each.token):
+                entries.append(entry)
+                before = [each.token]
+        return entries
+
+    def _text_after(self, before: list[int], token: int) -> str:
+        # Decoded alone, a SentencePiece token loses its leading space.
+        start, both = self._decode(before), self._decode([*before, token])
+        return both[len(start) :] if both.startswith(start) and both != start else self._decode([token])
+
+    def _adds_text(self, token: int) -> bool:
+        """Return whether a token is more than a marker. A space at the very start decodes to nothing, too."""
+        return bool(self._decode([token, token]))
 
     def _text(self) -> str:
         text = self._decode([token for token in self.tokens if token not in self._end_tokens])

@@ -5,14 +5,16 @@ import json
 from functools import cached_property
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from wsaios.config.models import TRANSFORMERS, Api, ModelConfig
+from wsaios.inference.huggingface.kinds import SUPPORTED, Kind, UnsupportedModel, kind_of
 from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.errors import MissingExtra, ModelUnavailable
 
 _LIBRARIES: Final = ("torch", "transformers", "sentence_transformers")
-_GENERATING: Final = ("CausalLM", "LMHeadModel", "ConditionalGeneration")
+_MODULES: Final = "modules.json"
+_SENTENCE_CONFIG: Final = "config_sentence_transformers.json"
 _BATCH_TOKENS: Final = 32_768
 
 
@@ -37,22 +39,14 @@ class TransformersBackend:
         return self.find()
 
     def find(self) -> Api:
-        """Look the model up. Returns its configured API, else ``chat`` for a language model, else ``embeddings``.
+        """Look the model up. Returns its configured API, else ``embeddings`` for an embedding model, else ``chat``.
 
         Raises:
-            MissingExtra, ModelUnavailable: the libraries or the model are missing.
+            MissingExtra, ModelUnavailable: the libraries or the model are missing, or its kind is not supported.
         """
-        description = self._description
+        kind = self._kind
         self.found = True
-        if self._config.api is not None:
-            return self._config.api
-        if description.name == "modules.json":
-            return "embeddings"
-        try:
-            kinds = json.loads(description.read_bytes()).get("architectures")
-        except (OSError, ValueError, AttributeError) as error:
-            raise ModelUnavailable(self._name, f"cannot read {description}: {error}") from None
-        return "chat" if not kinds or any(str(each).endswith(_GENERATING) for each in kinds) else "embeddings"
+        return self._config.api or ("embeddings" if kind == "embedder" else "chat")
 
     def version(self) -> list[object]:
         """Return values that change with the weights: the Hub's commit, or the sizes and times of a folder's files."""
@@ -80,9 +74,39 @@ class TransformersBackend:
             "batch_tokens": config.batch_tokens or _BATCH_TOKENS,
             "options": config.options,
         }
-        if self.api == "embeddings":
+        if self._kind == "classifier":
+            return WorkerModel(self._name, f"{__package__}.classifier:Classifier", settings)
+        if self._kind == "embedder":
             return WorkerModel(self._name, f"{__package__}.embedder:Embedder", settings)
         return WorkerModel(self._name, f"{__package__}.generator:Generator", settings | {"chat": self.api == "chat"})
+
+    @cached_property
+    def _kind(self) -> Kind:
+        description, api = self._description, self._config.api
+        # The class of a model that brings its own code can have any name, so `api` decides.
+        if api == "embeddings" or (api is not None and self._config.options.get("trust_remote_code")):
+            return "embedder" if api == "embeddings" else "generator"
+        try:
+            if description.name == _MODULES:
+                return self._sentence_kind() if api is None else "generator"
+            kind = kind_of(self._read(description))
+        except UnsupportedModel as error:
+            raise ModelUnavailable(self._name, f"{self.model} {error}; {SUPPORTED}") from None
+        return "generator" if kind == "embedder" and api is not None else kind
+
+    def _sentence_kind(self) -> Kind:
+        """Return ``embedder``. The same files also describe cross-encoders and sparse encoders, which are refused."""
+        file = self._file(_SENTENCE_CONFIG)
+        name = None if file is None else self._read(file).get("model_type")
+        if name not in {None, "SentenceTransformer"}:
+            raise UnsupportedModel(f"is a {name}")
+        return "embedder"
+
+    def _read(self, file: Path) -> dict[str, Any]:
+        try:
+            return dict(json.loads(file.read_bytes()).items())
+        except (OSError, ValueError, AttributeError) as error:
+            raise ModelUnavailable(self._name, f"cannot read {file}: {error}") from None
 
     @cached_property
     def _description(self) -> Path:
@@ -90,17 +114,16 @@ class TransformersBackend:
         for library in _LIBRARIES:
             if find_spec(library) is None:
                 raise MissingExtra(f"{library}, which the model {self._name} needs,", TRANSFORMERS)
-        if self._folder.is_dir():
-            found = self._in_folder("modules.json") or self._in_folder("config.json")
-        elif self.model.startswith((".", "/", "~")):
+        if not self._folder.is_dir() and self.model.startswith((".", "/", "~")):
             raise ModelUnavailable(self._name, f"there is no folder {self._folder}")
-        else:
-            found = self._on_hub("modules.json") or self._on_hub("config.json")
+        found = self._file(_MODULES) or self._file("config.json")
         if found is None:
             raise ModelUnavailable(self._name, f"{self.model} has no config.json, so transformers cannot load it")
         return found
 
-    def _in_folder(self, file: str) -> Path | None:
+    def _file(self, file: str) -> Path | None:
+        if not self._folder.is_dir():
+            return self._on_hub(file)
         return self._folder / file if (self._folder / file).is_file() else None
 
     def _on_hub(self, file: str) -> Path | None:
@@ -112,7 +135,7 @@ class TransformersBackend:
             return Path(hf_hub_download(self.model, file, **where))
         except Exception as error:  # noqa: BLE001  # the client raises many kinds
             # Without a network, a file that the cache lacks looks like one that the model lacks.
-            if isinstance(error, EntryNotFoundError) and file == "modules.json":
+            if isinstance(error, EntryNotFoundError) and file != "config.json":
                 return None
             reason = f"{type(error).__name__}: {str(error).strip().partition(chr(10))[0]}"
             raise ModelUnavailable(

@@ -1,17 +1,27 @@
-"""Generate texts with a causal language model, inside a worker process."""
+"""Generate texts with a causal or an encoder-decoder language model, inside a worker process."""
 
-import json
 from typing import Any, Final, NamedTuple
 
 import torch
-from transformers import AutoModelForCausalLM, AutoTokenizer, LogitsProcessorList, StoppingCriteriaList
+from transformers import (
+    MODEL_FOR_CAUSAL_LM_MAPPING,
+    MODEL_FOR_SEQ_TO_SEQ_CAUSAL_LM_MAPPING,
+    AutoModelForCausalLM,
+    AutoModelForSeq2SeqLM,
+    LogitsProcessorList,
+    StoppingCriteriaList,
+)
 
 from wsaios.inference.batching import padded_batches
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.huggingface.answer import Answer
-from wsaios.inference.huggingface.device import default_dtype, max_padding, set_up, size_mib
-from wsaios.inference.huggingface.params import GenerationParams, ResponseFormat, parse
+from wsaios.inference.huggingface.device import max_padding, set_up, size_mib
+from wsaios.inference.huggingface.kinds import SUPPORTED, UnsupportedModel
+from wsaios.inference.huggingface.loading import encode_within, load
+from wsaios.inference.huggingface.logprobs import scored
+from wsaios.inference.huggingface.params import GenerationParams, parse
 from wsaios.inference.huggingface.prefix import shared_prefix
+from wsaios.inference.huggingface.prompts import render_chat, text_messages
 from wsaios.inference.huggingface.sampler import Sampler
 from wsaios.inference.worker.child import Call
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
@@ -20,7 +30,6 @@ MAX_TOKENS: Final = 512
 """The default limit on an answer. Without one, a row that never ends would hold its whole batch."""
 _PASSES: Final = 8
 """A batch takes one pass per generated token, so splitting it is worth it only for several times as much padding."""
-_SHARED_OPTIONS: Final = ("revision", "cache_dir", "trust_remote_code")
 
 
 class _Row(NamedTuple):
@@ -28,6 +37,7 @@ class _Row(NamedTuple):
     prompt: list[int]
     answer: Answer
     sampler: Sampler
+    top_logprobs: int | None
 
 
 class Generator:
@@ -45,17 +55,16 @@ class Generator:
         chat: bool,
     ) -> None:
         device = set_up(device, index, pool_size)
-        shared: dict[str, Any] = {key: options[key] for key in _SHARED_OPTIONS if key in options}
-        # Left unset, transformers asks on the terminal whether to run a model's own code.
-        shared.setdefault("trust_remote_code", False)
-        loading = {"dtype": default_dtype(device), "device_map": device, **shared, **options}
-        self._model = AutoModelForCausalLM.from_pretrained(source, **loading)
-        self._tokenizer = AutoTokenizer.from_pretrained(source, **shared)
+        self._model, self._tokenizer = load(source, device, options, _model_class)
+        self._has_encoder = bool(self._model.config.is_encoder_decoder)
+        # BART would end every answer at the token limit, so that one that was cut off would look whole.
+        self._model.generation_config.forced_eos_token_id = None
         self.memory_mib = size_mib(self._model)
         self._chat = chat and self._tokenizer.chat_template is not None
         self._batch_tokens = batch_tokens
         self._max_padding = _PASSES * max_padding(device)
-        self._context = getattr(self._model.config.get_text_config(), "max_position_embeddings", None)
+        self._context = _positions(self._model.config, "encoder")
+        self._decoder_context = _positions(self._model.config, "decoder")
         ends = self._model.generation_config.eos_token_id
         self._end_tokens = {*(ends if isinstance(ends, list) else [ends]), self._tokenizer.eos_token_id} - {None}
         self._pad_token = self._tokenizer.pad_token_id or min(self._end_tokens, default=0)
@@ -65,7 +74,8 @@ class Generator:
         prepared = [self._prepare(at, each) for at, each in enumerate(call.inputs)]
         rows = [each for each in prepared if isinstance(each, _Row)]
         lengths, added = [len(row.prompt) for row in rows], [row.answer.max_tokens for row in rows]
-        for batch in padded_batches(lengths, self._batch_tokens, self._max_padding, added, self._context):
+        max_width = None if self._has_encoder else self._context
+        for batch in padded_batches(lengths, self._batch_tokens, self._max_padding, added, max_width):
             if not call.cancelled():
                 self._generate([rows[index] for index in batch], call)
         return [each.answer.output(len(each.prompt)) if isinstance(each, _Row) else each for each in prepared]
@@ -81,7 +91,10 @@ class Generator:
         limit = params.max_completion_tokens or params.max_tokens or MAX_TOKENS
         if not prompt:
             return InvalidRequest("the prompt is empty")
-        if self._context is not None:
+        if self._has_encoder:
+            # The decoder's first position holds its start token.
+            limit = min(limit, self._decoder_context - 1) if self._decoder_context else limit
+        elif self._context is not None:
             if len(prompt) >= self._context:
                 return InvalidRequest(
                     f"the prompt has {len(prompt)} tokens, but the model's maximum context length is {self._context}"
@@ -89,30 +102,38 @@ class Generator:
             limit = min(limit, self._context - len(prompt))
         stops = [params.stop] if isinstance(params.stop, str) else params.stop
         answer = Answer(self._decode, self._end_tokens, stops, limit)
-        return _Row(at, prompt, answer, Sampler(params, self._model.generation_config))
+        answer.scores = None if params.alternatives is None else []
+        return _Row(at, prompt, answer, Sampler(params, self._model.generation_config), params.alternatives)
 
     def _encode(self, given: ModelInput, params: GenerationParams) -> list[int]:
-        messages = [{**message, "content": _text_of(message)} for message in given.messages]
-        messages[-1]["content"] += _instruction(params.response_format)
-        if not self._chat:
-            return list(self._tokenizer(ModelInput(messages).text)["input_ids"])
-        text = self._tokenizer.apply_chat_template(
-            messages, **{"add_generation_prompt": True, **params.chat_template_kwargs, "tokenize": False}
-        )
-        return list(self._tokenizer(text, add_special_tokens=False)["input_ids"])
+        messages = text_messages(given, params.response_format)
+        if self._chat:
+            text = render_chat(self._tokenizer, messages, params.chat_template_kwargs)
+        else:
+            text = ModelInput(messages).text
+        if params.truncate and not self._has_encoder:
+            raise InvalidRequest("truncate applies only to classifiers and encoder-decoder models")
+        limit = self._context if self._has_encoder else None
+        return encode_within(self._tokenizer, text, limit, truncate=params.truncate, special=not self._chat)
 
     def _decode(self, tokens: list[int]) -> str:
         return str(self._tokenizer.decode(tokens, skip_special_tokens=True, clean_up_tokenization_spaces=False))
 
     def _generate(self, rows: list[_Row], call: Call) -> None:
+        logprobs: dict[int, Any] = {}
+
         def sample(_: Any, scores: Any) -> Any:
             for row, row_scores in zip(rows, scores, strict=True):
                 if row.answer.finish_reason is None:
+                    if row.top_logprobs is not None:
+                        logprobs[row.at] = row_scores.float().log_softmax(-1)
                     row.sampler.apply(row_scores, row.answer.tokens)
             return scores
 
         def ended(tokens: Any, _: Any, **__: Any) -> Any:
             for row, token in zip(rows, tokens[:, -1].tolist(), strict=True):
+                if row.answer.scores is not None and row.at in logprobs:
+                    row.answer.scores.append(scored(logprobs.pop(row.at), token, row.top_logprobs or 0))
                 row.answer.add(token)
                 if call.method == "stream" and (piece := row.answer.take_piece()):
                     call.emit(row.at, piece)
@@ -121,37 +142,44 @@ class Generator:
             done = [call.cancelled() or row.answer.finish_reason is not None for row in rows]
             return torch.tensor(done, device=tokens.device)
 
-        width, device = max(len(row.prompt) for row in rows), self._model.device
-        shared, cache = shared_prefix(self._model, [row.prompt for row in rows])
-        padded, mask = [], []
-        for row in rows:
-            gap = width - len(row.prompt)
-            padded.append(row.prompt[:shared] + [self._pad_token] * gap + row.prompt[shared:])
-            mask.append([1] * shared + [0] * gap + [1] * (len(row.prompt) - shared))
         self._model.generate(
-            input_ids=torch.tensor(padded, device=device),
-            attention_mask=torch.tensor(mask, device=device),
+            **self._padded([row.prompt for row in rows]),
             max_new_tokens=max(row.answer.max_tokens for row in rows),
             do_sample=False,
             num_beams=1,
             pad_token_id=self._pad_token,
             logits_processor=LogitsProcessorList([sample]),
             stopping_criteria=StoppingCriteriaList([ended]),
-            **({} if cache is None else {"cache": cache}),
         )
 
+    def _padded(self, prompts: list[list[int]]) -> dict[str, Any]:
+        """Return the inputs of `generate`. An encoder's are padded at the end, and others after their common prefix."""
+        width, device = max(map(len, prompts)), self._model.device
+        shared, cache = (width, None) if self._has_encoder else shared_prefix(self._model, prompts)
+        padded, mask = [], []
+        for prompt in prompts:
+            start, gap, rest = prompt[:shared], width - len(prompt), prompt[shared:]
+            padded.append(start + [self._pad_token] * gap + rest)
+            mask.append([1] * len(start) + [0] * gap + [1] * len(rest))
+        inputs = {"input_ids": torch.tensor(padded, device=device), "attention_mask": torch.tensor(mask, device=device)}
+        return inputs if cache is None else inputs | {"cache": cache}
 
-def _text_of(message: dict[str, Any]) -> str:
-    content = message.get("content")
-    if isinstance(content, list) and any(isinstance(part, dict) and "text" not in part for part in content):
-        raise InvalidRequest("a local model reads only text, but a message has another kind of content")
-    return ModelInput([message]).text
+
+def _model_class(config: Any) -> Any:
+    """Return the class that loads all of a model. For BART, the causal one would load only the decoder."""
+    name = next(iter(config.architectures or ()), type(config).__name__)
+    if config.is_encoder_decoder and not name.endswith("CausalLM"):
+        chosen, known = AutoModelForSeq2SeqLM, MODEL_FOR_SEQ_TO_SEQ_CAUSAL_LM_MAPPING
+    else:
+        chosen, known = AutoModelForCausalLM, MODEL_FOR_CAUSAL_LM_MAPPING
+    if type(config) not in known and chosen.__name__ not in (getattr(config, "auto_map", None) or ()):
+        raise UnsupportedModel(f"it is a {name}; {SUPPORTED}")
+    return chosen
 
 
-def _instruction(wanted: ResponseFormat | None) -> str:
-    """Return the text that asks for JSON. Decoding is not constrained, so the answer may still be something else."""
-    if wanted is None or wanted.type == "text":
-        return ""
-    schema = wanted.json_schema.get("schema")
-    shape = f" that matches this schema: {json.dumps(schema, ensure_ascii=False)}" if schema else "."
-    return f"\n\nAnswer only with JSON{shape}"
+def _positions(config: Any, half: str) -> int | None:
+    """Return how many tokens the model, or its ``encoder`` or ``decoder``, can hold; None if there is no limit."""
+    if not config.is_encoder_decoder:
+        config = config.get_text_config()
+    own = getattr(config, f"max_{half}_position_embeddings", None)
+    return own or getattr(getattr(config, half, config), "max_position_embeddings", None)

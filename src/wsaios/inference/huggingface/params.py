@@ -1,16 +1,17 @@
 """The OpenAI request parameters that local models accept."""
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
 
 from wsaios.inference.errors import InvalidRequest
+from wsaios.inference.formats.neutral_params import effective_params
 
 _Count = Annotated[int, msgspec.Meta(ge=1)]
 _Penalty = Annotated[float, msgspec.Meta(ge=-2, le=2)]
 _Stop = Annotated[str, msgspec.Meta(min_length=1)]
-_WITHOUT_EFFECT: Final = ("n", "stream", "stream_options", "user", "store", "metadata", "encoding_format")
+_Alternatives = Annotated[int, msgspec.Meta(ge=0, le=20)]
 
 
 class ResponseFormat(msgspec.Struct, frozen=True):
@@ -20,18 +21,40 @@ class ResponseFormat(msgspec.Struct, frozen=True):
     json_schema: dict[str, Any] = {}
 
 
-class GenerationParams(msgspec.Struct, frozen=True):
-    """The parameters of one text. None selects the model's own default."""
-
+class _TextParams(msgspec.Struct, frozen=True):
     max_tokens: _Count | None = None
     max_completion_tokens: _Count | None = None
+    seed: int | None = None
+    logprobs: bool | _Alternatives | None = None
+    top_logprobs: _Alternatives = 0
+    truncate: bool = False
+
+    def __post_init__(self) -> None:
+        if self.top_logprobs and self.logprobs is None:
+            raise ValueError("top_logprobs needs logprobs=true")
+
+    @property
+    def alternatives(self) -> int | None:
+        """How many of the likeliest tokens to report with each generated one; None if no logprobs are wanted."""
+        return self.top_logprobs if self.logprobs is True else self.logprobs
+
+
+class ClassificationParams(_TextParams, frozen=True):
+    """The parameters of one label. It is the likeliest and counts as one token, so any limit and any seed are met."""
+
+    temperature: Annotated[float, msgspec.Meta(ge=0, le=0)] = 0.0
+    top_p: Annotated[float, msgspec.Meta(ge=0, le=1)] = 1.0
+
+
+class GenerationParams(_TextParams, frozen=True):
+    """The parameters of one text. None selects the model's own default."""
+
     temperature: Annotated[float, msgspec.Meta(ge=0)] | None = None
     top_p: Annotated[float, msgspec.Meta(ge=0, le=1)] | None = None
     top_k: Annotated[int, msgspec.Meta(ge=0)] | None = None
     frequency_penalty: _Penalty = 0.0
     presence_penalty: _Penalty = 0.0
     stop: _Stop | list[_Stop] = []
-    seed: int | None = None
     response_format: ResponseFormat | None = None
     chat_template_kwargs: dict[str, Any] = {}
 
@@ -42,15 +65,15 @@ class EmbeddingParams(msgspec.Struct, frozen=True):
     dimensions: _Count | None = None
 
 
-P = TypeVar("P", GenerationParams, EmbeddingParams)
+P = TypeVar("P", GenerationParams, ClassificationParams, EmbeddingParams)
 
 
 def parse(params: Mapping[str, Any], kind: type[P]) -> P:
-    """Validate a request's parameters; a null counts as absent. Raises `InvalidRequest`."""
-    given = {name: value for name, value in params.items() if value is not None and name not in _WITHOUT_EFFECT}
+    """Validate a request's parameters, and ignore those that ask for nothing. Raises `InvalidRequest`."""
+    given = effective_params(params)
     if unknown := given.keys() - kind.__struct_fields__:
         known = ", ".join(kind.__struct_fields__)
-        raise InvalidRequest(f"a local model has no parameter {min(unknown)!r}; it takes {known}")
+        raise InvalidRequest(f"this local model has no parameter {min(unknown)!r}; it takes {known}")
     try:
         return msgspec.convert(given, kind)
     except msgspec.ValidationError as error:

@@ -1,0 +1,33 @@
+"""Log probabilities in the shape of OpenAI's chat API."""
+
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+_IMPOSSIBLE: Final = -9999.0
+"""OpenAI's value for a very unlikely token. JSON has no infinity."""
+
+
+class Scored(NamedTuple):
+    """A chosen token or label with its log probability, and the likeliest ones with theirs."""
+
+    token: int
+    logprob: float
+    likeliest: list[tuple[int, float]]
+
+
+def scored(logprobs: Any, token: int, top: int) -> Scored:
+    """Look up `token` and the `top` likeliest in a tensor of log probabilities, shape (n_vocabulary,)."""
+    values, tokens = logprobs.topk(min(top, len(logprobs)))
+    return Scored(token, logprobs[token].item(), list(zip(tokens.tolist(), values.tolist(), strict=True)))
+
+
+def entry_of(chosen: Scored, text_of: Callable[[int], str]) -> dict[str, Any]:
+    """Return one item of ``logprobs.content``."""
+    likeliest = [_token(text_of(token), logprob) for token, logprob in chosen.likeliest]
+    return _token(text_of(chosen.token), chosen.logprob) | {"top_logprobs": likeliest}
+
+
+def _token(text: str, logprob: float) -> dict[str, Any]:
+    # A token that is part of a character has no text of its own.
+    encoded = None if "\N{REPLACEMENT CHARACTER}" in text else list(text.encode())
+    return {"token": text, "logprob": max(_IMPOSSIBLE, logprob), "bytes": encoded}
