@@ -16,6 +16,9 @@ from wsaios.scheduler.planning.json_schema import check_schema
 from wsaios.scheduler.planning.model_inputs import check_params
 
 OPENAI: Final = "openai"
+ANTHROPIC: Final = "anthropic"
+ON_SERVER: Final = (OPENAI, ANTHROPIC)
+"""The backends that call a server. ``BACKEND:NAME`` names one of their models without a declaration."""
 TRANSFORMERS: Final = "transformers"
 LOCAL_FORM: Final = "hf:"
 """The prefix of a name that needs no declaration: ``hf:NAME_OR_FOLDER``."""
@@ -26,22 +29,28 @@ _Mib = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
 _CLASS: Final = re.compile(r"[\w.]+:[\w.]+")
 _OWN_CLASS: Final = "MODULE:CLASS"
 _ONLY_FOR: Final = {
-    **dict.fromkeys(("base_url", "api_key_env", "endpoints", "timeout_s", "health"), (OPENAI,)),
-    **dict.fromkeys(("model", "batch_tokens"), (OPENAI, TRANSFORMERS)),
+    **dict.fromkeys(("base_url", "api_key_env", "endpoints", "timeout_s", "health"), ON_SERVER),
+    **dict.fromkeys(("api_key_header", "headers_env"), ON_SERVER),
+    "model": (*ON_SERVER, TRANSFORMERS),
+    "batch_tokens": (OPENAI, TRANSFORMERS),
     **dict.fromkeys(("pool_size", "memory_mib"), (TRANSFORMERS, _OWN_CLASS)),
     "device": (TRANSFORMERS,),
     "process": (_OWN_CLASS,),
 }
-_API_PATHS: Final = ("/chat/completions", "/completions", "/embeddings")
+_API_PATHS: Final = ("/chat/completions", "/completions", "/embeddings", "/v1/messages")
+_HEADER: Final = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
+_OWN_HEADERS: Final = ("host", "content-length", "content-type", "transfer-encoding", "connection")
 
 
 class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """One server of a model. `model` and `api_key_env` default to the model's; weight 0 means only for failover."""
+    """One server of a model. Settings that are None default to the model's; weight 0 means only for failover."""
 
     base_url: str
     weight: Annotated[float, msgspec.Meta(ge=0, le=1e9)] = 1.0
     model: _Name | None = None
     api_key_env: str | None = None
+    api_key_header: str | None = None
+    headers_env: dict[str, str] | None = None
 
 
 class Price(msgspec.Struct, frozen=True):
@@ -59,8 +68,10 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of one model. None selects the backend's default.
 
     Attributes:
-        backend: ``openai``, ``transformers``, or ``MODULE:CLASS``.
+        backend: ``openai``, ``anthropic``, ``transformers``, or ``MODULE:CLASS``.
         model: The name that the server or the Hugging Face Hub knows it by, or its folder.
+        api_key_header: The header that carries the key.
+        headers_env: Extra headers, each with the environment variable that holds its value.
         system, params: Defaults for every task.
         running: Maximum concurrent calls.
         batch_size: Maximum rows per call.
@@ -107,6 +118,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     online_reserved: Annotated[int, msgspec.Meta(ge=0, le=100_000)] | None = None
     online_wait_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] = 300.0
     health: HealthConfig | None = None
+    api_key_header: str | None = None
+    headers_env: dict[str, str] | None = None
 
 
 class PoolConfig(msgspec.Struct, frozen=True):
@@ -143,6 +156,11 @@ def model_config(path: str, table: object) -> ModelConfig:
     return config
 
 
+def name_on_server(name: str, backend: str) -> str:
+    """Return a model's name without the prefix of its backend, as in ``anthropic:NAME``."""
+    return name.removeprefix(f"{backend if backend in ON_SERVER else OPENAI}:")
+
+
 def check_base_url(field: str, url: str) -> str:
     """Return `url`, or raise `InvalidInput` unless it is the base URL of an API. The error never quotes it."""
     try:
@@ -177,14 +195,28 @@ def _check_server(path: str, config: ModelConfig | EndpointConfig) -> None:
     if config.base_url is not None:
         check_base_url(key_path(path, "base_url"), config.base_url)
     check_variable(key_path(path, "api_key_env"), config.api_key_env, "the key")
+    if config.api_key_header is not None:
+        _check_header(key_path(path, "api_key_header"), config.api_key_header)
+    for header, variable in (config.headers_env or {}).items():
+        _check_header(key_path(path, "headers_env"), header)
+        check_variable(key_path(key_path(path, "headers_env"), header), variable, "the header's value")
+
+
+def _check_header(path: str, name: str) -> None:
+    if not _HEADER.fullmatch(name):
+        raise InvalidInput(path, "a header's name must be one word without a colon, such as api-key")
+    if name.lower() in _OWN_HEADERS:
+        raise InvalidInput(path, f"the header {name} cannot be given, because WSAIOS sets it")
 
 
 def _check_backend(path: str, config: ModelConfig, given: Mapping[str, object]) -> None:
     kind = _OWN_CLASS if _CLASS.fullmatch(config.backend) else config.backend
-    if kind not in {OPENAI, TRANSFORMERS, _OWN_CLASS}:
-        reason = f'must be "openai", "transformers" or "{_OWN_CLASS}", not {config.backend!r:.80}'
+    if kind not in {*ON_SERVER, TRANSFORMERS, _OWN_CLASS}:
+        reason = f'must be "openai", "anthropic", "transformers" or "{_OWN_CLASS}", not {config.backend!r:.80}'
         raise InvalidInput(key_path(path, "backend"), reason)
-    if kind == OPENAI and config.options:
+    if kind == ANTHROPIC and config.api not in {None, "chat"}:
+        raise InvalidInput(key_path(path, "api"), 'must be "chat", because Anthropic has no other API')
+    if kind in ON_SERVER and config.options:
         raise InvalidInput(key_path(path, "options"), "applies only to a local model; request parameters go in params")
     for key, kinds in _ONLY_FOR.items():
         if key in given and kind not in kinds:

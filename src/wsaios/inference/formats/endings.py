@@ -38,6 +38,7 @@ _DIALECTS: Final = (
     ("Anthropic, Gemini", Ending.CUT_OFF, ("max_tokens",)),
     ("Anthropic, GLM", Ending.CUT_OFF, ("model_context_window_exceeded",)),
     ("Anthropic", Ending.REFUSED, ("refusal",)),
+    ("Anthropic", Ending.BROKEN_OFF, ("schema_enforcement_failed",)),
     ("DeepSeek", Ending.BROKEN_OFF, ("insufficient_system_resource",)),
     ("Gemini", Ending.REFUSED, ("safety", "recitation", "prohibited_content", "blocklist", "spii")),
     ("GLM", Ending.REFUSED, ("sensitive",)),

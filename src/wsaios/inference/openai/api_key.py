@@ -1,72 +1,115 @@
-"""Read an API key from the environment, and remove it from whatever a server sends back."""
+"""Read an endpoint's key and headers from the environment, and remove its secrets from whatever it sends back."""
 
 import os
 import re
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
-from urllib.parse import quote
+from urllib.parse import unquote, urlsplit
 
 import msgspec
 
 from wsaios.kernel.errors import ModelUnavailable
 
-DEFAULT_VARIABLE: Final = "OPENAI_API_KEY"
 _REDACTED: Final = "[redacted]"
 _SECRET_CHARS: Final = 12
 """A shorter key may be a placeholder such as ``none`` or ``ollama``, which also occurs in ordinary answers."""
+_SECRET_NAME: Final = re.compile("key|token|secret|sig|code|pass|pwd|auth|credential|cookie", re.IGNORECASE)
+_PUBLIC_NAME: Final = re.compile("version|beta|model|deployment", re.IGNORECASE)
+_PATH_TOKEN: Final = re.compile(r"(?<!/deployments)(?<!/models)/(?=[^/]*\d)([^/]{16,})")
 
 
 class ApiKey:
-    """An API key, or the absence of one."""
+    """The credentials of one endpoint, which may be none.
 
-    def __init__(self, value: str) -> None:
-        self._value = value
-        self._secret = value if len(value) >= _SECRET_CHARS else ""
-        forms = "|".join(map(re.escape, (value, quote(value, safe=""), value.replace("/", "\\/"))))
-        self._pattern = re.compile(forms if self._secret else rf"(?<!\w)(?:{forms})(?!\w)")
+    `secrets` are removed from everything. `private` values may be secret, but may also be part of an honest answer, so
+    they are removed only from errors.
 
-    @classmethod
-    def from_environment(cls, model: str, variable: str | None, *, required: bool) -> "ApiKey":
-        """Read `variable`, which must be set, or else OPENAI_API_KEY, which must be set only if `required`.
+    Attributes:
+        headers: The request headers that carry the key, with the endpoint's extra headers.
+    """
 
-        Raises:
-            ModelUnavailable: the key is missing, or cannot be sent in a header.
-        """
-        name = variable or DEFAULT_VARIABLE
-        value = os.environ.get(name, "").strip()
-        # A name in mixed case may be a key that was pasted into the wrong place.
-        shown = f"the environment variable {name if name.isupper() else 'named by api_key_env'}"
-        if not value and (required or variable):
-            raise ModelUnavailable(model, f"there is no API key; set {shown}")
-        if not (value.isascii() and value.isprintable()):
-            raise ModelUnavailable(model, f"{shown} contains a line break or a non-ASCII character; copy the key again")
-        return cls(value)
-
-    @property
-    def headers(self) -> dict[str, str]:
-        """The request headers that carry the key."""
-        return {"authorization": f"Bearer {self._value}"} if self._value else {}
+    def __init__(self, headers: Mapping[str, str], secrets: Collection[str], private: Collection[str] = ()) -> None:
+        self.headers = dict(headers)
+        self._secrets = _longest_first(each for each in secrets if len(each) >= _SECRET_CHARS)
+        patterns = [_pattern(each) for each in _longest_first((*secrets, *private))]
+        self._pattern = re.compile("|".join(patterns)) if patterns else None
 
     def redact_error(self, value: Any) -> Any:
-        """Return a copy of a JSON value without the key."""
+        """Return a copy of a JSON value without the secrets and the private values."""
         if isinstance(value, dict):
             return {self.redact_error(name): self.redact_error(each) for name, each in value.items()}
         if isinstance(value, list):
             return [self.redact_error(each) for each in value]
-        return self._pattern.sub(_REDACTED, value) if self._value and isinstance(value, str) else value
+        return self._pattern.sub(_REDACTED, value) if self._pattern and isinstance(value, str) else value
 
     def redact(self, text: str) -> str:
-        """Return an answer or a header without the key, unless the key is short enough to be an ordinary word."""
-        return text.replace(self._secret, _REDACTED) if self._secret else text
+        """Return an answer or a header without the secrets, apart from those short enough to be an ordinary word."""
+        for secret in self._secrets:
+            text = text.replace(secret, _REDACTED)
+        return text
 
     def redact_response(self, document: Any) -> Any:
-        """Return a successful response without the key, on the same terms as `redact`."""
-        found = self._secret and self._secret.encode() in msgspec.json.encode(document)
-        return self.redact_error(document) if found else document
+        """Return a successful response without the secrets, on the same terms as `redact`."""
+        encoded = msgspec.json.encode(document) if self._secrets else b""
+        return self.redact_error(document) if any(each.encode() in encoded for each in self._secrets) else document
 
     def split(self, text: str) -> tuple[str, str]:
-        """Split streamed text into a redacted part, and an ending that may be the start of the key."""
-        text = self.redact(text)
-        for start in range(max(0, len(text) - len(self._secret)), len(text)):
-            if self._secret.startswith(text[start:]):
-                return text[:start], text[start:]
-        return text, ""
+        """Split streamed text into a redacted part, and an ending that may be the start of a secret."""
+        text, cut = self.redact(text), None
+        for secret in self._secrets:
+            for start in range(max(0, len(text) - len(secret)), len(text) if cut is None else cut):
+                if secret.startswith(text[start:]):
+                    cut = start
+                    break
+        return (text, "") if cut is None else (text[:cut], text[cut:])
+
+
+def credentials_of(key: str, key_header: str, headers: Mapping[str, str], base_url: str) -> ApiKey:
+    """Combine a key, which may be empty, with extra headers and with what may be secret in a base URL."""
+    url = urlsplit(base_url)
+    pairs = (each.partition("=") for each in url.query.split("&"))
+    query = [(name, value) if equals else ("", name) for name, equals, value in pairs]
+    # A header's value may start with a scheme, as in "Bearer TOKEN".
+    named = [*((name, form) for name, value in query for form in (value, unquote(value))), *headers.items()]
+    secrets = [value.rpartition(" ")[2] for name, value in named if _SECRET_NAME.search(name)]
+    private = [value for name, value in named if len(value) >= _SECRET_CHARS and not _PUBLIC_NAME.search(name)]
+    sent = {key_header: f"Bearer {key}" if key_header == "authorization" else key} if key else {}
+    return ApiKey(sent | dict(headers), [key, *secrets], [*private, *_PATH_TOKEN.findall(url.path)])
+
+
+def public_url(base_url: str) -> str:
+    """Return a base URL without its query, and without parts of its path that look like a token."""
+    url = urlsplit(base_url)
+    return f"{url.scheme}://{url.netloc}{_PATH_TOKEN.sub(f'/{_REDACTED}', url.path)}".rstrip("/")
+
+
+def read_variable(model: str, variable: str, setting: str, what: str, *, required: bool = True) -> str:
+    """Return the value for a header, such as the ``API key``, from the variable that the key `setting` names.
+
+    Raises:
+        ModelUnavailable: the value is `required` and missing, or cannot be sent in a header.
+    """
+    value = os.environ.get(variable, "").strip()
+    # A name in mixed case may be a key that was pasted into the wrong place.
+    shown = f"the environment variable {variable if variable.isupper() else f'named by {setting}'}"
+    if required and not value:
+        raise ModelUnavailable(model, f"there is no {what}; set {shown}")
+    if not (value.isascii() and value.isprintable()):
+        raise ModelUnavailable(model, f"{shown} contains a line break or a non-ASCII character; copy the {what} again")
+    return value
+
+
+def _longest_first(values: Iterable[str]) -> list[str]:
+    return sorted(set(filter(None, values)), key=len, reverse=True)
+
+
+def _pattern(secret: str) -> str:
+    """Return a pattern for a secret as it is, and as a URL, JSON or HTML escapes it."""
+    text = "".join(each if each.isascii() and each.isalnum() else _escaped(each) for each in secret)
+    return text if len(secret) >= _SECRET_CHARS else rf"(?<!\w){text}(?!\w)"
+
+
+def _escaped(character: str) -> str:
+    percent, code = "".join(f"%(?:25)?{byte:02x}" for byte in character.encode()), ord(character)
+    plus_or_space = "|[+ ]" if character in "+ " else ""
+    return rf"(?:\\?{re.escape(character)}{plus_or_space}|(?i:{percent}|\\u{code:04x}|&#x{code:x};|&#{code};))"

@@ -91,9 +91,12 @@ class HttpClient:
             ssl=server.tls or True,
             allow_redirects=False,
         )
+        self._read_limits(response)
+        return response
+
+    def _read_limits(self, response: aiohttp.ClientResponse) -> None:
         if allowance := allowance_of(response.headers, response.url.host):
             self._on_allowance(allowance)
-        return response
 
     def _translated(self, server: Server, error: Exception) -> Exception:
         """Return a replacement for aiohttp's error, which refers to the request's headers and the proxy's password."""

@@ -85,7 +85,8 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, document: objec
     elif isinstance(body, dict) and (code := body.get("code") or body.get("type")) and code != response.status:
         message = f"{message} ({code})"
     if "location" in headers:
-        message = f"it redirects to {headers['location'].partition('?')[0]}; correct the base URL"
+        headers["location"] = server.key.redact_error(headers["location"].partition("?")[0])
+        message = f"it redirects to {headers['location']}; correct the base URL"
     status = response.status if response.status >= NOT_SUCCESSFUL else "with an error"
     text = f"{server.label} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
     if response.status in _WRONG_URL:

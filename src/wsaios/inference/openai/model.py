@@ -15,6 +15,7 @@ from wsaios.inference.openai.answers import piece_of, vectors_of, whole_response
 from wsaios.inference.openai.cut_prompts import CutPrompts
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.failover import CauseOf, Failover, Warn
+from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.openai.relay import OnChunk, relay
 from wsaios.inference.openai.server import Server, endpoints_of, server_of
 from wsaios.inference.openai.streamed_answer import StreamedAnswer
@@ -44,6 +45,7 @@ class OpenAiModel:
         self.api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
         self.on_allowance: OnAllowance = lambda _: None
         self._name = name
+        self._provider = PROVIDERS[config.backend]
         self._timeout_s = config.timeout_s or TIMEOUT_S
         self._warn = warn
         self._cause_of = cause_of
@@ -55,7 +57,7 @@ class OpenAiModel:
 
     def servers(self) -> list[Server]:
         """Read keys, proxies and certificates from the environment. Raises `ModelUnavailable` if one is invalid."""
-        return [server_of(self._name, each) for each in self.endpoints]
+        return [server_of(self._name, each, self._provider) for each in self.endpoints]
 
     def health(self) -> list[str]:
         """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""
@@ -65,12 +67,10 @@ class OpenAiModel:
 
     async def load(self) -> None:
         """Create the connection pool, and schedule the health checks. Sends nothing yet."""
-        from wsaios.inference.openai.client import HttpClient  # noqa: PLC0415  # aiohttp is slow to import
-
         weights = [each.weight for each in self.endpoints]
         self._failover = Failover(self.servers(), weights, self._warn, self._cause_of, self._health)
         self._checking = asyncio.create_task(self._failover.checker.run(), name="wsaios-model-health")
-        self._client = HttpClient(self._timeout_s, self.on_allowance)
+        self._client = self._new_client()
 
     async def unload(self) -> None:
         """End the health checks, and close the connections."""
@@ -118,6 +118,11 @@ class OpenAiModel:
         if all(given.request is None and given.params == inputs[0].params for given in inputs):
             return [*await self._embed(inputs)]
         return await asyncio.gather(*(_or_error(self._embed_alone(given)) for given in inputs))
+
+    def _new_client(self) -> "HttpClient":
+        from wsaios.inference.openai.client import HttpClient  # noqa: PLC0415  # aiohttp is slow to import
+
+        return HttpClient(self._timeout_s, self.on_allowance)
 
     async def _embed_alone(self, given: ModelInput) -> ModelOutput:
         if given.request is None:

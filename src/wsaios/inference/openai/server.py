@@ -2,17 +2,14 @@
 
 import os
 import ssl
-from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
 
-from wsaios.config.models import EndpointConfig, ModelConfig, check_base_url
-from wsaios.inference.openai.api_key import ApiKey
+from wsaios.config.models import ANTHROPIC, EndpointConfig, ModelConfig, check_base_url
+from wsaios.inference.openai.api_key import ApiKey, credentials_of, public_url, read_variable
+from wsaios.inference.openai.providers import PROVIDERS, Provider
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
-
-URL_VARIABLE: Final = "OPENAI_BASE_URL"
-_OPENAI_HOST: Final = "api.openai.com"
 
 
 class Server(msgspec.Struct, frozen=True):
@@ -26,8 +23,8 @@ class Server(msgspec.Struct, frozen=True):
 
     @property
     def label(self) -> str:
-        """The base URL for messages, without its query, which may hold a secret."""
-        return str(self.key.redact(self.base_url.partition("?")[0].rstrip("/")))
+        """The base URL for messages, without the parts that may be secret."""
+        return self.key.redact(public_url(self.base_url))
 
     def url(self, path: str) -> str:
         """Return the URL of an API path such as ``/embeddings``."""
@@ -36,17 +33,23 @@ class Server(msgspec.Struct, frozen=True):
 
 
 def endpoints_of(name: str, config: ModelConfig) -> list[EndpointConfig]:
-    """Return a model's endpoints with its defaults applied. Without a URL, that is OPENAI_BASE_URL, or else OpenAI."""
-    default = config.base_url or os.environ.get(URL_VARIABLE) or f"https://{_OPENAI_HOST}/v1"
+    """Return a model's endpoints with its defaults applied. Without a URL, that is the backend's variable or host."""
+    provider = PROVIDERS[config.backend]
+    default = config.base_url or os.environ.get(provider.url_variable) or f"https://{provider.host}/v1"
     return [
         msgspec.structs.replace(
-            each, model=each.model or config.model or name, api_key_env=each.api_key_env or config.api_key_env
+            each,
+            base_url=_with_version(each.base_url) if config.backend == ANTHROPIC else each.base_url,
+            model=each.model or config.model or name,
+            api_key_env=each.api_key_env or config.api_key_env,
+            api_key_header=each.api_key_header or config.api_key_header,
+            headers_env=config.headers_env if each.headers_env is None else each.headers_env,
         )
         for each in config.endpoints or (EndpointConfig(base_url=default),)
     ]
 
 
-def server_of(name: str, endpoint: EndpointConfig) -> Server:
+def server_of(name: str, endpoint: EndpointConfig, provider: Provider) -> Server:
     """Resolve an endpoint of the model `name`. Uses no network.
 
     Raises:
@@ -54,12 +57,30 @@ def server_of(name: str, endpoint: EndpointConfig) -> Server:
     """
     try:
         # Any other source of the URL has been validated already.
-        url = urlsplit(check_base_url(URL_VARIABLE, endpoint.base_url))
+        url = urlsplit(check_base_url(provider.url_variable, endpoint.base_url))
     except InvalidInput as error:
         raise ModelUnavailable(name, str(error)) from None
-    key = ApiKey.from_environment(name, endpoint.api_key_env, required=url.hostname == _OPENAI_HOST)
+    key = _credentials(name, endpoint, provider, own_host=url.hostname == provider.host)
     tls = _tls(name) if url.scheme == "https" else None
     return Server(endpoint.base_url, endpoint.model or name, key, _proxy(name, url.scheme, url.netloc), tls)
+
+
+def _with_version(base_url: str) -> str:
+    """Return a base URL that ends in ``/v1``. Anthropic's own clients take it without."""
+    base, mark, query = base_url.partition("?")
+    return f"{base.rstrip('/').removesuffix('/v1')}/v1{mark}{query}"
+
+
+def _credentials(name: str, endpoint: EndpointConfig, provider: Provider, *, own_host: bool) -> ApiKey:
+    headers = {
+        header.lower(): read_variable(name, variable, "headers_env", f"value of the header {header}")
+        for header, variable in (endpoint.headers_env or {}).items()
+    }
+    key_header = (endpoint.api_key_header or provider.key_header).lower()
+    required = bool(endpoint.api_key_env or endpoint.api_key_header or (own_host and key_header not in headers))
+    variable = endpoint.api_key_env or provider.key_variable
+    key = read_variable(name, variable, "api_key_env", "API key", required=required)
+    return credentials_of(key, key_header, {**provider.headers, **headers}, endpoint.base_url)
 
 
 def _proxy(name: str, scheme: str, host: str) -> str | None:

@@ -1,4 +1,4 @@
-"""Find models by name: declared ones, built-in ones, and the short forms ``openai:NAME`` and ``hf:NAME``."""
+"""Find models by name: declared ones, built-in ones, and short forms such as ``openai:NAME``."""
 
 import asyncio
 import inspect
@@ -12,16 +12,26 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.file import Config
-from wsaios.config.models import LOCAL_FORM, OPENAI, TRANSFORMERS, ModelConfig, model_config
+from wsaios.config.models import (
+    ANTHROPIC,
+    LOCAL_FORM,
+    ON_SERVER,
+    OPENAI,
+    TRANSFORMERS,
+    ModelConfig,
+    model_config,
+    name_on_server,
+)
 from wsaios.config.schema_file import read_schema
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.provider.classify import cause_of
+from wsaios.inference.anthropic.model import AnthropicModel
 from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.memory_budget import MemoryBudget
 from wsaios.inference.openai.model import OpenAiModel
-from wsaios.inference.openai.server import URL_VARIABLE
+from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.pool import Create, Pool
 from wsaios.inference.serving.cache import AnswerCache
 from wsaios.inference.serving.handler import Backend, ServedModel
@@ -33,7 +43,8 @@ from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.model import Model
 from wsaios.scheduler.api.records import Records
 
-SHORT_FORM: Final = f"{OPENAI}:"
+_ANTHROPIC_FORM: Final = f"{ANTHROPIC}:"
+_SHORT_FORMS: Final = (f"{OPENAI}:", _ANTHROPIC_FORM, LOCAL_FORM)
 BATCH_SIZE: Final = 32
 """The default number of rows per call of a transformers model or an embeddings API."""
 RUNNING: Final = 32
@@ -42,8 +53,8 @@ _IDLE_POLL_S: Final = 0.2
 
 
 def is_short_form(name: str) -> bool:
-    """Return whether a model's name has the form ``openai:NAME`` or ``hf:NAME``."""
-    return any(name.startswith(form) and name != form for form in (SHORT_FORM, LOCAL_FORM))
+    """Return whether a model's name has the form ``openai:NAME``, ``anthropic:NAME`` or ``hf:NAME``."""
+    return any(name.startswith(form) and name != form for form in _SHORT_FORMS)
 
 
 def is_served(name: str, declared: Collection[str]) -> bool:
@@ -55,7 +66,7 @@ def is_served(name: str, declared: Collection[str]) -> bool:
     if name in declared or is_short_form(name):
         return True
     if name != MINILM:
-        raise UnknownModel(name, [*{*declared, MINILM}, f"{SHORT_FORM}NAME", f"{LOCAL_FORM}NAME"])
+        raise UnknownModel(name, [*{*declared, MINILM}, *(f"{form}NAME" for form in _SHORT_FORMS)])
     return False
 
 
@@ -67,6 +78,8 @@ def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple
     """
     if backend == OPENAI and name.startswith(LOCAL_FORM):
         backend, options = TRANSFORMERS, {"model": _local_name(name), **options}
+    if backend == OPENAI and name.startswith(_ANTHROPIC_FORM):
+        backend = ANTHROPIC
     if isinstance(backend, str):
         return model_config("", {"backend": backend, **options}), None
     kind = backend if inspect.isclass(backend) else type(backend)
@@ -85,7 +98,7 @@ def completed(name: str, model: ModelConfig, config: Config) -> ModelConfig:
     """Return a model's settings with the schema from its file, and the price from ``[prices]`` if it has none."""
     if isinstance(model.schema, str):
         model = msgspec.structs.replace(model, schema=read_schema(model.schema, config.folder))
-    prices, known_as = config.prices, model.model or name.removeprefix(SHORT_FORM)
+    prices, known_as = config.prices, model.model or name_on_server(name, model.backend)
     return msgspec.structs.replace(model, price=model.price or prices.get(name) or prices.get(known_as))
 
 
@@ -139,7 +152,7 @@ class Models:
         """Create a model from `completed` settings, without adding it."""
         running, rows = config.running or config.pool_size, 1
         backend: Backend
-        if config.backend == OPENAI:
+        if config.backend in ON_SERVER:
             backend, create = self._on_server(name, config)
             running, rows = config.running or RUNNING, BATCH_SIZE if backend.api == "embeddings" else 1
         elif config.backend == TRANSFORMERS:
@@ -181,10 +194,11 @@ class Models:
         if config is None and name.startswith(LOCAL_FORM) and name != LOCAL_FORM:
             config = ModelConfig(backend=TRANSFORMERS, model=_local_name(name))
         elif config is None:
-            bare = name not in {"", MINILM, SHORT_FORM, LOCAL_FORM} and (base_url or os.environ.get(URL_VARIABLE))
+            server = base_url or os.environ.get(PROVIDERS[OPENAI].url_variable)
+            bare = server and name not in {"", MINILM, *_SHORT_FORMS}
             if not (bare or is_served(name, self.config.models)):
                 return None
-            config = ModelConfig(base_url=base_url)
+            config = ModelConfig(backend=ANTHROPIC if name.startswith(_ANTHROPIC_FORM) else OPENAI, base_url=base_url)
         return self.add(name, msgspec.structs.replace(config, running=running or config.running, **settings))
 
     async def load(self, skip: str | None = None) -> None:
@@ -235,7 +249,8 @@ class Models:
             self._log.warning("a model could not be preloaded", model=model.name, reason=str(error))
 
     def _on_server(self, name: str, config: ModelConfig) -> tuple[OpenAiModel, Create]:
-        backend = OpenAiModel(name.removeprefix(SHORT_FORM), config, self._log.warning, cause_of)
+        kind = AnthropicModel if config.backend == ANTHROPIC else OpenAiModel
+        backend = kind(name_on_server(name, config.backend), config, self._log.warning, cause_of)
 
         async def create(_: int) -> Model:
             return TokenLimited(backend, config.batch_tokens or ENDPOINT_TOKENS)

@@ -1,0 +1,134 @@
+"""Translate the messages of a chat request into the system text and the turns of the Messages API."""
+
+import re
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.inference.errors import InvalidRequest
+
+Block = dict[str, Any]
+_IMAGE_TYPES: Final = ("image/jpeg", "image/png", "image/gif", "image/webp")
+_PDF: Final = "application/pdf"
+_WEB: Final = ("http://", "https://")
+_OWN_BLOCKS: Final = ("image", "document", "search_result", "tool_use", "tool_result", "thinking", "redacted_thinking")
+_NOT_IN_IDS: Final = re.compile(r"[^A-Za-z0-9_-]")
+
+
+def conversation_of(messages: list[dict[str, Any]]) -> tuple[list[Block], list[dict[str, Any]]]:
+    """Return the system blocks and the turns. All blocks are new objects, which the caller may change.
+
+    Neighbours with the same role become one turn, because the results of parallel tool calls must arrive together.
+
+    Raises:
+        InvalidRequest: a message has no translation.
+    """
+    system: list[Block] = []
+    turns: list[dict[str, Any]] = []
+    for at, message in enumerate(messages):
+        try:
+            role, blocks = _turn(message)
+        except InvalidRequest as error:
+            raise InvalidRequest(f"messages[{at}]: {error}") from None
+        except (KeyError, TypeError, AttributeError) as error:
+            cause = f"{error} is missing" if isinstance(error, KeyError) else "a field has the wrong type"
+            raise InvalidRequest(f"messages[{at}] is not in the OpenAI chat format: {cause}") from None
+        if role == "system":
+            system += blocks
+        elif turns and turns[-1]["role"] == role:
+            turns[-1]["content"] += blocks
+        elif blocks:
+            turns.append({"role": role, "content": blocks})
+        elif role == "user":
+            raise InvalidRequest(f"messages[{at}]: the prompt is empty")
+    if not turns:
+        raise InvalidRequest("Anthropic needs at least one message that is not a system message")
+    return system, turns
+
+
+def _turn(message: dict[str, Any]) -> tuple[str, list[Block]]:
+    role, blocks = message["role"], _blocks(message.get("content"))
+    match role:
+        case "system" | "developer":
+            if any(each["type"] != "text" for each in blocks):
+                raise InvalidRequest("a system message can hold only text")
+            return "system", blocks
+        case "user":
+            return role, blocks
+        case "tool":
+            result = {"type": "tool_result", "tool_use_id": _tool_id(message["tool_call_id"])}
+            return "user", [result | {"content": blocks} if blocks else result]
+        case "assistant":
+            if message.get("function_call"):
+                raise InvalidRequest("Anthropic has no function_call; use tool_calls")
+            thinking = [{**each} for each in message.get("thinking_blocks") or ()]
+            calls = [_tool_use(each) for each in message.get("tool_calls") or ()]
+            return role, [*thinking, *(blocks or _blocks(message.get("refusal"))), *calls]
+    raise InvalidRequest(f"Anthropic has no role {role!r:.40}")
+
+
+def _blocks(content: Any) -> list[Block]:
+    parts = [{"type": "text", "text": content}] if isinstance(content, str) else [] if content is None else content
+    blocks = [
+        _block(part) | ({"cache_control": part["cache_control"]} if "cache_control" in part else {}) for part in parts
+    ]
+    # The API refuses a text that is empty or only white space.
+    return [each for each in blocks if each["type"] != "text" or each["text"].strip()]
+
+
+def _block(part: dict[str, Any]) -> Block:
+    match kind := part["type"]:
+        case "text" | "refusal":
+            return {"type": "text", "text": part[kind]}
+        case "image_url":
+            image = part["image_url"]
+            url = image if isinstance(image, str) else image["url"]
+            return {"type": "image", "source": {"type": "url", "url": url}} if _is_on_web(url) else _inline(url)
+        case "file":
+            return _file(part["file"])
+    if kind in _OWN_BLOCKS:
+        return part
+    raise InvalidRequest(f"Anthropic takes text, images and PDFs, but not content of the type {kind!r:.40}")
+
+
+def _file(file: dict[str, Any]) -> Block:
+    data = file.get("file_data") or file.get("file_url")
+    if not data and file.get("file_id"):
+        block = {"type": "document", "source": {"type": "file", "file_id": file["file_id"]}}
+    elif _is_on_web(data):
+        block = {"type": "document", "source": {"type": "url", "url": data}}
+    else:
+        block = _inline(data if data.startswith("data:") else f"data:{_PDF};base64,{data}")
+    return block | {"title": file["filename"]} if block["type"] == "document" and file.get("filename") else block
+
+
+def _inline(url: str) -> Block:
+    """Return the block for a data URL."""
+    head, comma, data = url.partition(",")
+    if not (comma and head.startswith("data:")):
+        raise InvalidRequest("an attachment must be an http, https or data URL")
+    media_type = head.removeprefix("data:").partition(";")[0].lower().replace("image/jpg", "image/jpeg")
+    if media_type not in {*_IMAGE_TYPES, _PDF}:
+        raise InvalidRequest(f"Anthropic takes JPEG, PNG, GIF, WebP and PDF, but not {media_type!r:.40}")
+    if not head.endswith(";base64"):
+        raise InvalidRequest("a data URL must be in base64")
+    source = {"type": "base64", "media_type": media_type, "data": data}
+    return {"type": "document" if media_type == _PDF else "image", "source": source}
+
+
+def _is_on_web(url: str) -> bool:
+    return url[:8].lower().startswith(_WEB)
+
+
+def _tool_use(call: dict[str, Any]) -> Block:
+    function = call["function"]
+    try:
+        arguments = msgspec.json.decode(function.get("arguments") or "{}", type=dict)
+    except msgspec.MsgspecError:
+        raise InvalidRequest(f"the arguments of the tool call {call['id']!r:.80} are not a JSON object") from None
+    return {"type": "tool_use", "id": _tool_id(call["id"]), "name": function["name"], "input": arguments}
+
+
+def _tool_id(given: str) -> str:
+    """Return an id that the API accepts. Those of other providers may contain dots and colons."""
+    return _NOT_IN_IDS.sub("_", given)

@@ -1,0 +1,213 @@
+"""Translate the responses and the streams of the Messages API into those of the chat API."""
+
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from wsaios.kernel.ports.model import UnusableAnswer
+
+T = TypeVar("T")
+_FINISH_REASONS: Final = {
+    "end_turn": "stop",
+    "stop_sequence": "stop",
+    "tool_use": "tool_calls",
+    "max_tokens": "length",
+    "model_context_window_exceeded": "length",
+    "refusal": "content_filter",
+}
+"""Any other reason is passed on, so that it is not taken for a whole answer."""
+_THINKING: Final = ("thinking", "redacted_thinking")
+
+
+class _OutputDetails(msgspec.Struct):
+    thinking_tokens: int | None = None
+
+
+class _Usage(msgspec.Struct):
+    input_tokens: int | None = None
+    output_tokens: int | None = None
+    cache_read_input_tokens: int | None = None
+    cache_creation_input_tokens: int | None = None
+    output_tokens_details: _OutputDetails | None = None
+
+
+class _Block(msgspec.Struct, omit_defaults=True):
+    type: str
+    text: str | None = None
+    thinking: str | None = None
+    signature: str | None = None
+    data: str | None = None
+    id: str | None = None
+    name: str | None = None
+    input: Any = None
+
+
+class _StopDetails(msgspec.Struct):
+    explanation: str | None = None
+
+
+class _Delta(msgspec.Struct):
+    text: str = ""
+    thinking: str = ""
+    signature: str = ""
+    partial_json: str = ""
+    stop_reason: str | None = None
+    stop_details: _StopDetails | None = None
+
+
+class _Message(msgspec.Struct):
+    content: list[_Block]
+    id: str = ""
+    model: str = ""
+    stop_reason: str | None = None
+    stop_details: _StopDetails | None = None
+    usage: _Usage | None = None
+
+
+class _Event(msgspec.Struct):
+    type: str
+    index: int = 0
+    message: _Message | None = None
+    content_block: _Block | None = None
+    delta: _Delta | None = None
+    usage: _Usage | None = None
+
+
+def chat_response(document: object, created_s: int) -> dict[str, Any]:
+    """Return a message as a chat completion. Raises `UnusableAnswer` if it has another format."""
+    answer = _convert(document, _Message)
+    blocks = answer.content
+    text = "".join(each.text or "" for each in blocks if each.type == "text")
+    calls = [_tool_call(each, _arguments(each)) for each in blocks if each.type == "tool_use"]
+    message: dict[str, Any] = {"role": "assistant", "content": text or (None if calls else ""), "refusal": None}
+    if thinking := "\n\n".join(each.thinking for each in blocks if each.thinking):
+        message["reasoning_content"] = thinking
+    if calls:
+        message |= {"tool_calls": calls, **_thinking_blocks(blocks)}
+    message |= _refusal(answer.stop_reason, answer.stop_details)
+    choice = {"index": 0, "message": message, "logprobs": None, "finish_reason": _finish_reason(answer.stop_reason)}
+    head = {"id": answer.id, "object": "chat.completion", "created": created_s, "model": answer.model}
+    return head | {"choices": [choice], **_usage(answer.usage)}
+
+
+class ChatChunks:
+    """Translates the events of one stream, in order.
+
+    Attributes:
+        stopped: Whether the stream has said why the answer ended.
+    """
+
+    def __init__(self, created_s: int) -> None:
+        self.stopped = False
+        self._head = {"id": "", "object": "chat.completion.chunk", "created": created_s, "model": ""}
+        self._usage: _Usage | None = None
+        self._blocks: dict[int, _Block] = {}
+        self._calls: dict[int, int] = {}
+        self._with_arguments: set[int] = set()
+
+    def chunk_of(self, document: object) -> dict[str, Any] | None:
+        """Return the chunk for an event; None if it adds nothing. Raises `UnusableAnswer` if it has another format."""
+        event = _convert(document, _Event)
+        match event:
+            case _Event(type="message_start", message=_Message() as message):
+                self._head |= {"id": message.id, "model": message.model}
+                self._usage = message.usage
+                return self._chunk({"role": "assistant", "content": ""})
+            case _Event(type="content_block_start", content_block=_Block() as block):
+                delta = self._start(event.index, block)
+            case _Event(type="content_block_delta", delta=_Delta() as added) if event.index in self._blocks:
+                delta = self._add(event.index, added)
+            case _Event(type="content_block_stop") if event.index in self._calls.keys() - self._with_arguments:
+                delta = self._more_arguments(event.index, _arguments(self._blocks[event.index]))
+            case _Event(type="message_delta", delta=_Delta() as last):
+                return self._end(last, event.usage)
+            case _:
+                return None
+        return self._chunk(delta) if delta else None
+
+    def _start(self, index: int, block: _Block) -> dict[str, Any]:
+        self._blocks[index] = block
+        if block.type != "tool_use":
+            return _texts(block.text, block.thinking)
+        self._calls[index] = len(self._calls)
+        return {"tool_calls": [{"index": self._calls[index], **_tool_call(block, "")}]}
+
+    def _add(self, index: int, added: _Delta) -> dict[str, Any]:
+        block = self._blocks[index]
+        if index in self._calls:
+            return self._more_arguments(index, added.partial_json) if added.partial_json else {}
+        if block.type == "thinking":
+            block.thinking = (block.thinking or "") + added.thinking
+            block.signature = (block.signature or "") + added.signature
+        return _texts(added.text, added.thinking)
+
+    def _more_arguments(self, index: int, text: str) -> dict[str, Any]:
+        self._with_arguments.add(index)
+        return {"tool_calls": [{"index": self._calls[index], "function": {"arguments": text}}]}
+
+    def _end(self, last: _Delta, usage: _Usage | None) -> dict[str, Any] | None:
+        if usage is not None:
+            # The counts are cumulative, and those that have not changed may be left out.
+            counted = {name: each for name, each in msgspec.structs.asdict(usage).items() if each is not None}
+            self._usage = msgspec.structs.replace(self._usage or usage, **counted)
+        if last.stop_reason is None:
+            return None
+        self.stopped = True
+        delta = _thinking_blocks(list(self._blocks.values())) if self._calls else {}
+        delta |= _refusal(last.stop_reason, last.stop_details)
+        return self._chunk(delta, _finish_reason(last.stop_reason)) | _usage(self._usage)
+
+    def _chunk(self, delta: dict[str, Any], finish_reason: str | None = None) -> dict[str, Any]:
+        choice = {"index": 0, "delta": delta, "logprobs": None, "finish_reason": finish_reason}
+        return self._head | {"choices": [choice]}
+
+
+def _texts(text: str | None, thinking: str | None) -> dict[str, Any]:
+    return {name: each for name, each in (("content", text), ("reasoning_content", thinking)) if each}
+
+
+def _tool_call(block: _Block, arguments: str) -> dict[str, Any]:
+    return {"id": block.id, "type": "function", "function": {"name": block.name, "arguments": arguments}}
+
+
+def _arguments(block: _Block) -> str:
+    return msgspec.json.encode(block.input or {}).decode()
+
+
+def _thinking_blocks(blocks: list[_Block]) -> dict[str, Any]:
+    """Return the signed thinking that preceded a tool call, which the API wants back with the tool's result."""
+    thinking = [msgspec.to_builtins(each) for each in blocks if each.type in _THINKING]
+    return {"thinking_blocks": thinking} if thinking else {}
+
+
+def _refusal(stop_reason: str | None, details: _StopDetails | None) -> dict[str, Any]:
+    explained = stop_reason == "refusal" and details is not None and details.explanation
+    return {"refusal": explained} if explained else {}
+
+
+def _finish_reason(stop_reason: str | None) -> str:
+    return _FINISH_REASONS.get(stop_reason or "", stop_reason or "unknown")
+
+
+def _usage(usage: _Usage | None) -> dict[str, Any]:
+    """Return the field ``usage``. Anthropic's input count leaves out what was read from or written to its cache."""
+    if usage is None or usage.input_tokens is None:
+        return {}
+    cached, written = usage.cache_read_input_tokens or 0, usage.cache_creation_input_tokens or 0
+    read, generated = usage.input_tokens + cached + written, usage.output_tokens or 0
+    thinking = usage.output_tokens_details and usage.output_tokens_details.thinking_tokens
+    counts = {
+        "prompt_tokens": read,
+        "completion_tokens": generated,
+        "total_tokens": read + generated,
+        "prompt_tokens_details": {"cached_tokens": cached, "cache_write_tokens": written},
+        "completion_tokens_details": {"reasoning_tokens": thinking or 0},
+    }
+    return {"usage": counts}
+
+
+def _convert(document: object, kind: type[T]) -> T:
+    try:
+        return msgspec.convert(document, kind)
+    except msgspec.ValidationError as error:
+        raise UnusableAnswer(f"the response is not in the format of Anthropic's Messages API: {error}") from None
