@@ -1,10 +1,23 @@
-"""Errors of models that run on this machine."""
+"""Errors of models that arise on this machine."""
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.model import ErrorResponse
 
 
 class InvalidRequest(Exception):
     """The model cannot serve this input. As for a server's status 400, the task fails without a retry."""
 
     status_code = 400
+
+
+class InvalidField(ErrorResponse):
+    """A field of a whole request cannot be served. The caller gets what a server would answer: a 400 that names it."""
+
+    status_code = 400
+
+    def __init__(self, error: InvalidInput, code: str = "unsupported_parameter") -> None:
+        super().__init__(str(error))
+        self.body = {"message": str(error), "param": error.field, "code": code}
 
 
 class ModelError(Exception):

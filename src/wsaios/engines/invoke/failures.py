@@ -17,6 +17,8 @@ MAX_TRACEBACK_CHARS: Final = 4_000
 MAX_FRAMES: Final = 20
 _BODY_CHARS: Final = 1_000
 _RESPONSE_BYTES: Final = 16_000
+_RETRY_HEADERS: Final = ("retry-after", "retry-after-ms", "x-should-retry")
+_HEADER_CHARS: Final = 64
 
 _OWN: Final = tuple(str(Path(__file__).parents[1] / package) for package in ("invoke", "local"))
 
@@ -73,9 +75,15 @@ def _message(error: BaseException) -> str:
 
 
 def _response(error: Any) -> str:
-    """Return a model server's answer in place of a traceback, which would show none of the user's code."""
+    """Return a model server's answer in place of a traceback, which would show none of the user's code.
+
+    A second line has the headers that say when to try again, if there are any.
+    """
     body = error.body if len(msgspec.json.encode(error.body)) < _RESPONSE_BYTES else None
-    return RESPONSE_LABEL + msgspec.json.encode([error.status_code, body]).decode()
+    answer = RESPONSE_LABEL + msgspec.json.encode([error.status_code, body]).decode()
+    headers = getattr(error, "headers", {})
+    retry = {name: headers[name][:_HEADER_CHARS] for name in _RETRY_HEADERS if name in headers}
+    return f"{answer}\n{msgspec.json.encode(retry).decode()}" if retry else answer
 
 
 def _traceback(error: BaseException) -> str:

@@ -2,11 +2,19 @@
 
 from collections import Counter
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any
 
-from wsaios.inference.formats.requests import CHAT
+from wsaios.inference.formats.requests import CHAT, RESPONSES
+from wsaios.inference.formats.responses_api.events import EventWriter
 
-_NO_USAGE: Final = {"prompt_tokens": 0, "completion_tokens": 0, "total_tokens": 0}
+
+def stream_writer(
+    emit: Callable[[dict[str, Any]], None], url: str, body: dict[str, Any], *, model: str, unique: str, created_s: int
+) -> "ChunkWriter | EventWriter":
+    """Return the writer for the stream of a request to `url`. `emit` must encode each chunk at once."""
+    if url == RESPONSES:
+        return EventWriter(emit, body, model=model, unique=unique, created_s=created_s)
+    return ChunkWriter(emit, url, body, model=model, unique=unique, created_s=created_s)
 
 
 class ChunkWriter:
@@ -56,10 +64,10 @@ class ChunkWriter:
             self._write({name: value for name, value in chunk.items() if name != "usage"})
 
     def finish(self, response: dict[str, Any]) -> None:
-        """Write what has not been written of the whole response, which is empty after `relay`, and then the usage."""
+        """Write what has not been written of the whole response, which is empty after `relay`, and any usage."""
         self._complete(response.get("choices") or [])
-        if self._with_usage:
-            self._emit({**self._shared, "choices": [], "usage": response.get("usage") or self._usage or _NO_USAGE})
+        if self._with_usage and (usage := response.get("usage") or self._usage):
+            self._emit({**self._shared, "choices": [], "usage": usage})
 
     def _complete(self, choices: list[dict[str, Any]]) -> None:
         for at, choice in enumerate(choices):

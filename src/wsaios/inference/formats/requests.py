@@ -5,15 +5,19 @@ from typing import Any, Final, TypeGuard
 
 from msgspec.structs import replace
 
+from wsaios.inference.formats.responses_api.messages import approximate_messages
+from wsaios.inference.formats.responses_api.requests import chat_defaults, check_body, with_defaults
+from wsaios.inference.formats.responses_api.to_chat import chat_body
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import ApiRequest, ModelInput
-from wsaios.scheduler.planning.model_inputs import check_messages, with_system
+from wsaios.scheduler.planning.model_inputs import check_messages, merge_params, with_system
 
 CHAT: Final = "/v1/chat/completions"
 COMPLETIONS: Final = "/v1/completions"
 EMBEDDINGS: Final = "/v1/embeddings"
-INPUT_FIELDS: Final = {CHAT: "messages", COMPLETIONS: "prompt", EMBEDDINGS: "input"}
+RESPONSES: Final = "/v1/responses"
+INPUT_FIELDS: Final = {CHAT: "messages", COMPLETIONS: "prompt", EMBEDDINGS: "input", RESPONSES: "input"}
 """The field of the body that holds the input, for each supported URL."""
 _MAX_CHOICES: Final = 128
 _MAX_OUTPUTS: Final = 2048
@@ -57,6 +61,8 @@ def check_request(url: object, body: object) -> ApiRequest:
         check_messages("body.messages", value)
     elif not isinstance(value, str | list) or value == []:
         raise InvalidInput(f"body.{field}", "must be a string or a non-empty list")
+    if url == RESPONSES:
+        check_body(body)
     if choices is not None and not (type(choices) is int and 1 <= choices <= _MAX_CHOICES):
         raise InvalidInput("body.n", f"must be an integer from 1 to {_MAX_CHOICES}")
     return ApiRequest(url, body)
@@ -69,15 +75,28 @@ def request_input(row: Mapping[str, Any], *, system: str | None, params: Mapping
     """
     request = check_request(row["url"], row["body"])
     field = INPUT_FIELDS[request.url]
-    body = {name: value for name, value in {**params, **request.body}.items() if name not in _NOT_SENT}
-    if "max_completion_tokens" in request.body and "max_tokens" not in request.body:
-        body.pop("max_tokens", None)  # OpenAI rejects a request with both
+    if request.url == RESPONSES:
+        body = _sent(with_defaults(request.body, system, params))
+        own = {name: value for name, value in body.items() if name not in {field, "instructions"} and value is not None}
+        own |= chat_defaults(body, params)
+        return ModelInput(approximate_messages(body), own, request=ApiRequest(RESPONSES, body))
+    body = _sent(merge_params(params, request.body))
     if request.url == CHAT:
         messages = body[field] = with_system(body[field], system)
     else:
         messages = [{"role": "user", "content": each} for each in _items(body[field])]
     own = {name: value for name, value in body.items() if name != field}
     return ModelInput(messages, own, request=ApiRequest(request.url, body))
+
+
+def is_responses(given: ModelInput) -> bool:
+    """Return whether an input is a whole request to the Responses API."""
+    return given.request is not None and given.request.url == RESPONSES
+
+
+def as_chat(request: ApiRequest, params: Mapping[str, Any]) -> ApiRequest:
+    """Translate a Responses request whose input has `params`. Raises `InvalidInput` for what chat cannot express."""
+    return ApiRequest(CHAT, chat_body(request.body, params))
 
 
 def parts_of(given: ModelInput, *, embeds: bool) -> list[ModelInput]:
@@ -113,8 +132,12 @@ def choices_of(request: ApiRequest) -> int:
 def outputs_of(request: ApiRequest) -> int:
     """Return how many texts or vectors a request asks for in all."""
     items = _items(request.body[INPUT_FIELDS[request.url]])
-    one_prompt = request.url == CHAT or isinstance(items[0], int)
+    one_prompt = request.url in {CHAT, RESPONSES} or isinstance(items[0], int)
     return choices_of(request) * (1 if one_prompt else len(items))
+
+
+def _sent(body: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in body.items() if name not in _NOT_SENT}
 
 
 def _items(value: str | list[Any]) -> list[Any]:

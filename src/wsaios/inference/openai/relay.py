@@ -4,6 +4,9 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import Any
 
+from msgspec.structs import replace
+
+from wsaios.inference.formats.endings import worst_reason
 from wsaios.inference.openai.answers import summary_of
 from wsaios.inference.openai.errors import ConnectionDropped
 from wsaios.inference.openai.server import Server
@@ -28,14 +31,14 @@ async def relay(events: AsyncGenerator[Any, None], server: Server, on_chunk: OnC
                 continue
             chunk = server.key.redact_response(event)
             summary = summary_of(chunk)
-            reason = reason if reason == "length" else summary.finish_reason or reason
+            reason = worst_reason((reason, summary.finish_reason))
             counted = counted if summary.input_tokens is None else summary
             for choice in chunk.get("choices") or ():
                 _hold_back_key(choice, held, server)
             on_chunk(chunk)
     if not (complete or reason):
         raise ConnectionDropped(f"the stream from {server.label} ended before the answer was complete")
-    return ModelOutput({}, reason, counted.input_tokens, counted.output_tokens)
+    return replace(counted, value={}, finish_reason=reason)
 
 
 def _hold_back_key(choice: dict[str, Any], held: dict[str, str], server: Server) -> None:

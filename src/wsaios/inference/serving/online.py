@@ -12,13 +12,13 @@ from typing import Any
 import msgspec
 
 from wsaios.engines.invoke.context import Context
-from wsaios.inference.formats.chunks import ChunkWriter
+from wsaios.inference.formats.chunks import stream_writer
 from wsaios.inference.formats.requests import online_call
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.pool import Pool
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.worker.model import WorkerModel
-from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 from wsaios.scheduler.planning.model_inputs import estimate_tokens
 
 
@@ -28,7 +28,8 @@ class _Reply:
     def __init__(self, context: Context, row: int, address: str, request: dict[str, Any] | None, model: str) -> None:
         self.sent = 0
         self._context, self._row, self._address = context, row, address
-        self.chunks = request and ChunkWriter(
+        self.stream_options = request and request["body"].get("stream_options")
+        self.chunks = request and stream_writer(
             self.send,
             request["url"],
             request["body"],
@@ -103,15 +104,14 @@ class OnlineRows:
         self, backend: OpenAiModel, pieces: Counter[int], at: int, given: ModelInput
     ) -> ModelOutput | Exception:
         reply = self._replies.get(given.row)
-        chunks = reply and reply.chunks
-        if not chunks:
+        if reply is None or not (chunks := reply.chunks):
             return (await backend.generate([given]))[0]
 
         def on_chunk(chunk: dict[str, Any]) -> None:
             pieces[at] += 1
             chunks.relay(chunk)
 
-        return await backend.relay(given, on_chunk)
+        return await backend.relay(_with_options(given, reply.stream_options), on_chunk)
 
     def _on_piece(self, inputs: Sequence[ModelInput], pieces: Counter[int]) -> Callable[[int, str], bool]:
         first = {given.row: at for at, given in reversed(list(enumerate(inputs)))}
@@ -125,3 +125,11 @@ class OnlineRows:
             return not self._context._is_cancelled(row)
 
         return on_piece
+
+
+def _with_options(given: ModelInput, stream_options: object) -> ModelInput:
+    """Return an input whose request has the caller's ``stream_options``, which apply only to a stream."""
+    if not stream_options or given.request is None:
+        return given
+    request = ApiRequest(given.request.url, given.request.body | {"stream_options": stream_options})
+    return msgspec.structs.replace(given, request=request)

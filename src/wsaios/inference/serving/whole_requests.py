@@ -5,12 +5,16 @@ import time
 from collections.abc import Sequence
 from itertools import islice
 
+from msgspec.structs import replace
+
 from wsaios.engines.invoke.arguments import Unfit
-from wsaios.inference.formats.requests import parts_of
+from wsaios.inference.errors import InvalidField
+from wsaios.inference.formats.requests import CHAT, RESPONSES, as_chat, parts_of
 from wsaios.inference.formats.responses import response_of
+from wsaios.inference.formats.responses_api.from_chat import translated
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
 
 
 async def answer_requests(inputs: Sequence[ModelInput], *, call: Call, model: str, embeds: bool) -> Sequence[Answer]:
@@ -26,7 +30,14 @@ async def answer_requests(inputs: Sequence[ModelInput], *, call: Call, model: st
     ]
 
 
-def _split(given: ModelInput, *, embeds: bool) -> list[ModelInput] | Unfit:
+def _split(given: ModelInput, *, embeds: bool) -> list[ModelInput] | Exception:
+    if given.request is not None and given.request.url == RESPONSES and not embeds:
+        try:
+            chat = as_chat(given.request, given.params)
+        except InvalidInput as error:
+            return InvalidField(error)
+        params = dict(chat.body)
+        given = replace(given, messages=params.pop("messages"), params=params, request=chat)
     try:
         return parts_of(given, embeds=embeds)
     except InvalidInput as error:
@@ -37,8 +48,13 @@ def _join(given: ModelInput, answers: list[Answer], model: str) -> Answer:
     outputs = [each for each in answers if isinstance(each, ModelOutput)]
     if given.request is None or len(outputs) < len(answers):
         return next((each for each in answers if isinstance(each, Exception)), answers[0])
+    unique, now_s = secrets.token_hex(12), int(time.time())
     try:
-        unique = secrets.token_hex(12)
-        return response_of(given.request, outputs, model=model, unique=unique, created_s=int(time.time()))
+        if given.request.url != RESPONSES:
+            return response_of(given.request, outputs, model=model, unique=unique, created_s=now_s)
+        chat = response_of(ApiRequest(CHAT, {}), outputs, model=model, unique=unique, created_s=now_s)
+        return translated(
+            given.request.body, replace(outputs[0], value=chat.value), model=model, unique=unique, created_s=now_s
+        )
     except UnusableAnswer as error:
         return error

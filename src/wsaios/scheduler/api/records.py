@@ -14,6 +14,10 @@ class Records:
         self._ask = ask
         self.collection = collection
 
+    def sibling(self, collection: str) -> "Records":
+        """Return another collection of the same ledger."""
+        return Records(self._ask, collection)
+
     async def get(self, key: str) -> bytes | None:
         """Return the value of a key, or None if it is missing or has expired."""
         return (await self.get_many([key])).get(key)

@@ -41,7 +41,7 @@ def model_input(
         row = {main: row}
     if not isinstance(row, dict):
         raise InvalidInput("arguments", f"must be a string or an object with `{main}`, not {json_type_name(row)}")
-    merged = {**params, **check_params("params", row.get("params", {}))}
+    merged = merge_params(params, check_params("params", row.get("params", {})))
     if embeds:
         return ModelInput([{"role": "user", "content": check_text("text", row.get("text"))}], merged)
     if unknown := row.keys() - GENERATION_ARGUMENTS:
@@ -57,6 +57,17 @@ def model_input(
         return ModelInput(messages, merged)
     checked = check_schema("schema", schema)
     return ModelInput(with_instruction(messages, checked), merged, schema=checked)
+
+
+def merge_params(defaults: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return `given` on top of `defaults`. A token limit also replaces one of the other name: OpenAI refuses both."""
+    merged = {**defaults, **given}
+    if all(name in merged for name in TOKEN_LIMITS):
+        source = given if any(given.get(name) is not None for name in TOKEN_LIMITS) else merged
+        for name in TOKEN_LIMITS:
+            if source.get(name) is None:
+                del merged[name]
+    return merged
 
 
 def with_system(messages: list[dict[str, Any]], system: object) -> list[dict[str, Any]]:

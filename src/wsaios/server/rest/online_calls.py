@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.inference.formats.chunks import ChunkWriter
+from wsaios.inference.formats.chunks import stream_writer
 from wsaios.inference.formats.requests import online_arguments
 from wsaios.kernel.errors import TaskFailed, WsaiosError
 from wsaios.kernel.ids import encode
@@ -114,16 +114,16 @@ class OnlineCalls:
         self._keep(asyncio.ensure_future(self._results.write(delete=[str(number)])))
         if not call.streamed:
             return [response]
-        chunks: list[dict[str, Any]] = []
-        ChunkWriter(
-            chunks.append,
+        chunks: list[bytes] = []
+        stream_writer(
+            lambda chunk: chunks.append(msgspec.json.encode(chunk)),
             call.url,
             call.body,
             model=call.body["model"],
             unique=secrets.token_hex(12),
             created_s=int(time.time()),
         ).finish(msgspec.json.decode(response))
-        return [msgspec.json.encode(each) for each in chunks]
+        return chunks
 
     def _keep(self, future: asyncio.Future[Any]) -> None:
         """Hold a future until it is done, and retrieve the error that a caller who has left will not."""

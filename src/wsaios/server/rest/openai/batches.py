@@ -36,7 +36,14 @@ class BatchRequest(msgspec.Struct):
 
     input_file_id: str
     endpoint: Literal[
-        "/v1/chat/completions", "/v1/completions", "/v1/embeddings", "/chat/completions", "/completions", "/embeddings"
+        "/v1/chat/completions",
+        "/v1/completions",
+        "/v1/embeddings",
+        "/v1/responses",
+        "/chat/completions",
+        "/completions",
+        "/embeddings",
+        "/responses",
     ]
     completion_window: str
     metadata: Metadata | None = None

@@ -1,18 +1,18 @@
-"""Chat completions, completions and embeddings, answered while the caller waits."""
+"""Chat completions, responses, completions and embeddings, answered while the caller waits."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
-from http import HTTPStatus
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from wsaios.inference.formats import responses
-from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS, INPUT_FIELDS, check_request
+from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS, INPUT_FIELDS, RESPONSES, check_request
 from wsaios.kernel.errors import InvalidInput, TaskFailed, WsaiosError
+from wsaios.kernel.ports.model import RESPONSE_LABEL
 from wsaios.kernel.task import BULK_TO, PRIORITY_MAX
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
@@ -20,6 +20,7 @@ from wsaios.server.rest.online_calls import OnlineCall
 from wsaios.server.rest.openai.errors import Refusal, error_of, missing
 from wsaios.server.rest.openai.models import handler_of
 from wsaios.server.rest.openai.routing import openai_routes
+from wsaios.server.rest.openai.stream_formats import ChatFormat, ResponsesFormat
 from wsaios.server.rest.routing import Call
 
 routes: Final = openai_routes()
@@ -28,6 +29,7 @@ _PRODUCES: Final = {_JSON: dict[str, Any]}
 _MAX_INPUTS: Final = 2048
 _KEEP_ALIVE_S: Final = 15.0
 _CLIENT_LEFT: Final = 499
+T = TypeVar("T")
 Chunks = AsyncGenerator[list[bytes], None]
 
 
@@ -35,6 +37,12 @@ Chunks = AsyncGenerator[list[bytes], None]
 async def openai_create_chat_completion(call: Call, body: dict[str, Any]) -> Response:
     """Answer a conversation, whole or as Server-Sent Events."""
     return await _answer(call, CHAT, body)
+
+
+@routes.add("POST", "/responses", Role.SUBMITTER, produces=_PRODUCES | event_stream.PRODUCES)
+async def openai_create_response(call: Call, body: dict[str, Any]) -> Response:
+    """Answer a request to the Responses API, whole or as Server-Sent Events."""
+    return await _answer(call, RESPONSES, body)
 
 
 @routes.add("POST", "/completions", Role.SUBMITTER, produces=_PRODUCES | event_stream.PRODUCES)
@@ -57,10 +65,9 @@ async def _answer(call: Call, url: str, body: dict[str, Any]) -> Response:
         first = await _unless_disconnected(call.request.receive, anext(chunks))
     except TaskFailed as error:
         status, document = _failure(error)
-        headers = {"Retry-After": "1"} if status == HTTPStatus.TOO_MANY_REQUESTS else {}
-        return Response(msgspec.json.encode(document), status, headers, _JSON)
+        return Response(msgspec.json.encode(document), status, _retry_headers(error), _JSON)
     if first is not None and online.streamed:
-        return _ChunkStream(first, chunks)
+        return _ChunkStream(first, chunks, ResponsesFormat() if url == RESPONSES else ChatFormat())
     await chunks.aclose()
     return Response(status_code=_CLIENT_LEFT) if first is None else Response(first[0], media_type=_JSON)
 
@@ -114,7 +121,16 @@ def _failure(error: TaskFailed) -> tuple[int, object]:
     return responses.error_response(error.kind, error.message, error.traceback)
 
 
-async def _unless_disconnected(receive: Receive, work: Awaitable[list[bytes]]) -> list[bytes] | None:
+def _retry_headers(error: TaskFailed) -> dict[str, str]:
+    """Return the headers that say when to try again: the provider's own, if the error is its answer."""
+    if error.state == "expired":
+        return {"Retry-After": "1"}
+    line = error.traceback.partition("\n")[2] if error.traceback.startswith(RESPONSE_LABEL) else ""
+    headers = msgspec.json.decode(line or "{}", type=dict[str, str])
+    return {name: value for name, value in headers.items() if value.isascii() and value.isprintable()}
+
+
+async def _unless_disconnected(receive: Receive, work: Awaitable[T]) -> T | None:
     """Return the result of `work`, or cancel it and return None if the caller disconnects first."""
     try:
         async with asyncio.timeout(None) as limit:
@@ -132,10 +148,11 @@ async def _unless_disconnected(receive: Receive, work: Awaitable[list[bytes]]) -
 class _ChunkStream(Response):
     media_type = event_stream.MEDIA_TYPE
 
-    def __init__(self, first: list[bytes], rest: Chunks) -> None:
+    def __init__(self, first: list[bytes], rest: Chunks, stream_format: ChatFormat | ResponsesFormat) -> None:
         self.init_headers(event_stream.HEADERS)
         self._first = first
         self._rest = rest
+        self._format = stream_format
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002  # ASGI's signature
         async def write(data: bytes) -> None:
@@ -153,19 +170,15 @@ class _ChunkStream(Response):
                 last = await _unless_disconnected(receive, self._send_chunks(write))
             finally:
                 keeping.cancel()
-        await send({"type": "http.response.body", "body": _events(last or [])})
+        await send({"type": "http.response.body", "body": last or b""})
 
-    async def _send_chunks(self, write: Callable[[bytes], Awaitable[None]]) -> list[bytes]:
+    async def _send_chunks(self, write: Callable[[bytes], Awaitable[None]]) -> bytes:
         """Send all chunks, and return the event that ends the stream."""
-        await write(_events(self._first))
+        await write(self._format.events(self._first))
         try:
             async for chunks in self._rest:
-                await write(_events(chunks))
+                await write(self._format.events(chunks))
         except WsaiosError as error:
             _, document = _failure(error) if isinstance(error, TaskFailed) else error_of(error)
-            return [msgspec.json.encode(document)]
-        return [b"[DONE]"]
-
-
-def _events(chunks: list[bytes]) -> bytes:
-    return b"".join(b"data: %s\n\n" % each for each in chunks)
+            return self._format.failure(msgspec.to_builtins(document))
+        return self._format.END

@@ -8,7 +8,7 @@ from typing import IO, Any, Final, NamedTuple
 import msgspec
 
 from wsaios.inference.formats.batch_lines import BatchLine, parse_line
-from wsaios.inference.formats.requests import CHAT, EMBEDDINGS, outputs_of
+from wsaios.inference.formats.requests import EMBEDDINGS, INPUT_FIELDS, outputs_of
 from wsaios.kernel.errors import InvalidInput, InvalidLine
 from wsaios.kernel.ports.model import ApiRequest
 from wsaios.server.rest.bodies import check_depth
@@ -69,7 +69,7 @@ class InputLines:
                 what = "inputs" if line.url == EMBEDDINGS else "requests"
                 self.errors.append(LineError("too_many_tasks", f"A batch may have {MAX_LINES:,} {what}.", None, number))
                 return
-            group = groups.setdefault(_system_prompt(body), len(groups)) if line.url == CHAT else 0
+            group = groups.setdefault(_system_prompt(line.url, body), len(groups))
             self.lines.append(Line(group, number, offset, line.custom_id))
         if not (self.lines or self.errors):
             self.errors.append(LineError("empty_file", "The input file is empty; a batch needs at least one request."))
@@ -130,7 +130,9 @@ def _check_unique(custom_id: str, first: int, number: int) -> None:
         raise InvalidLine("duplicate_custom_id", "custom_id", f"must be unique, but line {first} has {custom_id!r:.80}")
 
 
-def _system_prompt(body: dict[str, Any]) -> bytes:
-    """Return a digest of a chat's system and developer messages."""
-    given = [each.get("content") for each in body["messages"] if each.get("role") in ("system", "developer")]
-    return blake2b(msgspec.json.encode(given), digest_size=16).digest()
+def _system_prompt(url: str, body: dict[str, Any]) -> bytes:
+    """Return a digest of a request's instructions, and of its system and developer messages."""
+    items = body[INPUT_FIELDS[url]]
+    messages = [each for each in items if isinstance(each, dict)] if isinstance(items, list) else []
+    given = [each.get("content") for each in messages if each.get("role") in ("system", "developer")]
+    return blake2b(msgspec.json.encode([body.get("instructions"), given]), digest_size=16).digest()

@@ -30,6 +30,8 @@ from wsaios.server.rest.openai_jobs.jobs import (
 class _Details(msgspec.Struct):
     prompt_tokens_details: InputDetails | None = None
     completion_tokens_details: OutputDetails | None = None
+    input_tokens_details: InputDetails | None = None
+    output_tokens_details: OutputDetails | None = None
 
 
 class _Response(msgspec.Struct):
@@ -83,7 +85,8 @@ class Outputs:
             if row.state == State.SUCCEEDED.word:
                 with suppress(msgspec.ValidationError):
                     details = decoder.decode(row.result).usage
-                    read, written = details.prompt_tokens_details, details.completion_tokens_details
+                    read = details.prompt_tokens_details or details.input_tokens_details
+                    written = details.completion_tokens_details or details.output_tokens_details
                     usage.input_tokens_details.cached_tokens += read.cached_tokens if read else 0
                     usage.output_tokens_details.reasoning_tokens += written.reasoning_tokens if written else 0
                 yield output_line(decode(row.id), custom_id, row.result)

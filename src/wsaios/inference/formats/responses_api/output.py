@@ -1,0 +1,165 @@
+"""Build the output items of a response from a chat message or its pieces, and the stream events that describe them."""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from wsaios.kernel.ports.model import UnusableAnswer
+
+Item = dict[str, Any]
+Emit = Callable[[str, dict[str, Any]], None]
+"""Takes an event's type without ``response.``, and its fields. They change later, so it must encode them at once."""
+_TEXT_FIELDS: Final = {"output_text": "text", "reasoning_text": "text", "refusal": "refusal"}
+"""The field that holds the text, for each type of content part."""
+
+
+class Output:
+    """The items of one response. `unique` goes into their ids.
+
+    A function call stays open until `close`, because the pieces of several calls may alternate.
+    """
+
+    def __init__(self, emit: Emit, unique: str) -> None:
+        self.items: list[Item] = []
+        self._emit = emit
+        self._unique = unique
+        self._part: Item | None = None
+        """The open content part, which is the last part of the last item."""
+        self._pieces: list[str] = []
+        self._calls: dict[object, int] = {}
+        """The position of the latest function call for each index in the chat stream."""
+
+    def add_choice(self, choice: dict[str, Any]) -> None:
+        """Add the message of a chat choice, or a streamed piece of it. Raises `UnusableAnswer`."""
+        try:
+            self._add_choice(choice)
+        except (AttributeError, TypeError):
+            raise UnusableAnswer("the response is not in the OpenAI format: a message has a wrong type") from None
+
+    def _add_choice(self, choice: dict[str, Any]) -> None:
+        message = choice.get("delta") or choice.get("message") or {}
+        self.add_text("reasoning_text", message.get("reasoning_content") or message.get("reasoning"))
+        content = message.get("content")
+        if isinstance(content, list):
+            content = "".join(str(part.get("text", "")) for part in content if part.get("type") == "text")
+        self.add_text("output_text", content, (choice.get("logprobs") or {}).get("content") or ())
+        self.add_text("refusal", message.get("refusal"))
+        for at, call in enumerate(message.get("tool_calls") or ()):
+            self._add_call(call.get("index", at), call.get("id"), call.get("function") or {})
+
+    def add_text(self, kind: str, text: object, logprobs: Any = ()) -> None:
+        """Append to the content part of this type, and begin it if necessary."""
+        if not (text and isinstance(text, str)):
+            return
+        part = self._part if self._part is not None and self._part["type"] == kind else self._begin_part(kind)
+        self._pieces.append(text)
+        fields = self._place() | {"delta": text}
+        if kind == "output_text":
+            fields["logprobs"] = [_logprob(each) | {"top_logprobs": _alternatives(each)} for each in logprobs]
+            part["logprobs"] += fields["logprobs"]
+        self._emit(f"{kind}.delta", fields)
+
+    def close(self, status: str) -> None:
+        """End all open items with this status."""
+        self._end_item(status)
+        for at, item in enumerate(self.items):
+            if item["type"] == "function_call":
+                item["status"] = status
+                _end_call(self._emit, at, item)
+                self._emit("output_item.done", {"output_index": at, "item": item})
+
+    def _add_call(self, index: object, call_id: str | None, function: dict[str, Any]) -> None:
+        at = self._calls.get(index)
+        # Some servers give every call the same index.
+        if at is None or (call_id and call_id != self.items[at]["call_id"]):
+            self._end_item("completed")
+            at = self._calls[index] = len(self.items)
+            fields = {"call_id": call_id or f"call_{self._unique}{at}", "name": function.get("name") or ""}
+            self._begin_item("fc", {"type": "function_call", **fields, "arguments": ""})
+        item = self.items[at]
+        item["name"] = item["name"] or function.get("name") or ""
+        if arguments := function.get("arguments"):
+            item["arguments"] += arguments
+            fields = {"item_id": item["id"], "delta": arguments}
+            self._emit("function_call_arguments.delta", {"output_index": at, **fields})
+
+    def _begin_item(self, prefix: str, fields: Item) -> None:
+        at = len(self.items)
+        self.items.append({"id": f"{prefix}_{self._unique}{at}", "status": "in_progress", **fields})
+        self._emit("output_item.added", {"output_index": at, "item": self.items[at]})
+
+    def _begin_part(self, kind: str) -> Item:
+        if self._part is not None and "reasoning_text" not in (kind, self._part["type"]):
+            self._end_part(self._part)
+        else:
+            self._end_item("completed")
+            if kind == "reasoning_text":
+                self._begin_item("rs", {"type": "reasoning", "summary": [], "content": []})
+            else:
+                self._begin_item("msg", {"type": "message", "role": "assistant", "content": []})
+        self._part = part = _empty_part(kind)
+        self.items[-1]["content"].append(part)
+        self._emit("content_part.added", self._place() | {"part": part})
+        return part
+
+    def _end_part(self, part: Item) -> None:
+        part[_TEXT_FIELDS[part["type"]]] = "".join(self._pieces)
+        self._part, self._pieces = None, []
+        _end_part(self._emit, self._place(), part)
+
+    def _end_item(self, status: str) -> None:
+        """End the open message or reasoning, if there is one."""
+        if self._part is not None:
+            self._end_part(self._part)
+            self.items[-1]["status"] = status
+            self._emit("output_item.done", {"output_index": len(self.items) - 1, "item": self.items[-1]})
+
+    def _place(self) -> dict[str, Any]:
+        item = self.items[-1]
+        return {"item_id": item["id"], "output_index": len(self.items) - 1, "content_index": len(item["content"]) - 1}
+
+
+def replay(emit: Emit, at: int, item: Item) -> None:
+    """Emit the events of an item that is already whole. It may be a server's own, and of any type."""
+    place = {"item_id": item.get("id"), "output_index": at}
+    parts = (item.get("content") or []) if item.get("type") in ("message", "reasoning") else []
+    is_call = item.get("type") == "function_call"
+    emptied: Item = {"arguments": ""} if is_call else {"content": []} if parts else {}
+    emit("output_item.added", {"output_index": at, "item": item | emptied})
+    if is_call:
+        emit("function_call_arguments.delta", place | {"delta": item.get("arguments")})
+        _end_call(emit, at, item)
+    for index, part in enumerate(parts):
+        kind, within = part.get("type"), place | {"content_index": index}
+        if kind in _TEXT_FIELDS:
+            emit("content_part.added", within | {"part": _empty_part(kind)})
+            emit(f"{kind}.delta", within | {"delta": part.get(_TEXT_FIELDS[kind])} | _logprobs_of(part))
+            _end_part(emit, within, part)
+    emit("output_item.done", {"output_index": at, "item": item})
+
+
+def _empty_part(kind: str) -> Item:
+    more: Item = {"annotations": [], "logprobs": []} if kind == "output_text" else {}
+    return {"type": kind, _TEXT_FIELDS[kind]: "", **more}
+
+
+def _end_part(emit: Emit, place: dict[str, Any], part: Item) -> None:
+    field = _TEXT_FIELDS[part["type"]]
+    emit(f"{part['type']}.done", place | {field: part.get(field)} | _logprobs_of(part))
+    emit("content_part.done", place | {"part": part})
+
+
+def _end_call(emit: Emit, at: int, item: Item) -> None:
+    fields = {"item_id": item.get("id"), "name": item.get("name"), "arguments": item.get("arguments")}
+    emit("function_call_arguments.done", {"output_index": at, **fields})
+
+
+def _logprobs_of(part: Item) -> dict[str, Any]:
+    return {"logprobs": part.get("logprobs") or []} if part["type"] == "output_text" else {}
+
+
+def _alternatives(token: dict[str, Any]) -> list[dict[str, Any]]:
+    return [_logprob(each) for each in token.get("top_logprobs") or ()]
+
+
+def _logprob(token: dict[str, Any]) -> dict[str, Any]:
+    return {"token": token.get("token"), "logprob": token.get("logprob"), "bytes": token.get("bytes") or []}

@@ -1,0 +1,67 @@
+"""Find the ids by which a Responses request refers to what a server has stored, and those that a response creates."""
+
+from collections.abc import Collection, Iterator
+from typing import Any
+
+from wsaios.inference.formats.responses_api.messages import item_type
+from wsaios.kernel.errors import InvalidInput
+
+
+def created_ids(response: dict[str, Any]) -> set[str]:
+    """Return the ids of a response, of its items, and of the containers that its tools ran in."""
+    ids = [response.get("id")]
+    for item in response["output"]:
+        ids += (item.get("id"), item.get("container_id"), _member(item.get("environment"), "container_id"))
+    return {each for each in ids if isinstance(each, str)}
+
+
+def mentioned_ids(body: dict[str, Any]) -> set[str]:
+    """Return all ids in a request by which a server might look something up."""
+    ids = [*(value for _, value in _references(body)), *(item.get("id") for item in _items(body))]
+    return {each for each in ids if isinstance(each, str)}
+
+
+def confined(body: dict[str, Any], own: Collection[str]) -> dict[str, Any]:
+    """Return a request that can reach nothing stored but the ids in `own`.
+
+    An item that carries its content only loses its id, so that a conversation can come from elsewhere. A reasoning item
+    without plain text is nothing but a reference, and is left out.
+
+    Raises:
+        InvalidInput: the request depends on another id.
+    """
+    for field, value in _references(body):
+        if not (isinstance(value, str) and value in own):
+            reason = f"{value!r:.100} was not found among what this model's server has stored for your tenant"
+            raise InvalidInput(field, f"{reason}; send the whole conversation in `input`")
+    items = []
+    for item in _items(body):
+        if "id" not in item or (isinstance(item["id"], str) and item["id"] in own):
+            items.append(item)
+        elif item_type(item) != "reasoning" or item.get("content"):
+            items.append({name: value for name, value in item.items() if name != "id"})
+    return body | {"input": items} if isinstance(body["input"], list) else body
+
+
+def _references(body: dict[str, Any]) -> Iterator[tuple[str, object]]:
+    """Yield the field and the id of each reference that the request cannot do without."""
+    comparison = _member(body.get("prompt_cache_options"), "comparison_response_id")
+    found = {"previous_response_id": body.get("previous_response_id")}
+    found["prompt_cache_options.comparison_response_id"] = comparison
+    for at, tool in enumerate(body.get("tools") or ()):
+        container = _member(tool, "container")
+        found[f"tools[{at}].container"] = None if isinstance(container, dict) else container
+        found[f"tools[{at}].environment.container_id"] = _member(_member(tool, "environment"), "container_id")
+    for at, item in enumerate(_items(body)):
+        found[f"input[{at}].id"] = item.get("id") if item_type(item) == "item_reference" else None
+        found[f"input[{at}].container_id"] = item.get("container_id")
+        found[f"input[{at}].approval_request_id"] = item.get("approval_request_id")
+    return ((field, value) for field, value in found.items() if value is not None)
+
+
+def _items(body: dict[str, Any]) -> list[dict[str, Any]]:
+    return body["input"] if isinstance(body["input"], list) else []
+
+
+def _member(value: object, name: str) -> object:
+    return value.get(name) if isinstance(value, dict) else None

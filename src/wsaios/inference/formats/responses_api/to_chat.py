@@ -1,0 +1,107 @@
+"""Translate the body of a Responses request to that of a chat request."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from wsaios.inference.formats.responses_api.fields import objects, optional, required, untranslatable, without_nulls
+from wsaios.inference.formats.responses_api.messages import messages_of
+
+_REFUSED: Final = {
+    "previous_response_id": "continuing a stored response",
+    "store": "storing a response",
+    "prompt": "a stored prompt",
+    "context_management": "compacting the context",
+    "moderation": "moderation",
+}
+_TRANSLATED: Final = frozenset(
+    {"input", "instructions", "max_output_tokens", "text", "reasoning", "include", "top_logprobs", "truncation"}
+    | {"tools", "tool_choice", "parallel_tool_calls"}
+)
+_LEFT_OUT: Final = frozenset(
+    {"metadata", "safety_identifier", "prompt_cache_key", "prompt_cache_retention", "prompt_cache_options"}
+    | {"background", "conversation", "max_tool_calls", "stream_options"}
+)
+"""These do not change the answer. `max_tool_calls` limits only built-in tools, which are refused."""
+_NOT_COPIED: Final = _TRANSLATED | _LEFT_OUT | _REFUSED.keys()
+_LOGPROBS: Final = "message.output_text.logprobs"
+_ENCRYPTED_REASONING: Final = "reasoning.encrypted_content"
+"""Clients ask for it in order to send the reasoning back, which they can do with the plain text that they get."""
+
+
+def chat_body(body: dict[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the chat request, on top of the chat parameters `defaults`, which include the token limit.
+
+    Fields that the Responses API does not define, such as ``top_k``, are copied.
+
+    Raises:
+        InvalidInput: names a field that is invalid, or that asks for something that chat cannot do.
+    """
+    for name, what in _REFUSED.items():
+        if body.get(name):
+            raise untranslatable(name, what)
+    if body.get("truncation") not in (None, "disabled"):
+        raise untranslatable("truncation", "truncating the input")
+    copied = {name: value for name, value in {**defaults, **without_nulls(body)}.items() if name not in _NOT_COPIED}
+    return copied | _tools(body) | _text(body) | _reasoning(body) | _logprobs(body) | {"messages": messages_of(body)}
+
+
+def _tools(body: dict[str, Any]) -> dict[str, Any]:
+    functions = [_function(*each) for each in objects("tools", body.get("tools"))]
+    choice = body.get("tool_choice")
+    if isinstance(choice, dict) and choice.get("type") == "allowed_tools":
+        allowed = [each.get("name") for _, each in objects("tool_choice.tools", choice.get("tools"))]
+        functions, choice = [each for each in functions if each["name"] in allowed], choice.get("mode")
+    elif isinstance(choice, dict):
+        if choice.get("type") != "function":
+            raise untranslatable("tool_choice.type", f"a tool of the type {choice.get('type')!r:.80}")
+        choice = {"type": "function", "function": {"name": required("tool_choice.name", choice.get("name"), str)}}
+    if not functions and choice in (None, "auto", "none"):
+        return {}
+    tools = [{"type": "function", "function": each} for each in functions]
+    parallel = body.get("parallel_tool_calls")
+    return without_nulls({"tools": tools, "tool_choice": choice, "parallel_tool_calls": parallel})
+
+
+def _function(path: str, tool: dict[str, Any]) -> dict[str, Any]:
+    if tool.get("type") != "function":
+        raise untranslatable(f"{path}.type", f"a tool of the type {tool.get('type')!r:.80}")
+    if tool.get("defer_loading"):
+        raise untranslatable(f"{path}.defer_loading", "loading a tool on demand")
+    required(f"{path}.name", tool.get("name"), str)
+    return without_nulls({name: tool.get(name) for name in ("name", "description", "parameters", "strict")})
+
+
+def _text(body: dict[str, Any]) -> dict[str, Any]:
+    text = optional("text", body.get("text"), dict)
+    given = optional("text.format", text.get("format"), dict)
+    response_format: dict[str, Any] | None
+    match given.get("type", "text"):
+        case "text":
+            response_format = None
+        case "json_object":
+            response_format = {"type": "json_object"}
+        case "json_schema":
+            required("text.format.schema", given.get("schema"), dict)
+            schema = without_nulls({name: value for name, value in given.items() if name != "type"})
+            response_format = {"type": "json_schema", "json_schema": schema}
+        case other:
+            raise untranslatable("text.format.type", f"the format {other!r:.80}")
+    return without_nulls({"response_format": response_format, "verbosity": text.get("verbosity")})
+
+
+def _reasoning(body: dict[str, Any]) -> dict[str, Any]:
+    reasoning = optional("reasoning", body.get("reasoning"), dict)
+    for name, value in reasoning.items():
+        if name != "effort" and value not in (None, "auto"):
+            raise untranslatable(f"reasoning.{name:.80}", f"the value {value!r:.80}")
+    return without_nulls({"reasoning_effort": reasoning.get("effort")})
+
+
+def _logprobs(body: dict[str, Any]) -> dict[str, Any]:
+    include = optional("include", body.get("include"), list)
+    for at, each in enumerate(include):
+        if each not in (_LOGPROBS, _ENCRYPTED_REASONING):
+            raise untranslatable(f"include[{at}]", f"{each!r:.80}")
+    if top := body.get("top_logprobs"):
+        return {"logprobs": True, "top_logprobs": top}
+    return {"logprobs": True} if _LOGPROBS in include else {}

@@ -1,0 +1,73 @@
+"""Keep tenants, who share a model's key, away from each other's responses on its server."""
+
+import hashlib
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.inference.errors import InvalidField
+from wsaios.inference.formats.requests import is_responses
+from wsaios.inference.formats.responses_api.from_chat import TRANSLATED_PREFIX
+from wsaios.inference.formats.responses_api.references import confined, created_ids, mentioned_ids
+from wsaios.inference.serving.calls import Answer, Call
+from wsaios.kernel.errors import InvalidInput, WsaiosError
+from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
+from wsaios.kernel.record import Record
+from wsaios.scheduler.api.records import Records
+
+RESPONSE_IDS: Final = "response_ids"
+"""The collection of records. A key is a digest of a tenant and an id, and there is no value."""
+_KEPT_S: Final = 30 * 86_400
+"""As long as OpenAI keeps a response."""
+
+
+class StoredResponses:
+    """Records which ids each tenant was given, and lets its Responses requests refer only to those.
+
+    `records` returns any collection of the ledger, or None if there is no ledger. No id is known then.
+    """
+
+    def __init__(self, records: Callable[[], Records | None]) -> None:
+        self._records = records
+
+    async def answer(self, call: Call, tenants: Sequence[str], inputs: Sequence[ModelInput]) -> Sequence[Answer]:
+        """Answer inputs through `call`. `tenants` is indexed by `ModelInput.row`."""
+        ledger = self._records()
+        records = ledger and ledger.sibling(RESPONSE_IDS)
+        checked = [await _confined(given, tenants[given.row], records) for given in inputs]
+        allowed = [each for each in checked if isinstance(each, ModelInput)]
+        outputs = iter(await call(allowed) if allowed else ())
+        answers = [next(outputs) if isinstance(each, ModelInput) else each for each in checked]
+        keys = [
+            _key(tenants[given.row], each)
+            for given, answer in zip(inputs, answers, strict=True)
+            if is_responses(given) and isinstance(answer, ModelOutput)
+            if not str(answer.value.get("id")).startswith(TRANSLATED_PREFIX)
+            for each in created_ids(answer.value)
+        ]
+        if keys and records is not None:
+            expires_us = round((time.time() + _KEPT_S) * 1e6)
+            # The answer is paid for, so it is returned even if it cannot be continued.
+            with suppress(WsaiosError):
+                await records.write(Record(key, b"", expires_us) for key in keys)
+        return answers
+
+
+async def _confined(given: ModelInput, tenant: str, records: Records | None) -> ModelInput | Exception:
+    if given.request is None or not is_responses(given):
+        return given
+    ids = {_key(tenant, each): each for each in mentioned_ids(given.request.body)}
+    found = await records.get_many(ids) if ids and records is not None else {}
+    try:
+        body = confined(given.request.body, {ids[key] for key in found})
+    except InvalidInput as error:
+        return InvalidField(error, "not_found")
+    return replace(given, request=ApiRequest(given.request.url, body))
+
+
+def _key(tenant: str, stored_id: str) -> str:
+    return hashlib.sha256(msgspec.json.encode((tenant, stored_id))).hexdigest()
