@@ -160,7 +160,11 @@ def parse_params(items: Iterable[str]) -> dict[str, Any]:
 
 
 def estimate_tokens(given: ModelInput) -> int:
-    """Estimate an input's tokens without a tokenizer: one per 4 ASCII characters or 1 other, and 4 per message."""
-    text = given.text
+    """Estimate an input's tokens without a tokenizer: those of its text, and 4 per message."""
+    return estimate_text_tokens(given.text) + _TOKENS_PER_MESSAGE * len(given.messages)
+
+
+def estimate_text_tokens(text: str) -> int:
+    """Estimate the tokens of a text: one per 4 ASCII characters or 1 other."""
     plain = len(text.encode("ascii", "ignore"))
-    return -(-plain // _ASCII_PER_TOKEN) + len(text) - plain + _TOKENS_PER_MESSAGE * len(given.messages)
+    return -(-plain // _ASCII_PER_TOKEN) + len(text) - plain
