@@ -102,8 +102,8 @@ def private_hosts(settings: Settings) -> PrivateHosts:
     Raises:
         InvalidInput: an entry is not a host name, an address or a network.
     """
-    if isinstance(settings.http_private_hosts, str):
-        raise InvalidInput("http_private_hosts", "must be a list of hosts, not one string")
+    if not isinstance(settings.http_private_hosts, tuple | list):
+        raise InvalidInput("http_private_hosts", "must be a list of hosts")
     listed = os.environ.get("WSAIOS_HTTP_PRIVATE_HOSTS", "").replace(",", " ").split()
     hosts = PrivateHosts.of([*settings.http_private_hosts, *listed])
     return ALL_HOSTS if settings.http_allow_private or os.environ.get("WSAIOS_HTTP_ALLOW_PRIVATE") == "1" else hosts
