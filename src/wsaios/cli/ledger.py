@@ -36,8 +36,8 @@ def backup(
 ) -> None:
     """Write a snapshot of the ledger, as of the start of the command, to a file. A scheduler may keep running."""
     with reporting_errors(as_json=as_json):
-        from wsaios.cli.terminal.progress import progress_for
         from wsaios.sdk.admin.maintenance import backup as copied
+        from wsaios.sdk.progress.displays import progress_for
 
         progress, begun = progress_for(quiet=as_json), False
 
@@ -71,9 +71,9 @@ def copy(
     After a crash or Ctrl-C, run the same command to resume. The two ledgers are compared at the end.
     """
     with reporting_errors(as_json=as_json):
-        from wsaios.cli.terminal.progress import progress_for
         from wsaios.kernel.views import amount
         from wsaios.sdk.admin.copy import copy as copied
+        from wsaios.sdk.progress.displays import progress_for
 
         progress = progress_for(quiet=as_json)
         try:

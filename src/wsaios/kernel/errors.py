@@ -30,6 +30,7 @@ WsaiosError
 ├── Interrupted            the scheduler or ledger became unavailable during a batch upload; no row was accepted
 ├── NotRunning             the scheduler has not started, was stopped, or shut itself down
 │   └── NoOwner            the request needs a running scheduler, and there is none
+├── BatchStopped           the batch of a `map` stopped by itself; `rows` has the results so far
 ├── LockLost               a lock's lease ended before its block did
 ├── IllegalTransition      a bug in WSAIOS
 └── Fenced                 another scheduler has taken over the ledger; this one gives up ownership
@@ -37,7 +38,7 @@ WsaiosError
 
 from __future__ import annotations
 
-from typing import Self
+from typing import Any, Self
 
 from wsaios.kernel.flaw import Flaw
 
@@ -472,6 +473,22 @@ class NoOwner(NotRunning):
         WsaiosError.__init__(self, message)
         self.ledger = ledger
         self.what = what
+
+
+class BatchStopped(WsaiosError):
+    """The batch of a `map` stopped by itself. The same call resumes it.
+
+    Attributes:
+        batch: The batch's id.
+        reason: ``cap``, ``uncounted``, ``outage``, ``account``, ``refused`` or ``unusable``.
+        rows: What `map` would return. A row that has not run has no result, and the error ``Unfinished``.
+    """
+
+    def __init__(self, batch: str, reason: str, message: str, rows: Any) -> None:
+        super().__init__(f"{batch} stopped: {message}")
+        self.batch = batch
+        self.reason = reason
+        self.rows = rows
 
 
 class LockLost(WsaiosError):

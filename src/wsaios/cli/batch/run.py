@@ -16,9 +16,7 @@ import typer
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import BAD_USAGE, INTERRUPTED, OK, SOME_FAILED, TRY_AGAIN
 from wsaios.cli.start_up import START_UP
-from wsaios.cli.terminal.eta import speed
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
-from wsaios.cli.terminal.progress import progress_for
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.usage import format_usage
@@ -28,6 +26,8 @@ from wsaios.sdk.batch.plan import BatchRequest, prepare
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.batch.summary import Summary
 from wsaios.sdk.event_loop import loop_factory
+from wsaios.sdk.progress.displays import progress_for
+from wsaios.sdk.progress.eta import speed
 from wsaios.sdk.remote.owner_lookup import refuse_owned
 
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)

@@ -12,10 +12,10 @@ from wsaios.cli.errors import exit_with_error, reporting_errors
 from wsaios.cli.simulate.options import ReplayOptions, SimulateOptions
 from wsaios.cli.simulate.settings import RECORDED, lanes_of, orderings_of, setting_of, trace_options
 from wsaios.cli.terminal.output import print_json, print_lines, table
-from wsaios.cli.terminal.progress import Progress, progress_for
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.policy import Mlfq, Ordering
+from wsaios.sdk.progress.displays import Progress, progress_for
 from wsaios.simulation.figures import Result, result
 from wsaios.simulation.page import page
 from wsaios.simulation.quanta import with_longer_quanta

@@ -3,13 +3,13 @@
 import io
 import os
 import sys
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Iterable
 from typing import Any, Final, TextIO
 
 import typer
 
 from wsaios.bootstrap.log import redirected
+from wsaios.sdk.progress.streams import discard_output, try_write
 
 UNWRITABLE: Final = 74
 """Source: EX_IOERR of sysexits.h."""
@@ -72,24 +72,6 @@ def print_stderr(text: str, level: str = "info") -> None:
     """Print a line to standard error, ignoring write errors. If logs are JSON, log it at this level."""
     if not redirected(level, text):
         try_write(lambda: _write_and_flush(sys.stderr, f"{text}\n"), sys.stderr)
-
-
-def try_write(action: Callable[[], None], stream: TextIO) -> bool:
-    """Call `action`, which writes to `stream`. If that fails, discard the stream's further output and return False."""
-    try:
-        action()
-    except OSError:
-        discard_output(stream)
-        return False
-    return True
-
-
-def discard_output(stream: TextIO) -> None:
-    """Redirect a stream to the null device, so that flushing its buffers at exit causes no error."""
-    with suppress(OSError):
-        null = os.open(os.devnull, os.O_WRONLY)
-        os.dup2(null, stream.fileno())
-        os.close(null)
 
 
 def _write_and_flush(stream: TextIO, text: str) -> None:

@@ -10,7 +10,6 @@ from wsaios.cli.errors import reporting_errors
 from wsaios.cli.simulate.run import trace_of
 from wsaios.cli.simulate.settings import RECORDED, batch_sizes_of, orderings_of, setting_of
 from wsaios.cli.terminal.output import print_json, print_lines, printable, table
-from wsaios.cli.terminal.progress import progress_for
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.tune.options import TuneOptions
 from wsaios.cli.tune.space import MEASURES, Candidate, Objective, Outcome, Space, explore, halves
@@ -18,6 +17,7 @@ from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.goal import SamplerName
 from wsaios.scheduler.search.standalone import Search
+from wsaios.sdk.progress.displays import progress_for
 from wsaios.simulation.figures import ALL
 from wsaios.simulation.replay import LANE, ReplaySettings
 from wsaios.simulation.trace import Trace

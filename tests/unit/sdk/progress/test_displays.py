@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from wsaios.cli.terminal.progress import BarProgress, LineProgress, SilentProgress, progress_for
+from wsaios.sdk.progress.displays import BarProgress, LineProgress, SilentProgress, progress_for
 
 
 class Clock:

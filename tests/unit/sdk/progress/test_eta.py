@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wsaios.cli.terminal.eta import RateEstimator, span, speed
+from wsaios.sdk.progress.eta import RateEstimator, span, speed
 
 
 def test_there_is_no_estimate_before_two_samples() -> None:

@@ -6,9 +6,9 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol, TextIO
 
-from wsaios.cli.terminal.eta import RateEstimator, span, speed
-from wsaios.cli.terminal.streams import try_write
 from wsaios.kernel.usage import Usage, format_money, format_usage
+from wsaios.sdk.progress.eta import RateEstimator, span, speed
+from wsaios.sdk.progress.streams import try_write
 
 _EVERY_S: Final = 5.0
 _NEVER: Final = 11
@@ -85,7 +85,7 @@ class LineProgress:
         self._due_s = self._now_s() + _EVERY_S
         self._tenth = 1 if phase == "run" else _NEVER
         self._last_printed = (-1, -1)
-        if phase != "run" and not _brief(phase, total):
+        if phase != "run" and not is_brief(phase, total):
             self.note(f"{_PHASE_LABELS[phase]} {_amount(phase, total)}")
 
     def advance(self, done: int, failed: int = 0) -> None:
@@ -148,7 +148,7 @@ class BarProgress:
         """Restart the bar on the same line, unless the phase is too brief to show."""
         self._phase, self._total = phase, total
         self._estimator = RateEstimator(total)
-        self._shown = phase == "run" or not _brief(phase, total)
+        self._shown = phase == "run" or not is_brief(phase, total)
         if self._shown:
             self._bar.update(
                 self._task, description=_PHASE_LABELS[phase], total=total or 1, completed=0, counts="", visible=True
@@ -242,7 +242,8 @@ def _usage_text(usage: Usage) -> str:
     return f", {tokens} tokens" + (f", cost {cost}" if usage.calls > usage.unpriced else "")
 
 
-def _brief(phase: str, total: int) -> bool:
+def is_brief(phase: str, total: int) -> bool:
+    """Return whether a phase of this size ends too soon to be worth showing."""
     return total < (_BRIEF_BYTES if phase in _IN_BYTES else _BRIEF_ROWS)
 
 

@@ -1,0 +1,1 @@
+"""Progress displays for terminals, logs and notebooks."""
