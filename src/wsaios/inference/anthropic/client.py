@@ -48,7 +48,7 @@ class MessagesClient(HttpClient):
                 # A server that does not stream answers with the whole message.
                 whole = event.get("type") == "message"
                 if chunk := chat_response(event, int(time.time())) if whole else chunks.chunk_of(event):
-                    self._allowance.count(chunk.get("usage"))
+                    self._allowance.count(chunk.get("usage") if whole or chunks.stopped else None)
                     yield chunk
                 if whole or (chunks.stopped and event.get("type") == "message_stop"):
                     yield None

@@ -112,7 +112,7 @@ class ChatChunks:
             case _Event(type="message_start", message=_Message() as message):
                 self._head |= {"id": message.id, "model": message.model}
                 self._usage = message.usage
-                return self._chunk({"role": "assistant", "content": ""})
+                return self._chunk({"role": "assistant", "content": ""}) | _input_usage(message.usage)
             case _Event(type="content_block_start", content_block=_Block() as block):
                 delta = self._start(event.index, block)
             case _Event(type="content_block_delta", delta=_Delta() as added) if event.index in self._blocks:
@@ -204,6 +204,12 @@ def _usage(usage: _Usage | None) -> dict[str, Any]:
         "completion_tokens_details": {"reasoning_tokens": thinking or 0},
     }
     return {"usage": counts}
+
+
+def _input_usage(usage: _Usage | None) -> dict[str, Any]:
+    """Return the field ``usage`` with only the input, which is paid for even if the stream breaks off."""
+    counts = _usage(usage).get("usage")
+    return {"usage": {name: counts[name] for name in ("prompt_tokens", "prompt_tokens_details")}} if counts else {}
 
 
 def _convert(document: object, kind: type[T]) -> T:
