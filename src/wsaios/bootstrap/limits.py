@@ -1,0 +1,14 @@
+"""The size limits of a scheduler, from its settings and its configuration file."""
+
+import msgspec
+
+from wsaios.config.file import Config
+from wsaios.kernel.blobs import MODEL_BYTES
+from wsaios.scheduler.service.submit import Limits
+
+
+def configured_limits(given: Limits, config: Config) -> Limits:
+    """Return the limits `given` in code, with the file's limit for models unless the code has set one."""
+    if not isinstance(given, Limits) or given.model_bytes != MODEL_BYTES:
+        return given  # `check_settings` refuses another type
+    return msgspec.structs.replace(given, model_bytes=config.payloads.model_bytes)
