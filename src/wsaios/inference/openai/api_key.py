@@ -106,7 +106,7 @@ def _longest_first(values: Iterable[str]) -> list[str]:
 def _pattern(secret: str) -> str:
     """Return a pattern for a secret as it is, and as a URL, JSON or HTML escapes it."""
     text = "".join(each if each.isascii() and each.isalnum() else _escaped(each) for each in secret)
-    return text if len(secret) >= _SECRET_CHARS else rf"(?<!\w){text}(?!\w)"
+    return text if len(secret) >= _SECRET_CHARS else rf"(?:(?<!\w)|(?<=%3[Dd])){text}(?!\w)"
 
 
 def _escaped(character: str) -> str:
