@@ -6,11 +6,12 @@ import pytest
 
 from wsaios.config.models import ModelConfig
 from wsaios.inference.errors import InvalidRequest
+from wsaios.inference.formats.responses import response_of
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.huggingface.params import GenerationParams, parse
 from wsaios.inference.huggingface.prompts import render_chat, text_messages
 from wsaios.kernel.errors import ModelUnavailable
-from wsaios.kernel.ports.model import ModelInput
+from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 
 
 def backend_of(folder, architecture, api=None, **config):
@@ -86,3 +87,19 @@ def test_no_message_is_lost_in_the_chat_template():
     assert render("developer") == "BE BRIEF HI"
     with pytest.raises(InvalidRequest, match="skips message 1, whose role is 'tool'"):
         render("tool")
+
+
+def test_the_completions_api_gets_logprobs_in_its_own_shape():
+    other = {"token": "Oh", "logprob": -2.0}
+    content = [
+        {"token": "Hi", "logprob": -0.5, "top_logprobs": [other]},
+        {"token": "!", "logprob": 0, "top_logprobs": []},
+    ]
+    output = ModelOutput("Hi!", "stop", logprobs={"content": content})
+    response = response_of(ApiRequest("/v1/completions", {}), [output], model="m", unique="1", created_s=0).value
+    assert response["choices"][0]["logprobs"] == {
+        "tokens": ["Hi", "!"],
+        "token_logprobs": [-0.5, 0],
+        "top_logprobs": [{"Oh": -2.0, "Hi": -0.5}, {"!": 0}],
+        "text_offset": [0, 2],
+    }
