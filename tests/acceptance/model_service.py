@@ -2,6 +2,7 @@
 
 import json
 import ssl
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -25,11 +26,16 @@ class Request:
 
 @dataclass(frozen=True)
 class Reply:
-    """A response. A body of bytes is sent as it is, and anything else as JSON. Status 0 drops the connection."""
+    """A response. A body of bytes is sent as it is, and anything else as JSON. Status 0 drops the connection.
+
+    An iterator of bytes is sent piece by piece, without a length. `billed` is what the provider charges for the call,
+    by kind of token, whatever the body reports.
+    """
 
     status: int
     body: object = b""
     headers: dict[str, str] = field(default_factory=dict)
+    billed: dict[str, int] = field(default_factory=dict)
 
 
 def chat(text: object, finish_reason: str = "stop") -> Reply:
@@ -56,7 +62,7 @@ class ModelService(ThreadingHTTPServer):
 
     Every `refuses`-th call gets status 429. `script` can replace the reply to any request. A GET is a health check:
     it is answered with `status`, and its path and key are recorded in `checks`. `bill` has the tokens of each whole
-    answer that was given.
+    answer that was given, and `billed` sums those of scripted replies by kind.
     """
 
     daemon_threads = True
@@ -78,7 +84,13 @@ class ModelService(ThreadingHTTPServer):
         """Forget the requests, the bill and the script."""
         self.requests: list[Request] = []
         self.bill: list[int] = []
+        self._billed: list[dict[str, int]] = []
         self.script: Callable[[Request], Reply | None] = lambda _: None
+
+    @property
+    def billed(self) -> Counter[str]:
+        """The tokens that scripted replies were billed, by kind."""
+        return sum(map(Counter, self._billed), Counter())
 
     @property
     def environment(self) -> dict[str, str]:
@@ -96,6 +108,7 @@ class ModelService(ThreadingHTTPServer):
     def reply(self, request: Request) -> Reply:
         self.requests.append(request)
         reply = self._reply(request)
+        self._billed.append(reply.billed)
         usage = reply.body.get("usage") if isinstance(reply.body, dict) else None
         if usage == USAGE:
             self.bill.append(sum(USAGE.values()))
@@ -149,12 +162,23 @@ class _Call(BaseHTTPRequestHandler):
         if not reply.status:
             self.close_connection = True
             return
+        if isinstance(reply.body, Iterator):
+            self._send_pieces(reply, reply.body)
+            return
         body = reply.body if isinstance(reply.body, bytes) else json.dumps(reply.body).encode()
         self.send_response(reply.status)
         for name, value in {"content-type": "application/json", "content-length": len(body), **reply.headers}.items():
             self.send_header(name, str(value))
         self.end_headers()
         self.wfile.write(body)
+
+    def _send_pieces(self, reply: Reply, pieces: Iterator[bytes]) -> None:
+        self.send_response(reply.status)
+        for name, value in {"connection": "close", **reply.headers}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        for piece in pieces:
+            self.wfile.write(piece)
 
     def log_message(self, *_: object) -> None:
         pass

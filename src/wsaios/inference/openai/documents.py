@@ -52,15 +52,16 @@ def _error_in(document: dict[str, Any]) -> dict[str, Any] | None:
     """Return the object that holds a successful response's error, unless a part of an answer was paid for."""
     match document:
         case {"choices": [{"finish_reason": "error"} | {"error": dict()}], "usage": {"completion_tokens": int(n)}} if n:
-            return None
+            pass
         case {"choices": [{"message": {"content": str(text)}, "finish_reason": "error"}]} if text:
-            return None
+            pass
         case {"error": error} if error:
             return document
         case {"object": "error"}:
             return document
-        case {"choices": [{"error": dict(error)} as choice]} if error and not piece_of(document).value:
-            return {"error": choice["error"]}
+        case {"choices": [{"error": dict(error)} as choice]} if error and "delta" not in choice:
+            # In a stream it becomes the finish reason instead, because the usage may still follow.
+            return None if piece_of(document).value else {"error": error}
     return None
 
 

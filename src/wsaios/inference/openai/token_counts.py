@@ -45,7 +45,7 @@ def counted(value: Any, finish_reason: str | None, usage: object) -> ModelOutput
 
 
 def _count(parts: list[dict[str, Any]], names: tuple[str, ...]) -> int | None:
-    found = None
+    found: int | None = None
     for part in parts:
         for name in names:
             count = part.get(name)

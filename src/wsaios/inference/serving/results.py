@@ -52,9 +52,9 @@ def checked_answer(given: ModelInput, answer: Answer, *, from_provider: bool, on
         return BrokenOffAnswer(f"the answer was broken off ({reason}){_quoted(answer)}", answer)
     if given.request is not None or (online and not from_provider):
         return answer
-    if isinstance(answer.value, str) and "think>" in answer.value and not answer.thinking:
+    if isinstance(answer.value, str) and "think>" in answer.value:
         thinking, text = split_thinking(answer.value, given.text)
-        answer = replace(answer, value=text, thinking=thinking)
+        answer = replace(answer, value=text, thinking=answer.thinking + thinking)
     problem = _problem(answer, ending, reason, needs_text=from_provider or bool(answer.thinking))
     return answer if problem is None else UnusableAnswer(problem, answer)
 

@@ -15,7 +15,7 @@ from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 
 _COMBINATIONS: Final = ("allOf", "anyOf", "oneOf")
-_THINKING: Final = re.compile(r"\A\s*<think>.*?(?:</think>|\Z)", re.DOTALL)
+_PROSE: Final = re.compile(r"\s*(?!true|false|null)[^\W\d]")
 _FENCED: Final = re.compile(r"```(?:json)?(.*?)```", re.DOTALL | re.IGNORECASE)
 _OPENING: Final = re.compile(r"[{\[]")
 _WORDS: Final = re.compile(r"[\w ]*[}\]]")
@@ -98,7 +98,8 @@ def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool) -> Any:
     """
     validator = _validator(msgspec.json.encode(schema))
     problems = []
-    for value in _values(_THINKING.sub("", text)):
+    # Prose that was cut off may be thinking whose closing tag never came, and JSON in it only a draft.
+    for value in () if cut_off and _PROSE.match(text) else _values(text):
         # The start of a number is also a number.
         if cut_off and isinstance(value, int | float):
             continue

@@ -15,7 +15,6 @@ SCHEMA = {"type": "object", "required": ["a"]}
         'Sure:\n```\n{"a": 1}\n```\nAnything else?',
         '```json\n{"a": 1}',
         'As in [1], the {answer} is {"a": 1}. Done {',
-        '<think>maybe {"a": 2}</think>\n{"a": 1}',
     ],
 )
 def test_json_is_found_among_other_text(text):
@@ -24,8 +23,8 @@ def test_json_is_found_among_other_text(text):
 
 @pytest.mark.parametrize(
     "text",
-    ["", '{"b": {"a": 1}}', '[{"a": 1}, {"a', '{b: {"a": 1}}', '{"a": NaN}', '<think>{"a": 1}', "[" * 100_000],
-    ids=range(7),
+    ["", '{"b": {"a": 1}}', '[{"a": 1}, {"a', '{b: {"a": 1}}', '{"a": NaN}', "[" * 100_000],
+    ids=range(6),
 )
 def test_a_part_of_something_else_is_not_the_answer(text):
     with pytest.raises(Mismatch):
