@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Final, TypeVar
 
@@ -12,12 +13,17 @@ from wsaios.inference.openai.balancer import Balancer
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.openai.server import Server
 from wsaios.kernel.ports.engine import Cause
+from wsaios.kernel.ports.model import ModelInput
 
 T = TypeVar("T")
 Warn = Callable[..., None]
 """Logs a message with keyword fields."""
 CauseOf = Callable[[BaseException], Cause]
 """Classifies an error as the scheduler will."""
+on_unanswered: Final[ContextVar[Callable[[Sequence[ModelInput], Exception], None]]] = ContextVar(
+    "on_unanswered", default=lambda _inputs, _error: None
+)
+"""Receives each error that a failover hides from its caller, with the inputs of the request, which may be billed."""
 _TRY_LATER: Final = frozenset({408, 429, 503, 529})
 
 
@@ -38,7 +44,9 @@ class Failover:
         targets = [Target(each.url("/models"), each.key.headers, each.proxy, each.tls) for each in servers]
         self.checker = Checker(health, lambda: dict(enumerate(targets)), self._health_changed)
 
-    async def call(self, send: Callable[[Server], Awaitable[T]], *, at_most_once: bool) -> T:
+    async def call(
+        self, send: Callable[[Server], Awaitable[T]], inputs: Sequence[ModelInput] = (), *, at_most_once: bool
+    ) -> T:
         """Return the first result of `send`. An error that the request itself causes, such as 400, is raised at once.
 
         If every endpoint fails, a temporary error is raised in preference to an account error, because the request can
@@ -47,6 +55,25 @@ class Failover:
         """
         if len(self._servers) == 1:
             return await send(self._servers[0])
+        failed: list[Exception] = []
+
+        async def attempt(server: Server) -> T:
+            try:
+                return await send(server)
+            except Exception as error:
+                failed.append(error)
+                raise
+
+        try:
+            return await self._in_turn(attempt, at_most_once=at_most_once)
+        except Exception as error:
+            failed = [each for each in failed if each is not error]
+            raise
+        finally:
+            for each in failed:
+                on_unanswered.get()(inputs, each)
+
+    async def _in_turn(self, send: Callable[[Server], Awaitable[T]], *, at_most_once: bool) -> T:
         unhealthy = [index for index, problem in self.checker.verdicts.items() if problem]
         skipped = unhealthy if len(unhealthy) < len(self._servers) else []
         available, unavailable = self._balancer.order(skipped)
