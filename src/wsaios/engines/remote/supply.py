@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.messages import Offer
 from wsaios.kernel.limit import MAX_AMOUNT, MILLION, TASKS, Limit
+from wsaios.kernel.task import MODEL
 
 
 class Supply(msgspec.Struct, frozen=True):
@@ -31,13 +32,23 @@ def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) 
             total[unit] += amount
             largest[unit] = max(amount, largest.get(unit, 0))
         # The description of the worker that joined last wins, as it should during an upgrade.
-        offers.update(each.registration.handlers)
-        for name in each.registration.handlers:
+        for name, offer in each.registration.handlers.items():
+            offers[name] = _with_announced(offer, offers.get(name))
             calls[name] += min(each.slots, each.limits.get(name, each.slots))
     # The scheduler pauses a task that needs more than its lane has. That must not happen because a worker is away.
     resources = {unit: min(MAX_AMOUNT, max(total[unit], most) / MILLION) for unit, most in largest.items()}
     handlers = {name: _limited(offer, calls[name], slots) for name, offer in offers.items()}
     return Supply(slots + draining_calls, resources, handlers, largest)
+
+
+def _with_announced(offer: Offer, earlier: Offer | None) -> Offer:
+    """Add the rate limits that a model's server has announced to another worker, and not yet to this one."""
+    if earlier is None or earlier.spec.limit is None or not offer.spec.name.startswith(MODEL):
+        return offer
+    known = earlier.spec.limit
+    limit = (offer.spec.limit or Limit(known.on)).over(Limit(known.on, rates=known.rates))
+    options = replace(offer.spec.options, costs=offer.spec.options.costs or earlier.spec.options.costs)
+    return replace(offer, spec=replace(offer.spec, limit=limit, options=options)) if known.rates else offer
 
 
 def _limited(offer: Offer, calls: int, slots: int) -> Offer:
