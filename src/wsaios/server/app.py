@@ -7,7 +7,6 @@ from functools import partial
 
 from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
-from wsaios.inference.serving.chains import check_chain
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
 from wsaios.sdk.batch.export import BatchExport
@@ -63,7 +62,6 @@ class Server:
             role=view.role,
             read_table=partial(UploadedRows, registry.handlers, models=registry.models.served),
             open_export=partial(BatchExport.open, models=registry.models.served),
-            check_chain=partial(check_chain, "then", registry.handlers),
             input_ids=InputIds(responder),
             log=view.log,
             endpoint_health=registry.models.endpoint_health,

@@ -1,7 +1,7 @@
 """Read uploaded tables with the readers of `batch run`."""
 
 import zipfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate
 from pathlib import Path
 from typing import IO, Any, Final
@@ -14,12 +14,13 @@ from wsaios.inference.formats.batch_lines import ID_FIELD
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
 from wsaios.kernel.task import MODEL
+from wsaios.scheduler.planning.batch_options import split_options, stage_prompts
 from wsaios.sdk.batch.openai_file import request_lines
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
 from wsaios.sdk.batch.rows.prompts import Prompts
-from wsaios.sdk.batch.rows.reader import RowSelection, check, entries, text_column, wanted_columns
+from wsaios.sdk.batch.rows.reader import InputEntry, RowSelection, check, entries, text_column, wanted_columns
+from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
-from wsaios.server.rest.input_ids import MAX_ID_LENGTH
 from wsaios.tables.content import Content
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.formats.rows import Findings
@@ -27,6 +28,7 @@ from wsaios.tables.options import TableOptions
 from wsaios.tables.table import Table
 
 MAX_ROWS: Final = 1_000_000
+MAX_ID_LENGTH: Final = 256
 MAX_EXPANDED_BYTES: Final = 256 << 20
 
 
@@ -48,29 +50,31 @@ class UploadedRows:
         mapping: ColumnMapping,
         options: TableOptions,
         *,
-        prompt: str | None = None,
-        system: str | None = None,
-        id_column: str | None = None,
+        asked: Mapping[str, Any] | None = None,
+        stages: Sequence[str] = (),
         models: Mapping[str, ServedModel] | None = None,
     ) -> None:
         found = handlers.get(handler)
         if found is None:
             raise UnknownHandler(handler)
         model = models.get(handler.removeprefix(MODEL)) if models and handler.startswith(MODEL) else None
-        prompts = _prompts(PromptOptions(template=prompt, system=system), model, mapping)
+        asked = split_options(asked or {})[0]
+        prompts, id_column = _prompts(asked, model, mapping), asked.get("id_column")
+        then_prompts = stage_prompts("then_prompt", asked.get("then_prompt", ()), stages)
         content = Content(file, name)
         _check_expanded_size(content)
-        if prompts is not None and prompt is None and not mapping.pairs:
+        if prompts is not None and "prompt" not in asked and not mapping.pairs:
             prompts = replace(prompts, lines=request_lines(content, options, model_given=True))
             if prompts.lines is not None:
-                if system is not None:
-                    raise InvalidInput("system", "does not apply to a file in the OpenAI Batch format")
+                if unfit := asked.keys() & {"system", "schema"}:
+                    raise InvalidInput(min(unfit), "does not apply to a file in the OpenAI Batch format")
                 id_column = id_column or ID_FIELD
         self.id_column = id_column
+        self._stages, self._store_columns = stages, asked.get("store_columns")
         self._findings = Findings()
         accepted = found.accepts if prompts is None else prompts.accepted
         required = frozenset(() if found.batched else found.required)
-        wanted = wanted_columns(mapping, id_column, required, found.accepts, prompts)
+        wanted = wanted_columns(mapping, id_column, required, found.accepts, prompts, then_prompts.values())
         self._table = Table(content, name, options, wanted=wanted, text_column=text_column(wanted, id_column))
         self._selection = RowSelection(
             name,
@@ -81,6 +85,7 @@ class UploadedRows:
             accepted=accepted,
             prompts=prompts,
             decimal_comma=self._table.decimal_comma,
+            then_prompts=then_prompts,
         )
         taken = arguments_taken(found.function, found.context, batched=found.batched)
         row = row_type(found.function) if found.batched else Any
@@ -92,14 +97,29 @@ class UploadedRows:
         return [] if self._selection.prompts is None else list(self._findings.notes.values())
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
+        return (entry.arguments for entry in self._entries())
+
+    def definition(self) -> dict[str, Any]:
+        """Return the options to submit with `stored`. Columns are stored if the arguments alone would lack any."""
+        options = definition_options(self._selection, self._stages)
+        if not options and self._store_columns is None:
+            self._store_columns = any(each.columns.keys() != each.arguments.keys() for each in self._entries())
+        return options | ({"store_columns": True} if self._store_columns else {})
+
+    def stored(self) -> Iterator[Mapping[str, Any]]:
+        """Yield every row as it is submitted."""
+        yield from stored_rows(self._entries(), self._selection) if self.definition() else self
+
+    def _entries(self) -> Iterator[InputEntry]:
         name, count = self._table.name, 0
         for count, entry in enumerate(entries(self._table.rows(), self._selection, self._findings), 1):
             if count > MAX_ROWS:
                 raise InputError(name, "", f"an upload may have at most {MAX_ROWS:,} rows")
             try:
-                yield self._cells.convert(entry.arguments, decimal_comma=self._table.decimal_comma)
+                typed = self._cells.convert(entry.arguments, decimal_comma=self._table.decimal_comma)
             except InvalidInput as error:
                 raise InputError(name, f"row {entry.number}", str(error)) from error
+            yield replace(entry, arguments=typed)
         if not count:
             raise InputError(name, "", "the file has no data rows")
 
@@ -115,17 +135,20 @@ class UploadedRows:
         return ids
 
 
-def _prompts(options: PromptOptions, model: ServedModel | None, mapping: ColumnMapping) -> Prompts | None:
+def _prompts(asked: Mapping[str, Any], model: ServedModel | None, mapping: ColumnMapping) -> Prompts | None:
     """Return how rows become prompts, or None to pass their columns. Errors name the form's field, not the flag."""
+    shared = {name: asked[name] for name in ("system", "params", "schema") if name in asked}
+    given = shared.keys() | asked.keys() & {"prompt"}
     if model is None:
-        if not options.given:
+        if not given:
             return None
-        raise InvalidInput(min(options.given).removeprefix("--"), "applies only to a model")
+        raise InvalidInput(min(given), "applies only to a model")
+    options = PromptOptions(template=asked.get("prompt"), system=asked.get("system"))
     try:
         prompts = prompts_of(options, model, Path(), mapped=bool(mapping.pairs))
     except InvalidInput as error:
         raise InvalidInput(error.field.removeprefix("--"), error.reason) from error
-    return prompts and replace(prompts, task_rows=not options.given)
+    return prompts and replace(prompts, shared=shared, task_rows=not given)
 
 
 def _check_expanded_size(content: Content) -> None:

@@ -68,7 +68,7 @@ def for_model(row, **form):
     registry.add_model("m", ModelConfig())
     file, models = io.BytesIO(json.dumps(row).encode()), registry.models.served
     return UploadedRows(
-        registry.handlers, file, "in.jsonl", "model/m", ColumnMapping(), TableOptions(), models=models, **form
+        registry.handlers, file, "in.jsonl", "model/m", ColumnMapping(), TableOptions(), models=models, asked=form
     )
 
 

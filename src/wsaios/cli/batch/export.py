@@ -67,6 +67,8 @@ def _original_input(batch: BatchView, *, keep_columns: bool) -> OriginalInput | 
     try:
         return OriginalInput(batch.meta, batch.rows)
     except InputError as error:
+        if batch.stores_columns:
+            return None
         effects = ["there is no column input_id"] if batch.meta.get("id") else []
         effects += ["the rows' arguments take the place of its columns"] if keep_columns and not batch.then else []
         effect = f", so {' and '.join(effects)}" if effects else ""

@@ -86,8 +86,7 @@ from wsaios.scheduler.api.requests import (
 from wsaios.scheduler.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.scheduler.planning.calls import check_integer, check_name
 from wsaios.scheduler.service.alerts import list_alerts
-from wsaios.scheduler.service.batch_results import result_fields, results_page, with_arguments, with_input_ids
-from wsaios.scheduler.service.inspect import task_arguments
+from wsaios.scheduler.service.batch_results import result_fields, results_page, with_input_ids, with_inputs
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.usage import usage_rows
 from wsaios.scheduler.service.wait import result_of
@@ -287,15 +286,14 @@ class Dispatcher:
         service, limit = self._service, check_integer("limit", request.limit, 1, _MAX_LIST)
         batch = await service.batch(request.batch)
         page = await results_page(service.waits, batch, request.after, limit)
-        if request.arguments:
-            page = await with_arguments(service.inspector, batch, page)
+        page = await with_inputs(service.inspector, batch, page, columns=request.arguments)
         return await with_input_ids(service.records, batch, page)
 
     async def _batch_fields(self, request: BatchFields) -> list[str] | None:
         return await result_fields(self._service.inspector, await self._service.batch(request.batch))
 
     async def _arguments(self, request: ArgumentsOf) -> bytes:
-        return task_arguments(await self._service.inspector.view(request.task))
+        return await self._service.inspector.arguments(request.task)
 
     async def _act(self, request: ActOn) -> str | int:
         check_integer("number", request.scope.number, 0, MAX_NUMBER)

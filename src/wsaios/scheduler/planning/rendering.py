@@ -114,7 +114,7 @@ def row_with_arguments(
     for name, value in arguments.items():
         if name in shared and value is shared[name]:
             continue
-        column = name if name in columns and columns[name] is value else by_value.get(id(value))
+        column = name if name in columns and _is_same(columns[name], value) else by_value.get(id(value))
         if column is None:
             found.values[name] = value
         else:
@@ -125,6 +125,11 @@ def row_with_arguments(
 def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
     """Return the input's columns in a stored row."""
     return {name: value for name, value in row.items() if name != ARGUMENTS}
+
+
+def _is_same(first: object, second: object) -> bool:
+    # Python's 1 equals both 1.0 and True, but their JSON differs.
+    return first is second or (first == second and msgspec.json.encode(first) == msgspec.json.encode(second))
 
 
 def _own_arguments(

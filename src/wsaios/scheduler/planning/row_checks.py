@@ -1,6 +1,6 @@
 """Check the rows of a batch against its definition and its stages, before any of them is accepted."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -9,7 +9,8 @@ from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.signature import check_names
-from wsaios.scheduler.planning.batch_options import Specs
+from wsaios.scheduler.planning.batch_options import Specs, new_definition, split_options
+from wsaios.scheduler.planning.calls import stages_of
 from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.model_inputs import model_input
 from wsaios.scheduler.planning.rendering import ARGUMENTS, render_row, stage_columns
@@ -62,3 +63,23 @@ class RowCheck:
         if value in self._ids:
             raise InvalidInput(column, f"the id {value!r:.80} already appears in row {self._ids[value]}")
         self._ids[value] = len(self._ids) + 1
+
+
+def first_calls(
+    handler: str, rows: Iterable[Mapping[str, Any]], options: Mapping[str, Any], specs: Specs
+) -> Iterator[Mapping[str, Any]]:
+    """Yield the arguments with which each row would call `handler`, in a batch with these options of `submit_many`.
+
+    Raises:
+        InvalidInput: an option is invalid, or a row cannot be rendered.
+    """
+    stages = [stage.handler for stage in stages_of(handler, options.get("then") or ())]
+    definition, spec = new_definition(split_options(options)[0], [handler, *stages], specs), specs(handler)
+    if not definition.renders:
+        yield from rows
+        return
+    for number, row in enumerate(rows, 1):
+        try:
+            yield render_row(definition, row, handler, spec)
+        except InvalidInput as error:
+            raise InvalidInput(f"row {number}, {error.field}", error.reason) from error

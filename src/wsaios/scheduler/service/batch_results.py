@@ -1,4 +1,4 @@
-"""Read the rows of a batch a page at a time, in input order: their outcomes, ids, arguments and fields."""
+"""Read the rows of a batch a page at a time, in input order: their outcomes, ids, inputs and fields."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -7,23 +7,24 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.kernel.errors import UnknownTask
+from wsaios.kernel.batch_definition import definition_of
+from wsaios.kernel.errors import NotPossible, UnknownTask
 from wsaios.kernel.ids import IdRange, decode, encode, walk
+from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch, BatchState, Failure
 from wsaios.kernel.views import RowResult
 from wsaios.scheduler.planning.json_schema import schema_fields
-from wsaios.scheduler.service.inspect import Inspector, arguments_json, task_arguments
+from wsaios.scheduler.service.inspect import ID_COLUMN, Inspector
 from wsaios.scheduler.service.records import RecordService
+from wsaios.scheduler.service.task_inputs import arguments_json, stored_columns
 from wsaios.scheduler.service.wait import WaitService
 
 FIELDS: Final = "fields"
 """The key under which `batch run` stores the names in a batch's `meta`."""
-ID_COLUMN: Final = "id_column"
-"""The key, in the `meta` of an upload that named an id column, of that column's name."""
 INPUT_IDS: Final = "input_ids"
-"""The collection of records that holds such ids, `IDS_PER_RECORD` under each key ``BATCH/ROWS_BEFORE``."""
+"""The records in which release 0.2.0 stored an upload's ids, `IDS_PER_RECORD` under each key ``BATCH/ROWS_BEFORE``."""
 IDS_PER_RECORD: Final = 1000
 _PAGE_BYTES: Final = 8 << 20
 _ARGUMENT_BYTES: Final = 4 << 20
@@ -57,7 +58,7 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
 
 
 async def with_input_ids(records: RecordService, batch: Batch, page: list[RowResult]) -> list[RowResult]:
-    """Return the rows of a page with their ids in an upload's id column, as far as it has stored them."""
+    """Return the rows of a page with their ids, if release 0.2.0 has stored any for their batch."""
     if not page or ID_COLUMN not in batch.meta:
         return page
     after = page[0].row - 1
@@ -68,8 +69,20 @@ async def with_input_ids(records: RecordService, batch: Batch, page: list[RowRes
     return [replace(row, input_id=each) for row, each in zip(page, ids[skipped : skipped + len(page)], strict=True)]
 
 
-async def with_arguments(inspector: Inspector, batch: Batch, page: list[RowResult]) -> list[RowResult]:
-    """Return the rows of a page with their arguments; fewer rows once those exceed 4 MiB."""
+async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult], *, columns: bool) -> list[RowResult]:
+    """Return the rows of a page with their ids and, with `columns`, their inputs; fewer rows once those exceed 4 MiB.
+
+    A row's inputs are its columns if the batch stores them, and otherwise its arguments.
+
+    Raises:
+        NotPossible: later stages have replaced the inputs.
+    """
+    definition = definition_of(batch.meta)
+    if columns and batch.meta.get(THEN) and not definition.renders:
+        hint = "each stage replaces a row's arguments, so the ledger does not have them; submit with store_columns"
+        raise NotPossible("add the input's columns to", encode(batch.id, "batch"), "a batch with stages", hint)
+    if not columns and definition.id_column is None:
+        return page
     rows, size_bytes = [], 0
     for first in range(0, len(page), _ARGUMENTS_PER_QUERY):
         part = {decode(row.id): row for row in page[first : first + _ARGUMENTS_PER_QUERY]}
@@ -79,11 +92,20 @@ async def with_arguments(inspector: Inspector, batch: Batch, page: list[RowResul
             if payload is None and row.state == "unfinished" and batch.state != BatchState.ABORTED:
                 with suppress(UnknownTask):
                     payload = (await inspector.view(number)).payload  # it is still in the intake
-            rows.append(row if payload is None else replace(row, arguments=arguments_json(payload)))
+            rows.append(row if payload is None else _with_input(row, payload, definition.id_column, columns=columns))
             size_bytes += len(rows[-1].arguments)
             if size_bytes > _ARGUMENT_BYTES:
                 return rows
     return rows
+
+
+def _with_input(row: RowResult, payload: Payload, id_column: str | None, *, columns: bool) -> RowResult:
+    stored = stored_columns(payload)
+    if stored is None:
+        return replace(row, arguments=arguments_json(payload)) if columns else row
+    found = None if id_column is None else stored.get(id_column)
+    input_id = int(found) if isinstance(found, int | float) else found if isinstance(found, str) else None
+    return replace(row, input_id=input_id, arguments=msgspec.json.encode(stored) if columns else b"")
 
 
 def _window(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:
@@ -105,7 +127,7 @@ async def result_fields(inspector: Inspector, batch: Batch) -> list[str] | None:
     if not batch.ranges or not batch.handler.startswith(MODEL) or batch.meta.get(THEN):
         return None
     with suppress(UnknownTask):  # the row has been pruned
-        arguments = msgspec.json.decode(task_arguments(await inspector.view(IdRange(*batch.ranges[0]).first)))
+        arguments = msgspec.json.decode(await inspector.arguments(IdRange(*batch.ranges[0]).first))
         if arguments and ("schema" in arguments or "body" in arguments):
             return list(schema_fields(arguments.get("schema")))
     return None

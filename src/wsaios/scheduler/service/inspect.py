@@ -23,8 +23,10 @@ from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.service import explain
+from wsaios.scheduler.service.task_inputs import NOT_KEPT, arguments_json, rendered_json
 
-NOT_KEPT: Final = b"null"
+ID_COLUMN: Final = "id_column"
+"""The key of the id column's name in a view's `meta`, and in the stored `meta` of an upload from release 0.2.0."""
 AHEAD_COUNTED: Final = 10_000
 SCAN_ROWS: Final = 5000
 """The rows that one query of a filtered list examines, so that other queries can run in between."""
@@ -57,6 +59,24 @@ class Inspector:
         """Return the stored arguments of these tasks by id, apart from those that are still in the intake."""
         found: dict[int, Payload] = await self._read(self._reads.payloads, numbers)
         return found
+
+    async def arguments(self, number: int) -> bytes:
+        """Return a task's arguments as a JSON object, or `NOT_KEPT` for an online call, even while it runs.
+
+        Raises:
+            UnknownTask: no task has this id.
+        """
+        view = await self.view(number)
+        shard, payload = view.shard, view.payload
+        if view.row.body.flags & Flag.TRANSIENT:
+            return NOT_KEPT
+        if payload is None or payload.codec != Codec.RAW or not shard.batch:
+            return arguments_json(payload)
+        batch, core = await self._read(self._reads.batch, shard.batch), self._core()
+        spec = None if core is None else core.executor.handlers.get(shard.handler)
+        return (
+            NOT_KEPT if batch is None else rendered_json(definition_of(batch.meta), payload.data, shard.handler, spec)
+        )
 
     async def status(self, number: int) -> Status:
         """Return the status of a task."""
@@ -367,6 +387,8 @@ class Inspector:
 
 def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
     """Build the public view of a batch. `paused` holds the pause keys in effect; a finished batch ignores them."""
+    definition = definition_of(batch.meta)
+    meta = {name: value for name, value in batch.meta.items() if name not in {THEN, DEFINITION, DIGEST, STOP}}
     return BatchView(
         id=encode(batch.id, "batch"),
         state=BatchState(batch.state).name.lower(),
@@ -376,11 +398,13 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         ended={State(number).word: count for number, count in sorted(batch.ended.items()) if count},
         created_at=moment(batch.created_us),
         keep=batch.keep,
-        meta={name: value for name, value in batch.meta.items() if name not in {THEN, DEFINITION, DIGEST, STOP}},
+        meta=meta if definition.id_column is None else meta | {ID_COLUMN: definition.id_column},
         then=tuple(msgspec.structs.replace(queue) for queue in queues(batch.meta)),
         paused=f"batch:{batch.id}" in paused and not over(batch),
-        definition=definition_of(batch.meta).split()[0],
+        # Viewers may not read what a batch asks, just as they may not read a task's arguments.
+        definition=definition.split()[0],
         stopped=stop_of(batch.meta),
+        stores_columns=definition.renders,
     )
 
 
@@ -393,20 +417,3 @@ def _ended(outcome: Outcome) -> Why:
         return why
     in_time = outcome.state == State.SUCCEEDED and outcome.ended_us <= deadline_us
     return msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)
-
-
-def task_arguments(view: TaskView) -> bytes:
-    """Return a task's arguments as a JSON object, or `NOT_KEPT` for an online call, even while it runs."""
-    return NOT_KEPT if view.row.body.flags & Flag.TRANSIENT else arguments_json(view.payload)
-
-
-def arguments_json(payload: Payload | None) -> bytes:
-    """Return a payload as a JSON object, or `NOT_KEPT`.
-
-    When a task moves to its next handler, the last result replaces its arguments. It is given as `previous_result`.
-    """
-    if payload is None or payload.codec == Codec.RAW:
-        return NOT_KEPT
-    if payload.codec == Codec.MSGPACK:
-        return msgspec.json.encode(msgspec.msgpack.decode(payload.data))
-    return b'{"previous_result":%b}' % payload.data[1:-1] if payload.data[:1] == b"[" else payload.data

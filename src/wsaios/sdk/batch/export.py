@@ -12,11 +12,10 @@ from typing import IO, Any, Final, Self
 import msgspec
 
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.service.batch_results import ID_COLUMN
+from wsaios.scheduler.service.inspect import ID_COLUMN
 from wsaios.sdk.batch.kept_columns import declared_fields
 from wsaios.sdk.batch.result_files import in_thread
 from wsaios.sdk.batch.row_ids import OriginalInput
@@ -65,7 +64,7 @@ class BatchExport:
         Args:
             ask: answers requests, and checks the caller's rights.
             batch: the batch to write.
-            keep_columns: add the input's columns: those of `original`, or else the rows' arguments.
+            keep_columns: add the input's columns: those of `original`, or else those that the ledger has.
             keep_failed: add a column with each row's error as text.
             models: the declared models by name, whose schema applies to a batch that has none.
             original: the input file of a batch from ``batch run``.
@@ -81,7 +80,7 @@ class BatchExport:
         own = (_INPUT_ID, *_COLUMNS) if has_ids else _COLUMNS
         inputs: Sequence[str] = ()
         if keep_columns:
-            inputs = await (_argument_names(ask, batch) if original is None else asyncio.to_thread(original.columns))
+            inputs = await (_input_names(ask, batch) if original is None else asyncio.to_thread(original.columns))
         names = free_names(inputs, own, INPUT_PREFIX)
         layout = ResultLayout.of(own, tuple(names.values()), fields, keep_failed=keep_failed)
         return cls(ask, batch, layout, names, original)
@@ -149,16 +148,14 @@ class BatchExport:
         return line
 
 
-async def _argument_names(ask: Ask, batch: BatchView) -> list[str]:
-    """Return the names of the arguments of all rows, in order of first appearance."""
-    if batch.then:
-        hint = "each stage replaces a row's arguments, so the ledger does not have them"
-        raise NotPossible("add the input's columns to", batch.id, "a batch with stages", hint)
+async def _input_names(ask: Ask, batch: BatchView) -> list[str]:
+    """Return the names of all rows' inputs, in order of first appearance."""
     found: dict[str, None] = {}
     async for page in _pages(ask, batch, arguments=True):
         for row in page:
             found.update(dict.fromkeys(_arguments(row)))
-    return list(found)
+    # Like a results file, the export has an id column named `id` only once.
+    return [name for name in found if not name == batch.meta.get(ID_COLUMN) == "id"]
 
 
 async def _pages(ask: Ask, batch: BatchView, *, arguments: bool) -> AsyncIterator[list[RowResult]]:

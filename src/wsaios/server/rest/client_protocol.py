@@ -3,7 +3,6 @@
 It takes their requests as they are; see `scheduler.api.http_frames`.
 """
 
-import asyncio
 import tempfile
 from collections.abc import AsyncIterator, Iterator
 from itertools import islice
@@ -32,7 +31,7 @@ from wsaios.server.access.admission import json_object
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.problems import headers_of, is_private, problem_of, status_of
-from wsaios.server.rest.routes.batch_uploads import upload_once
+from wsaios.server.rest.routes.batch_uploads import check_rows, upload_once
 from wsaios.server.rest.routing import Call, Routes
 
 _PAGE: Final = 2000
@@ -110,7 +109,7 @@ async def _within_idle_time(call: Call, request: requests.Request[Any]) -> bytes
 async def _upload(call: Call, opening: requests.BatchOpen, body: IO[bytes]) -> Batch:
     call.guard.require(Role.SUBMITTER)
     rows = (json_object(row, "rows") for chunk in _decoded(body, _ROWS, 1) for row in chunk)
-    await asyncio.to_thread(call.gateway.catalog.check_rows, opening.handler, rows)
+    await check_rows(call, opening.handler, rows, opening.options)
     batch = await upload_once(call, opening, _decoded(body, _ROWS, 1))
     if batch.state == BatchState.STAGING:
         raise Unacknowledged("an earlier attempt is still being uploaded")

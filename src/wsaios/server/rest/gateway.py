@@ -1,7 +1,7 @@
 """What the routes need from the process that serves them."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -41,7 +41,7 @@ class OpenExport(Protocol):
 
 
 class Upload(Protocol):
-    """The rows of an uploaded file. Both methods read the file, and block."""
+    """The rows of an uploaded file. Its methods read the file, and block."""
 
     id_column: str | None
 
@@ -55,6 +55,12 @@ class Upload(Protocol):
     def ids(self) -> list[str | int]:
         """Return each row's value in the id column."""
 
+    def definition(self) -> dict[str, Any]:
+        """Return the options of the batch that say what each row asks."""
+
+    def stored(self) -> Iterator[Mapping[str, Any]]:
+        """Yield the rows to submit with those options."""
+
 
 class ReadTable(Protocol):
     """Reads an uploaded file."""
@@ -67,11 +73,10 @@ class ReadTable(Protocol):
         mapping: ColumnMapping,
         options: TableOptions,
         *,
-        prompt: str | None,
-        system: str | None,
-        id_column: str | None,
+        asked: Mapping[str, Any],
+        stages: Sequence[str],
     ) -> Upload:
-        """Open the file as rows for the handler."""
+        """Open the file as rows for the handler. `asked` has the batch's options, `stages` its later handlers."""
 
 
 class Waits:
@@ -120,7 +125,6 @@ class Gateway:
 
     Attributes:
         role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
-        check_chain: Raises `InvalidInput` if these rows cannot pass through the handlers with these names. Blocks.
         online_wait_s: Returns how long an online call of a model's handler may wait to start.
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
         model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
@@ -133,7 +137,6 @@ class Gateway:
     role: Callable[[], str | None]
     read_table: ReadTable
     open_export: OpenExport
-    check_chain: Callable[[Sequence[str], Iterable[Mapping[str, Any]]], None]
     log: Log
     online: OnlineCalls
     online_wait_s: Callable[[str], float]

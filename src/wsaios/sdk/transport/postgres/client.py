@@ -25,6 +25,7 @@ from wsaios.kernel.errors import (
     NotRunning,
     WsaiosError,
 )
+from wsaios.kernel.task import MODEL
 from wsaios.ledger.location import locate
 from wsaios.ledger.postgres.async_reads import AsyncReads
 from wsaios.ledger.postgres.connection import SharedConnection
@@ -229,10 +230,12 @@ class PostgresClient:
         """
         meta: Any = checked(request.meta, "meta")
         own, options = split_options(request.options)
-        if own or options.get("idempotency_key") is not None:
-            # Only the owner can look a key up, and an older one would admit a definition from the intake and ignore it.
-            return OwnerBatchUpload(self, request)
         template = intake_template(self._calls, request.handler, options)
+        before_last = [request.handler, *(stage.handler for stage in template.task.then)][:-1]
+        if own or options.get("idempotency_key") is not None or any(each.startswith(MODEL) for each in before_last):
+            # Only the owner can look a key up, or check what follows a model. And an older one would admit a definition
+            # from the intake and ignore it.
+            return OwnerBatchUpload(self, request)
         meta = with_definition(move_callback_to_batch(template.task, meta), own, template.task, lambda _: None)
         return PostgresBatchUpload(
             self._writer,

@@ -1,8 +1,9 @@
 """Submit a batch, from JSON rows or from an uploaded file."""
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from hashlib import sha256
 from itertools import islice
 from typing import Annotated, Any, Final
@@ -14,9 +15,10 @@ from starlette.datastructures import FormData, UploadFile
 from wsaios.kernel.batch_definition import OnStop
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode
-from wsaios.kernel.task import Batch, BatchState
+from wsaios.kernel.task import Batch, BatchState, HandlerSpec
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.service.batch_results import ID_COLUMN
+from wsaios.scheduler.planning.batch_options import identity_of
+from wsaios.scheduler.planning.row_checks import first_calls
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.models import Accepted, Seconds, TaskOptions
@@ -31,6 +33,8 @@ _CHUNK_ROWS: Final = 500
 _CHUNK_BYTES: Final = 1 << 20
 _DIGEST: Final = "request_digest"
 _KEY_LOCKS: Final["WeakValueDictionary[str, asyncio.Lock]"] = WeakValueDictionary()
+_IN_FORM: Final = {"prompt": "prompt", "system": "system", "id": "id_column"}
+"""The fields of an upload's form that stand for an option."""
 _READING: Final = TableOptions.__struct_fields__
 _FORM: Final[dict[str, Any]] = {
     "type": "object",
@@ -58,6 +62,10 @@ class BatchOptions(TaskOptions, kw_only=True):
     `hold` keeps rows from failing while their provider is down, for up to `outage_timeout_s`; it is the default for
     models. `on_stop` says whether a stop fails the remaining rows, which is the default, or pauses the batch.
     `max_cost` and `token_budget` pause it once it has used that much.
+
+    For a model, `prompt` is a template that each row fills in, and `system`, `schema` and `params` apply to all rows.
+    `then_prompt` has a template for each model in `then`, which also sees the previous `{result}`. `id_column` names
+    the column that identifies each row. With any of these, or with `store_columns`, the download can add all columns.
     """
 
     name: Name | None = None
@@ -67,6 +75,13 @@ class BatchOptions(TaskOptions, kw_only=True):
     on_stop: OnStop | None = None
     max_cost: float | None = None
     token_budget: int | None = None
+    prompt: str | None = None
+    system: str | None = None
+    schema: dict[str, Any] | None = None
+    params: dict[str, Any] | None = None
+    then_prompt: str | list[str | None] | None = None
+    id_column: str | None = None
+    store_columns: bool | None = None
 
 
 class NewBatch(BatchOptions, kw_only=True):
@@ -89,8 +104,10 @@ _OPTIONS: Final = bodies.BodyType(BatchOptions)
 @routes.add("POST", "/batches", Role.SUBMITTER, status=201, idempotent=True, body_bytes=bodies.LARGE_BODY_BYTES)
 async def submit_batch(call: Call, body: NewBatch) -> AcceptedBatch:
     """Submit a batch. If any row is invalid, none is accepted."""
-    await asyncio.to_thread(call.gateway.catalog.check_rows, body.handler, body.rows)
-    return await _submit(call, body.handler, body, body.rows)
+    options = body.given("handler", "rows", "name", "keep")
+    await check_rows(call, body.handler, body.rows, options)
+    digest = partial(_digest, body.handler, body.rows, (), identity_of(options))
+    return await _submit(call, body.handler, body, options, body.rows, digest)
 
 
 @routes.add(
@@ -107,24 +124,37 @@ async def upload_batch(call: Call) -> AcceptedBatch:
             raise InvalidInput("form", f"needs a file named `file` and `handler`, and may have {others}")
         if not call.guard.offers(handler):
             raise UnknownHandler(handler)
-        options = _OPTIONS.decode("".join(_texts(form, "options")[-1:]).encode(errors="replace"))
-        mapping = ColumnMapping.parse(_texts(form, "map"))
-        rows = await asyncio.to_thread(
-            call.gateway.read_table,
-            file.file,
-            file.filename or "",
-            handler,
-            mapping,
-            _reading(form),
-            prompt=_prose(form, "prompt"),
-            system=_prose(form, "system"),
-            id_column=_prose(form, "id"),
-        )
+        given = _OPTIONS.decode("".join(_texts(form, "options")[-1:]).encode(errors="replace"))
+        options, mapping = _with_form(given.given("name", "keep"), form), ColumnMapping.parse(_texts(form, "map"))
+        stages = [each if isinstance(each, str) else each.handler for each in given.then or ()]
+        opened = partial(call.gateway.read_table, file.file, file.filename or "", handler, mapping, _reading(form))
+        rows = await asyncio.to_thread(opened, asked=options, stages=stages)
         await asyncio.to_thread(call.gateway.catalog.check_rows, handler, rows)
         ids = await asyncio.to_thread(rows.ids) if rows.id_column else []
-        return await _submit(call, handler, options, rows, rows.id_column, ids, notes=rows.notes)
+        digest = partial(_digest, handler, rows, ids, identity_of(given.given()))
+        options.pop("params", None)  # a file of whole requests has them in its rows
+        options |= await asyncio.to_thread(rows.definition)
+        if ids:
+            await call.gateway.input_ids.delete_pruned()
+        return await _submit(call, handler, given, options, rows.stored(), digest, rows.notes)
     finally:
         await form.close()
+
+
+async def check_rows(call: Call, handler: str, rows: Iterable[Mapping[str, Any]], options: Mapping[str, Any]) -> None:
+    """Raise `InvalidInput` unless the arguments that these rows give under these options fit the handler's schema."""
+
+    def offered(name: str) -> HandlerSpec | None:
+        return call.guard.specs[name] if call.guard.offers(name) else None
+
+    await asyncio.to_thread(call.gateway.catalog.check_rows, handler, first_calls(handler, rows, options, offered))
+
+
+def _with_form(options: dict[str, Any], form: FormData) -> dict[str, Any]:
+    for field, option in _IN_FORM.items():
+        if (text := _prose(form, field)) is not None and options.setdefault(option, text) != text:
+            raise InvalidInput(field, f"`options` has another {option}; give only one of the two")
+    return options
 
 
 def _prose(form: FormData, name: str) -> str | None:
@@ -148,30 +178,24 @@ async def _submit(
     call: Call,
     handler: str,
     given: BatchOptions,
+    options: dict[str, Any],
     rows: Iterable[Mapping[str, Any]],
-    id_column: str | None = None,
-    ids: Sequence[str | int] = (),
-    *,
+    digest: Callable[[], str],
     notes: Sequence[str] = (),
 ) -> AcceptedBatch:
-    """Submit rows, which can be iterated more than once, unless the Idempotency-Key already has its batch."""
-    options = given.given("handler", "rows", "name", "keep")
+    """Submit rows unless the Idempotency-Key already has its batch. `digest` identifies the request, and blocks."""
     meta: dict[str, Any] = {"name": given.name} if given.name else {}
-    if id_column:
-        meta[ID_COLUMN] = id_column
     if notes:
         meta["notes"] = list(notes)
     key = token_of(call, "batch")
     if key:
-        meta[_DIGEST] = await asyncio.to_thread(_digest, handler, rows, ids)
+        meta[_DIGEST] = await asyncio.to_thread(digest)
     batch = await upload_once(call, requests.BatchOpen(handler, options, given.keep, meta, key), _chunks(rows))
     batch_id = encode(batch.id, "batch")
     if batch.meta.get(_DIGEST) != meta.get(_DIGEST):
         raise IdempotencyConflict(idempotency_key(call) or "", batch_id)
     if batch.state == BatchState.STAGING:
         raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
-    if ids:
-        await call.gateway.input_ids.store(batch.id, ids)
     return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows, tuple(notes))
 
 
@@ -209,8 +233,8 @@ def _chunks(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[bytes]]:
         yield chunk
 
 
-def _digest(handler: str, rows: Iterable[Mapping[str, Any]], ids: Sequence[str | int]) -> str:
-    found = sha256(msgspec.json.encode(handler))
+def _digest(handler: str, rows: Iterable[Mapping[str, Any]], ids: Sequence[str | int], asked: str) -> str:
+    found = sha256(msgspec.json.encode(handler) + asked.encode())
     for row in rows:
         found.update(msgspec.json.encode(row, order="sorted"))
     if ids:

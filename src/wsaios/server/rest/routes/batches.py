@@ -12,7 +12,7 @@ from wsaios.kernel.batch_definition import OnStop
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.service.batch_results import ID_COLUMN
+from wsaios.scheduler.service.inspect import ID_COLUMN
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
 from wsaios.server.rest.models import NULL, Body, Error, Seconds, error_of
@@ -61,7 +61,7 @@ class BatchChanges(Body, kw_only=True):
 class Row(msgspec.Struct):
     """A row of a batch, counted from 1. `state` is how its task `id` finished, ``unfinished`` or ``pruned``.
 
-    `input_id` is its value in the id column, and is present only if the upload named one. `truncated` and
+    `input_id` is its value in the id column, and is present only if the batch has one. `truncated` and
     `thinking` are as for a task, and are present only where they apply.
     """
 
@@ -134,7 +134,7 @@ async def download_batch_results(
 ) -> Response:
     """Download all rows of a batch, finished or not, with their results, in input order.
 
-    `keep_columns` adds the rows' arguments as columns, and needs the role submitter. Failed rows always keep their
+    `keep_columns` adds the input's columns, and needs the role submitter. Failed rows always keep their
     place; `keep_failed` adds the column `error`, which has their `failure` as text.
     """
     batch = await call.guard.ask(requests.BatchStatusOf(number_in_path(batch_id, "batch")))

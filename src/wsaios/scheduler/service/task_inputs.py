@@ -1,0 +1,46 @@
+"""Read back what a task was asked, and what the row of a batch was, from its stored payload."""
+
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.ledger import Payload
+from wsaios.kernel.task import Codec, HandlerSpec
+from wsaios.scheduler.planning.rendering import columns_of, decode_row, render_row, render_stage, split_stored
+
+NOT_KEPT: Final = b"null"
+
+
+def arguments_json(payload: Payload | None) -> bytes:
+    """Return a payload as a JSON object, or `NOT_KEPT`.
+
+    When a task moves to its next handler, the last result replaces its arguments. It is given as `previous_result`.
+    """
+    if payload is None or payload.codec == Codec.RAW:
+        return NOT_KEPT
+    if payload.codec == Codec.MSGPACK:
+        return msgspec.json.encode(msgspec.msgpack.decode(payload.data))
+    return b'{"previous_result":%b}' % payload.data[1:-1] if payload.data[:1] == b"[" else payload.data
+
+
+def rendered_json(definition: BatchDefinition, stored: bytes, handler: str, spec: HandlerSpec | None) -> bytes:
+    """Return the arguments with which a stored row calls `handler`, in the form of `arguments_json`."""
+    row, result = split_stored(stored)
+    with suppress(InvalidInput):  # the task's failure says why it has no request
+        if result is None:
+            return msgspec.json.encode(render_row(definition, decode_row(row), handler, spec))
+        if (template := definition.then_prompts.get(handler)) is not None:
+            name = "text" if spec is not None and spec.model is not None and spec.model.embeds else "prompt"
+            return msgspec.json.encode({name: render_stage(template, decode_row(row), msgspec.json.decode(result))})
+    return NOT_KEPT if result is None else b'{"previous_result":%b}' % result
+
+
+def stored_columns(payload: Payload | None) -> dict[str, object] | None:
+    """Return the input's columns in the payload of a batch's row, or None if it has only arguments."""
+    if payload is not None and payload.codec == Codec.RAW:
+        with suppress(InvalidInput):
+            return columns_of(decode_row(split_stored(payload.data)[0]))
+    return None
