@@ -31,13 +31,14 @@ _OWN_CLASS: Final = "MODULE:CLASS"
 _ONLY_FOR: Final = {
     **dict.fromkeys(("base_url", "api_key_env", "endpoints", "timeout_s", "health"), ON_SERVER),
     **dict.fromkeys(("api_key_header", "headers_env"), ON_SERVER),
+    "responses_api": (OPENAI,),
     "model": (*ON_SERVER, TRANSFORMERS),
     "batch_tokens": (OPENAI, TRANSFORMERS),
     **dict.fromkeys(("pool_size", "memory_mib"), (TRANSFORMERS, _OWN_CLASS)),
     "device": (TRANSFORMERS,),
     "process": (_OWN_CLASS,),
 }
-_API_PATHS: Final = ("/chat/completions", "/completions", "/embeddings", "/v1/messages")
+_API_PATHS: Final = ("/chat/completions", "/completions", "/embeddings", "/v1/messages", "/v1/responses")
 _HEADER: Final = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 _OWN_HEADERS: Final = ("host", "content-length", "content-type", "transfer-encoding", "connection")
 
@@ -72,6 +73,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         model: The name that the server or the Hugging Face Hub knows it by, or its folder.
         api_key_header: The header that carries the key.
         headers_env: Extra headers, each with the environment variable that holds its value.
+        responses_api: Whether its servers have the Responses API; by default each is tried.
         system, params: Defaults for every task.
         running: Maximum concurrent calls.
         batch_size: Maximum rows per call.
@@ -120,6 +122,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     health: HealthConfig | None = None
     api_key_header: str | None = None
     headers_env: dict[str, str] | None = None
+    responses_api: bool | None = None
 
 
 class PoolConfig(msgspec.Struct, frozen=True):

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 from wsaios.config.models import ModelConfig
 from wsaios.inference.openai.failover import CauseOf, Warn
 from wsaios.inference.openai.model import OpenAiModel
+from wsaios.inference.openai.responses import ResponsesApi
 
 if TYPE_CHECKING:
     from wsaios.inference.openai.client import HttpClient
@@ -16,6 +17,7 @@ class AnthropicModel(OpenAiModel):
     def __init__(self, name: str, config: ModelConfig, warn: Warn, cause_of: CauseOf) -> None:
         super().__init__(name, config, warn, cause_of)
         self.api = "chat"
+        self._responses = ResponsesApi(configured=False)
 
     def _new_client(self) -> "HttpClient":
         from wsaios.inference.anthropic.client import MessagesClient  # noqa: PLC0415  # aiohttp is slow to import

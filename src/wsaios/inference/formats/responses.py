@@ -42,13 +42,17 @@ def response_of(
     read = sum(each.input_tokens or 0 for each in outputs[:: choices_of(request)])
     written = sum(each.output_tokens or 0 for each in outputs)
     usage = {"prompt_tokens": read, "total_tokens": read + written}
+    # Zeros would pass for a count.
+    counted = any(each.input_tokens is not None or each.output_tokens is not None for each in outputs)
     if request.url == EMBEDDINGS:
         packed = request.body.get("encoding_format") == "base64"
         data = [
             {"object": "embedding", "index": at, "embedding": _vector(each.value, packed=packed)}
             for at, each in enumerate(outputs)
         ]
-        return ModelOutput({"object": "list", "data": data, "model": model, "usage": usage}, None, read)
+        return ModelOutput(
+            {"object": "list", "data": data, "model": model} | ({"usage": usage} if counted else {}), None, read
+        )
     chat = request.url == CHAT
     response = {
         "id": f"{'chatcmpl' if chat else 'cmpl'}-{unique}",
@@ -56,7 +60,7 @@ def response_of(
         "created": created_s,
         "model": model,
         "choices": [_choice(at, each, chat=chat) for at, each in enumerate(outputs)],
-        "usage": usage | {"completion_tokens": written},
+        "usage": usage | {"completion_tokens": written} if counted else None,
     }
     return ModelOutput(response, worst_reason(each.finish_reason for each in outputs) or "stop", read, written)
 

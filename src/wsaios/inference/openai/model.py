@@ -11,16 +11,19 @@ import msgspec
 from wsaios.config.health import HealthConfig
 from wsaios.config.models import Api, ModelConfig
 from wsaios.inference.openai.allowance import OnAllowance
-from wsaios.inference.openai.answers import piece_of, vectors_of, whole_response
+from wsaios.inference.openai.answers import piece_of, vectors_of
 from wsaios.inference.openai.cut_prompts import CutPrompts
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.failover import CauseOf, Failover, Warn
+from wsaios.inference.openai.forwarding import Forwarder
 from wsaios.inference.openai.providers import PROVIDERS
-from wsaios.inference.openai.relay import OnChunk, relay
+from wsaios.inference.openai.relay import OnChunk
+from wsaios.inference.openai.responses import ResponsesApi
 from wsaios.inference.openai.server import Server, endpoints_of, server_of
+from wsaios.inference.openai.stream_options import CountedStreams
 from wsaios.inference.openai.streamed_answer import StreamedAnswer
 from wsaios.kernel.ports.engine import Cause
-from wsaios.kernel.ports.model import ApiRequest, BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
 
 if TYPE_CHECKING:
     from wsaios.inference.openai.client import HttpClient
@@ -50,7 +53,10 @@ class OpenAiModel:
         self._warn = warn
         self._cause_of = cause_of
         self._cut_prompts = CutPrompts(name, warn)
+        self._responses = ResponsesApi(configured=config.responses_api)
         self._client: HttpClient
+        self._streams: CountedStreams
+        self._forwarder: Forwarder
         self._failover: Failover
         self._health = config.health or HealthConfig("http" if len(self.endpoints) > 1 else "none")
         self._checking: asyncio.Task[None] | None = None
@@ -71,6 +77,8 @@ class OpenAiModel:
         self._failover = Failover(self.servers(), weights, self._warn, self._cause_of, self._health)
         self._checking = asyncio.create_task(self._failover.checker.run(), name="wsaios-model-health")
         self._client = self._new_client()
+        self._streams = CountedStreams(self._client.events)
+        self._forwarder = Forwarder(self._client, self._streams, self._responses)
 
     async def unload(self) -> None:
         """End the health checks, and close the connections."""
@@ -102,12 +110,7 @@ class OpenAiModel:
 
     async def relay(self, given: ModelInput, on_chunk: OnChunk) -> ModelOutput | Exception:
         """Stream a whole request, and pass on the server's own chunks. Failover is possible only before the first."""
-        path, body = self._request(given)
-        body = {**body, "stream": True, "stream_options": {"include_usage": True}}
-
-        def send(server: Server) -> Awaitable[ModelOutput]:
-            return relay(self._client.events(server, path, body), server, on_chunk)
-
+        send = partial(self._forwarder.forward, given, on_chunk=on_chunk)
         output = await _or_error(self._failover.call(send, at_most_once=True))
         if isinstance(output, ModelOutput):
             self._cut_prompts.check(given, output)
@@ -127,11 +130,7 @@ class OpenAiModel:
     async def _embed_alone(self, given: ModelInput) -> ModelOutput:
         if given.request is None:
             return (await self._embed([given]))[0]
-        return await self._failover.call(partial(self._forward, given.request), at_most_once=given.at_most_once)
-
-    async def _forward(self, request: ApiRequest, server: Server) -> ModelOutput:
-        document = await self._client.post(server, request.url.removeprefix("/v1"), request.body)
-        return whole_response(server.key.redact_response(document))
+        return await self._failover.call(partial(self._forwarder.forward, given), at_most_once=given.at_most_once)
 
     async def _embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput]:
         texts = [given.text for given in inputs]
@@ -141,7 +140,7 @@ class OpenAiModel:
 
     async def _generate(self, given: ModelInput, server: Server) -> ModelOutput:
         if given.request is not None:
-            output = await self._forward(given.request, server)
+            output = await self._forwarder.forward(given, server)
         elif given.params.get("stream"):
             answer = StreamedAnswer()
             async for _ in self._pieces(given, server, answer):
@@ -157,15 +156,9 @@ class OpenAiModel:
         self, given: ModelInput, server: Server, answer: StreamedAnswer
     ) -> AsyncGenerator[ModelOutput, None]:
         """Yield the text piece by piece, and collect everything in `answer`."""
-        path, body = self._request(given)
-        # Caps and quotas rest on the token counts, so no parameter may turn them off.
-        options = body.get("stream_options")
-        options = {**(options if isinstance(options, dict) else {}), "include_usage": True}
         held, complete = "", False
         try:
-            async with aclosing(
-                self._client.events(server, path, {**body, "stream": True, "stream_options": options})
-            ) as events:
+            async with aclosing(self._streams.events(server, *self._request(given))) as events:
                 async for event in events:
                     complete = event is None
                     answer.add(piece := _piece_of(event or {}, server))
@@ -184,8 +177,6 @@ class OpenAiModel:
         yield msgspec.structs.replace(_delivered(answer.output(), given, server), value=held)
 
     def _request(self, given: ModelInput) -> tuple[str, dict[str, Any]]:
-        if given.request is not None:
-            return given.request.url.removeprefix("/v1"), given.request.body
         if self.api == "completions":
             return "/completions", {**given.params, "prompt": given.text}
         return "/chat/completions", {**given.params, "messages": given.messages}

@@ -11,7 +11,7 @@ from wsaios.config.models import OPENAI, ModelConfig
 from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
 from wsaios.inference.custom import CustomModel
-from wsaios.inference.formats.requests import is_request, request_input
+from wsaios.inference.formats.requests import is_request, is_responses, request_input
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.pool import Pool
@@ -22,6 +22,7 @@ from wsaios.inference.serving.online import OnlineRows
 from wsaios.inference.serving.rate_limits import RateLimits
 from wsaios.inference.serving.results import UnknownReasons, checked_answer, result_of, with_thinking
 from wsaios.inference.serving.spans import ModelSpans
+from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.serving.structured import ResponseFormats, Structured
 from wsaios.inference.serving.whole_requests import answer_requests
 from wsaios.kernel.errors import InvalidInput, MissingExtra, OperatorError
@@ -43,6 +44,7 @@ class ServedModel:
         batch_size: The default number of rows per call.
         limits: Adds the requests and tokens per minute to the handler's spec.
         cache: Answers identical requests; None if the model has no cache.
+        stored: Limits Responses requests to what their own tenant has stored on the server.
         fallback: The model that answers in its place, while the scheduler is degraded.
     """
 
@@ -61,6 +63,7 @@ class ServedModel:
         if isinstance(backend, OpenAiModel) and len(backend.endpoints) == 1:
             backend.on_allowance = self.limits.announce
         self.cache: AnswerCache | None = None
+        self.stored = StoredResponses(lambda: None)
         self.fallback: ServedModel | None = None
         self._unknown_reasons = UnknownReasons(name, pool.warn)
         self._formats = ResponseFormats()
@@ -130,6 +133,8 @@ class ServedModel:
         meter = Meter(len(rows), self.config.price)
         results: list[Any] = [*checked]
         ask = partial(self._answer, partial(self._call, meter, online, context))
+        if isinstance(self.backend, OpenAiModel) and any(map(is_responses, inputs)):
+            ask = partial(self.stored.answer, ask, context.tenants)
         cache = None if online.streamed else self.cache
         outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context.tenants))
         for given, output in zip(inputs, outputs, strict=True):

@@ -36,6 +36,7 @@ from wsaios.inference.pool import Create, Pool
 from wsaios.inference.serving.cache import AnswerCache
 from wsaios.inference.serving.handler import Backend, ServedModel
 from wsaios.inference.serving.identity import cache_scope
+from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.weights import MINILM
 from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.errors import InvalidInput, UnknownModel
@@ -162,6 +163,7 @@ class Models:
             backend, create = self._of_class(name, config, source)
         pool = Pool(name, config, create, self._budget, self._log.warning)
         model = ServedModel(name, config, backend, pool, running, config.batch_size or rows)
+        model.stored = StoredResponses(self._answers)
         if config.cache:
             model.cache = AnswerCache(self._answers, partial(cache_scope, model), config.cache_ttl_s)
         return model

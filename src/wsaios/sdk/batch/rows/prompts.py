@@ -10,7 +10,13 @@ import msgspec
 from wsaios.inference.formats.batch_lines import parse_line
 from wsaios.inference.formats.requests import CHAT, is_request
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS, check_text, conversation_of, starts_with_system
+from wsaios.scheduler.planning.model_inputs import (
+    TOKEN_LIMITS,
+    check_text,
+    conversation_of,
+    merge_params,
+    starts_with_system,
+)
 from wsaios.scheduler.planning.template import MissingColumn, Template, decoded
 from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.formats.mapping import missing_column
@@ -99,7 +105,7 @@ class Prompts(msgspec.Struct, frozen=True):
         try:
             if self.lines is not None:
                 arguments = parse_line(row.values, url=self.lines.url, model=self.lines.model).arguments
-                body = arguments["body"] | self.shared.get("params", {})
+                body = merge_params(arguments["body"], self.shared.get("params", {}))
                 _note_last_turn(body["messages"] if self.lines.url == CHAT else None, row, note)
                 return arguments | {"body": body}
             if self.task_rows and is_request(row.values):

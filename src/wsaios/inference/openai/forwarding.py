@@ -1,0 +1,45 @@
+"""Send whole OpenAI requests to one of a model's servers, streamed or not."""
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from wsaios.inference.formats.requests import RESPONSES
+from wsaios.inference.openai.answers import whole_response
+from wsaios.inference.openai.relay import OnChunk, relay
+from wsaios.inference.openai.response_events import output_of, relay_events
+from wsaios.inference.openai.responses import ResponsesApi
+from wsaios.inference.openai.server import Server
+from wsaios.inference.openai.stream_options import CountedStreams
+from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
+
+if TYPE_CHECKING:
+    from wsaios.inference.openai.client import HttpClient
+
+
+class Forwarder:
+    """Passes requests on as they are, except that Responses requests are translated where `responses` says so."""
+
+    def __init__(self, client: "HttpClient", streams: CountedStreams, responses: ResponsesApi) -> None:
+        self._client = client
+        self._streams = streams
+        self._responses = responses
+
+    async def forward(self, given: ModelInput, server: Server, on_chunk: OnChunk | None = None) -> ModelOutput:
+        """Return an output whose value is the response. With `on_chunk`, it has only what the chunks leave open."""
+        if given.request is None:
+            raise TypeError("the input is not a whole request")
+        send = self._post if on_chunk is None else partial(self._stream, on_chunk)
+        if given.request.url == RESPONSES:
+            return await self._responses.answer(send, given.request, given.params, server)
+        return await send(given.request, server)
+
+    async def _post(self, request: ApiRequest, server: Server) -> ModelOutput:
+        document = await self._client.post(server, request.url.removeprefix("/v1"), request.body)
+        return (output_of if request.url == RESPONSES else whole_response)(server.key.redact_response(document))
+
+    async def _stream(self, on_chunk: OnChunk, request: ApiRequest, server: Server) -> ModelOutput:
+        path = request.url.removeprefix("/v1")
+        if request.url == RESPONSES:
+            events = self._client.events(server, path, request.body | {"stream": True})
+            return await relay_events(events, server, on_chunk)
+        return await relay(self._streams.events(server, path, request.body), server, on_chunk)
