@@ -10,6 +10,7 @@ import msgspec
 
 from wsaios.config.convert import check_table, check_variable, convert, key_path
 from wsaios.config.health import HealthConfig, health_config
+from wsaios.config.prices import Price
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MAX_BATCH_SIZE
 from wsaios.scheduler.planning.json_schema import check_schema
@@ -24,7 +25,6 @@ LOCAL_FORM: Final = "hf:"
 """The prefix of a name that needs no declaration: ``hf:NAME_OR_FOLDER``."""
 Api = Literal["chat", "completions", "embeddings"]
 _Name = Annotated[str, msgspec.Meta(min_length=1)]
-_PerMillion = Annotated[float, msgspec.Meta(ge=0, le=1e6)]
 _Mib = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
 _CLASS: Final = re.compile(r"[\w.]+:[\w.]+")
 _OWN_CLASS: Final = "MODULE:CLASS"
@@ -52,17 +52,6 @@ class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
     api_key_env: str | None = None
     api_key_header: str | None = None
     headers_env: dict[str, str] | None = None
-
-
-class Price(msgspec.Struct, frozen=True):
-    """The price of a million input tokens and of a million output tokens, in any one currency."""
-
-    input: _PerMillion
-    output: _PerMillion = 0.0
-
-    def nanocost(self, input_tokens: int, output_tokens: int) -> int:
-        """Return the cost of tokens in billionths."""
-        return round((input_tokens * self.input + output_tokens * self.output) * 1000)
 
 
 class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):

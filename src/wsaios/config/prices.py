@@ -1,0 +1,62 @@
+"""The prices that a user gives: a model's `price`, the ``[prices]`` table and ``--price``."""
+
+from collections.abc import Iterable
+from typing import Annotated
+
+import msgspec
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.prices import PriceList, PricePeriod, Rates
+from wsaios.kernel.usage import USD
+
+_PerMillion = Annotated[float, msgspec.Meta(ge=0, le=1e6)]
+
+
+class Price(msgspec.Struct, frozen=True):
+    """The price of a million tokens of each kind.
+
+    Attributes:
+        cached_input, cache_write: For input that is read from the provider's prompt cache, or written to it. They
+            default to `input`.
+        reasoning: Defaults to `output`.
+        currency: A code such as ``USD``. All prices must be in one currency.
+    """
+
+    input: _PerMillion
+    output: _PerMillion = 0.0
+    cached_input: _PerMillion | None = None
+    cache_write: _PerMillion | None = None
+    reasoning: _PerMillion | None = None
+    currency: Annotated[str, msgspec.Meta(pattern=r"^[A-Z]{3}\Z")] | None = None
+
+    @property
+    def free(self) -> bool:
+        """Whether all tokens cost nothing, which is the same in every currency."""
+        return not any((self.input, self.output, self.cached_input, self.cache_write, self.reasoning))
+
+    def nanocost(self, input_tokens: int, output_tokens: int) -> int:
+        """Return the cost of tokens in billionths."""
+        return round((input_tokens * self.input + output_tokens * self.output) * 1000)
+
+    def price_list(self) -> PriceList:
+        """Return the price in the form that the scheduler uses."""
+        rates = Rates(
+            self.input,
+            self.output,
+            self.input if self.cached_input is None else self.cached_input,
+            self.input if self.cache_write is None else self.cache_write,
+            self.output if self.reasoning is None else self.reasoning,
+        )
+        return PriceList((PricePeriod((rates,)),), self.currency)
+
+
+def check_one_currency(field: str, prices: Iterable[Price | None]) -> None:
+    """Raise `InvalidInput` if the prices declare different currencies."""
+    found = sorted({each.currency for each in prices if each is not None and each.currency and not each.free})
+    if len(found) > 1:
+        raise InvalidInput(field, f"costs are added up, so all prices need one currency, not {' and '.join(found)}")
+
+
+def all_in_dollars(prices: Iterable[Price | PriceList | None]) -> bool:
+    """Return whether costs at these prices may be added to costs in US dollars."""
+    return all(each is None or each.free or each.currency == USD for each in prices)
