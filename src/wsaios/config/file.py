@@ -15,10 +15,11 @@ from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.config.convert import Parser, check_table, convert, key_path
 from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
-from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
+from wsaios.config.models import ModelConfig, PoolConfig, model_config
 from wsaios.config.mqtt import MqttConfig, mqtt_config
 from wsaios.config.payloads import PayloadsConfig
 from wsaios.config.plugins import PluginsConfig
+from wsaios.config.prices import Price, check_one_currency
 from wsaios.config.scheduling import PolicyConfig, limits_config, policy_config, rules_config
 from wsaios.config.traces import TracesConfig, traces_config
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -55,6 +56,11 @@ class Config(msgspec.Struct, frozen=True):
     document: dict[str, Any] = {}
     mqtt: MqttConfig | None = None
     payloads: PayloadsConfig = PayloadsConfig()
+
+    @property
+    def own_prices(self) -> list[Price | None]:
+        """The prices of ``[prices]`` and of the models."""
+        return [*self.prices.values(), *(each.price for each in self.models.values())]
 
     @property
     def file(self) -> Path:
@@ -95,6 +101,7 @@ def parse_config(document: dict[str, Any], source: str, folder: Path, file_name:
         check_table("", document, _SECTIONS)
         tables = {name: _SECTIONS[name](name, table) for name, table in document.items()}
         config = Config(folder, file_name=file_name, document=document, **tables)
+        check_one_currency("prices", config.own_prices)
         return msgspec.structs.replace(
             config, lanes=with_app_lanes(with_file(config.lanes, config.file), config.celery)
         )
