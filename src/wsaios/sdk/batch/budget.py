@@ -1,11 +1,12 @@
 """The options of a ``batch run`` that concern tokens and cost: the price, the rate limits and the caps."""
 
+import re
 from collections.abc import Iterable
 from typing import Any, Final
 
 import msgspec
 
-from wsaios.config.models import Price
+from wsaios.config.prices import Price
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.batch_definition import Stop
@@ -16,6 +17,8 @@ from wsaios.scheduler.core.dispatch.caps import UNCOUNTED
 from wsaios.scheduler.planning.calls import check_integer, seconds
 
 _MAX_RATE: Final = 1e10
+_KINDS: Final = ("input", "output", "cached_input", "cache_write")
+_CURRENCY: Final = re.compile(r"(?!nan|inf)[a-z]{3}", re.IGNORECASE)
 
 
 class Budget(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,9 +86,11 @@ class Budget(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _price(text: str) -> Price:
+    parts = [each.strip() for each in text.split(",")]
+    given: dict[str, object] = {"currency": parts.pop().upper()} if _CURRENCY.fullmatch(parts[-1]) else {}
     try:
-        parts = dict(zip(("input", "output"), map(float, text.split(",")), strict=True))
-        return msgspec.convert(parts, Price)
+        kinds = _KINDS[: max(len(parts), 2)]
+        return msgspec.convert(given | dict(zip(kinds, map(float, parts), strict=True)), Price)
     except (ValueError, msgspec.ValidationError):
-        reason = f"must be INPUT,OUTPUT per million tokens, such as 0.15,0.60, not {text!r:.80}"
-        raise InvalidInput("--price", reason) from None
+        form = "INPUT,OUTPUT[,CACHED[,CACHE_WRITE]][,CURRENCY] per million tokens, such as 0.15,0.60,0.075,USD"
+        raise InvalidInput("--price", f"must be {form}, not {text!r:.80}") from None
