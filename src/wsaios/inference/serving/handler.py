@@ -3,11 +3,11 @@
 import asyncio
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
-from wsaios.config.models import OPENAI, ModelConfig
+from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
 from wsaios.inference.custom import CustomModel
@@ -19,6 +19,7 @@ from wsaios.inference.serving.cache import AnswerCache
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.serving.online import OnlineRows
+from wsaios.inference.serving.online_share import online_calls
 from wsaios.inference.serving.rate_limits import RateLimits
 from wsaios.inference.serving.results import UnknownReasons, checked_answer, result_of, with_thinking
 from wsaios.inference.serving.spans import ModelSpans
@@ -28,10 +29,10 @@ from wsaios.inference.serving.whole_requests import answer_requests
 from wsaios.kernel.errors import InvalidInput, MissingExtra, OperatorError
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 from wsaios.kernel.ports.span import Emit
+from wsaios.kernel.prices import PriceList
 from wsaios.scheduler.planning.model_inputs import model_input
 
 Backend = OpenAiModel | CustomModel | TransformersBackend
-_CALLS_PER_RESERVED: Final = 8
 
 
 class ServedModel:
@@ -43,6 +44,7 @@ class ServedModel:
         calls: The calls in progress.
         batch_size: The default number of rows per call.
         limits: Adds the requests and tokens per minute to the handler's spec.
+        price: The user's own, or else the one that its provider has published. `Models` keeps it up to date.
         cache: Answers identical requests; None if the model has no cache.
         stored: Limits Responses requests to what their own tenant has stored on the server.
         fallback: The model that answers in its place, while the scheduler is degraded.
@@ -62,6 +64,7 @@ class ServedModel:
         # What one of several endpoints announces does not hold for the model as a whole.
         if isinstance(backend, OpenAiModel) and len(backend.endpoints) == 1:
             backend.on_allowance = self.limits.announce
+        self.price: PriceList | None = None
         self.cache: AnswerCache | None = None
         self.stored = StoredResponses(lambda: None)
         self.fallback: ServedModel | None = None
@@ -83,14 +86,10 @@ class ServedModel:
     def online_share(self) -> float:
         """Return the share of its calls that a service keeps free for online calls.
 
-        By default a local model reserves none, because an idle instance costs far more than an idle connection.
-
         Raises:
             InvalidInput: the model reserves all its calls.
         """
-        reserved = self.config.online_reserved
-        if reserved is None:
-            reserved = self.running // _CALLS_PER_RESERVED if self.config.backend == OPENAI else 0
+        reserved = online_calls(self.config, self.running, remote=isinstance(self.backend, OpenAiModel))
         if reserved >= self.running:
             reason = f"must be less than running, which is {self.running}"
             raise InvalidInput(f"models.{self.name}.online_reserved", reason)
