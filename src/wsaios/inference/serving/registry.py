@@ -3,7 +3,7 @@
 import asyncio
 import inspect
 import os
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -18,10 +18,12 @@ from wsaios.config.models import (
     ON_SERVER,
     OPENAI,
     TRANSFORMERS,
+    EndpointConfig,
     ModelConfig,
     model_config,
     name_on_server,
 )
+from wsaios.config.prices import Price, all_in_dollars, check_one_currency
 from wsaios.config.schema_file import read_schema
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.provider.classify import cause_of
@@ -36,6 +38,7 @@ from wsaios.inference.pool import Create, Pool
 from wsaios.inference.serving.cache import AnswerCache
 from wsaios.inference.serving.handler import Backend, ServedModel
 from wsaios.inference.serving.identity import cache_scope
+from wsaios.inference.serving.pricing import own_price, provider_price, why_unpriced
 from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.weights import MINILM
 from wsaios.inference.worker.model import WorkerModel
@@ -99,14 +102,17 @@ def completed(name: str, model: ModelConfig, config: Config) -> ModelConfig:
     """Return a model's settings with the schema from its file, and the price from ``[prices]`` if it has none."""
     if isinstance(model.schema, str):
         model = msgspec.structs.replace(model, schema=read_schema(model.schema, config.folder))
-    prices, known_as = config.prices, model.model or name_on_server(name, model.backend)
-    return msgspec.structs.replace(model, price=model.price or prices.get(name) or prices.get(known_as))
+    return msgspec.structs.replace(model, price=own_price(name, model, config))
 
 
 def _local_name(name: str) -> str:
     """Return the model in ``hf:NAME_OR_FOLDER``. A folder is relative to the working directory."""
     model = name.removeprefix(LOCAL_FORM)
     return str(Path(model).resolve()) if model and Path(model).is_dir() else model
+
+
+def _endpoints(model: ServedModel) -> Sequence[EndpointConfig]:
+    return model.backend.endpoints if isinstance(model.backend, OpenAiModel) else ()
 
 
 class Models:
@@ -145,9 +151,33 @@ class Models:
         return model.backend.health() if model is not None and isinstance(model.backend, OpenAiModel) else []
 
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
-        """Add a model, without importing or loading anything. `source` replaces the class that `config` names."""
-        self.served[name] = model = self.build(name, completed(name, config, self.config), source)
+        """Add a model, without loading it. `source` replaces the class that `config` names."""
+        self.check_currency(config.price)
+        model = self.build(name, completed(name, config, self.config), source)
+        self.served[name] = model
+        self.reprice()
         return model
+
+    def check_currency(self, price: Price | None) -> None:
+        """Raise `InvalidInput` if a new price declares another currency than the others."""
+        check_one_currency("price", [price, *self._own_prices()])
+
+    def in_dollars(self) -> bool:
+        """Return whether the user's own prices allow for published ones, which are in US dollars."""
+        return all_in_dollars(self._own_prices())
+
+    def reprice(self) -> None:
+        """Set the `price` of every model, after any model or price has changed."""
+        in_dollars = self.in_dollars()
+        for model in self.served.values():
+            if model.config.price is not None:
+                model.price = model.config.price.price_list()
+            else:
+                model.price = provider_price(_endpoints(model)) if in_dollars else None
+
+    def why_unpriced(self, name: str) -> str:
+        """Return what keeps a model without a price from getting a published one; empty if there can be none."""
+        return why_unpriced(_endpoints(self.served[name]))
 
     def build(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Create a model from `completed` settings, without adding it."""
@@ -233,6 +263,9 @@ class Models:
         for model in (*retired, *self.served.values()):
             await model.pool.unload()
         self._budget.reset()
+
+    def _own_prices(self) -> list[Price | None]:
+        return [*self.config.own_prices, *(model.config.price for model in self.served.values())]
 
     async def _unload_when_idle(self, model: ServedModel, preloading: "asyncio.Task[None] | None") -> None:
         if preloading is not None:

@@ -1,0 +1,117 @@
+"""Providers' published prices, from the data that is bundled with genai-prices. Nothing is downloaded."""
+
+import re
+from datetime import UTC, date, datetime, time
+from functools import lru_cache
+from importlib.util import find_spec
+from itertools import product
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import urlsplit
+
+from wsaios.kernel.prices import PriceList, PricePeriod, Rates
+from wsaios.kernel.usage import USD
+
+if TYPE_CHECKING:
+    from genai_prices.types import ModelInfo, ModelPrice
+
+_PUBLIC_HOST: Final = re.compile(r".+\.(?!(?:local|localhost|internal|svc|test)$)[a-z]+")
+_EPOCH: Final = date(1970, 1, 1)
+_SERVICE_TIER: Final = "service_tier"
+
+
+def installed() -> bool:
+    """Return whether the extra ``prices`` is installed."""
+    return find_spec("genai_prices") is not None
+
+
+def is_public(base_url: str) -> bool:
+    """Return whether a URL has a host name that a provider could have."""
+    try:
+        return _PUBLIC_HOST.fullmatch(urlsplit(base_url).hostname or "") is not None
+    except ValueError:
+        return False
+
+
+@lru_cache(maxsize=1024)
+def published_price(base_url: str, model: str) -> PriceList | None:
+    """Return a model's price at the provider whose API is at `base_url`; None if either is unknown."""
+    # Loading the data takes 0.4 s, which a server on a private network should not cost.
+    if not is_public(base_url) or not installed():
+        return None
+    from genai_prices import __version__  # noqa: PLC0415
+    from genai_prices.data import providers  # noqa: PLC0415
+
+    url = urlsplit(base_url)
+    origin = f"https://{url.hostname}"
+    provider = next((each for each in providers if _is_at(each.api_pattern, origin, url.path)), None)
+    info = None if provider is None else provider.find_model(model, all_providers=providers)
+    if provider is None or info is None:
+        return None
+    periods = _periods(info, own=any(info is each for each in provider.models))
+    if not all(each.rates for each in periods):
+        return None
+    return PriceList(periods, USD, f"genai-prices {__version__} for {provider.name}'s {info.id}")
+
+
+def _is_at(pattern: str, origin: str, path: str) -> bool:
+    """Return whether a provider's pattern covers the whole host, so that api.openai.com.example.org is not OpenAI."""
+    found = re.match(pattern, origin + path)
+    return found is not None and "." not in origin[found.end() :]
+
+
+def _periods(info: "ModelInfo", *, own: bool) -> tuple[PricePeriod, ...]:
+    """Ask for the model's prices at each moment from today on at which they may change.
+
+    The service tiers of a model apply only at its `own` provider, and not at one that resells it.
+    """
+    variants = (info.price_variants or []) if own else []
+    conditional = info.prices if isinstance(info.prices, list) else []
+    constraints: list[Any] = [each.constraint for each in conditional] + [each.constraint for each in variants]
+    today = datetime.now(UTC).date()
+    days = sorted({today, *(max(today, each.start_date) for each in constraints if hasattr(each, "start_date"))})
+    windows = [(each.start_time, each.end_time) for each in constraints if hasattr(each, "start_time")]
+    times = sorted({time(), *(_utc(each, today) for window in windows for each in window)})
+    tiers = sorted({"", *(each.when[_SERVICE_TIER] for each in variants if each.when.keys() == {_SERVICE_TIER})})
+    return tuple(
+        PricePeriod(
+            _rates(info.get_prices(datetime.combine(day, at, UTC), {_SERVICE_TIER: tier} if tier else None)),
+            0 if day == today else (day - _EPOCH).days,
+            ((at.hour * 60 + at.minute) * 60 + at.second) * 1_000_000,
+            tier,
+        )
+        for day, at, tier in product(days, times, tiers)
+    )
+
+
+def _utc(at: time, day: date) -> time:
+    return datetime.combine(day, at, at.tzinfo or UTC).astimezone(UTC).time()
+
+
+def _rates(prices: "ModelPrice") -> tuple[Rates, ...]:
+    """Return the rates for each length of input; none for a model that is billed by something other than tokens."""
+    given = {key: value for key, value in vars(prices).items() if value is not None and not key.startswith("_")}
+    if given and "input_mtok" not in given:
+        return ()
+    starts = sorted({0, *(tier.start for value in given.values() for tier in getattr(value, "tiers", ()))})
+    found = []
+    for start in starts:
+        rate = {key: _rate_above(value, start) for key, value in given.items()}
+        read, written = rate.get("input_mtok", 0.0), rate.get("output_mtok", 0.0)
+        found.append(
+            Rates(
+                input=read,
+                output=written,
+                cached_input=rate.get("cache_read_mtok", read),
+                cache_write=rate.get("cache_write_mtok", read),
+                reasoning=rate.get("output_reasoning_mtok", written),
+                requests=rate.get("requests_kcount", 0.0) * 1000,
+                above_tokens=start,
+            )
+        )
+    return tuple(found)
+
+
+def _rate_above(value: Any, input_tokens: int) -> float:
+    if not hasattr(value, "tiers"):
+        return float(value)
+    return float(next((tier.price for tier in reversed(value.tiers) if tier.start <= input_tokens), value.base))
