@@ -23,7 +23,8 @@ class Way(NamedTuple):
 
 
 def rows_of(count):
-    return [{"prompt": f"row {number}"} for number in range(count)]
+    """Return that many rows, or the rows themselves if they are given instead."""
+    return count if isinstance(count, list) else [{"prompt": f"row {number}"} for number in range(count)]
 
 
 async def until(way, batch, condition):

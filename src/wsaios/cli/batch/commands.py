@@ -104,6 +104,15 @@ def run(
             help="Function, or model/NAME, to call with each result as its only argument. Repeat to add stages.",
         ),
     ] = None,
+    then_prompt: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--then-prompt",
+            metavar="TEMPLATE",
+            help="Prompt of a --then model, with the row's {column} and the previous {result} or {result.field}. "
+            "Give one for each such model, in order.",
+        ),
+    ] = None,
     buffer: Annotated[
         int, typer.Option("--buffer", metavar="ROWS", help="Maximum rows queued for each --then handler.")
     ] = 1000,
@@ -242,6 +251,7 @@ def run(
         batch_size=batch_size,
         max_attempts=max_attempts,
         then=tuple(then or ()),
+        then_prompts=tuple(then_prompt or ()),
         buffer=buffer,
         overflow=overflow,
         running=running,

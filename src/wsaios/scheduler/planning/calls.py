@@ -304,6 +304,8 @@ def stages_of(handler: str, given: object, field: str = "then") -> tuple[Stage, 
 
 
 def _stage(field: str, given: object) -> Stage:
+    if isinstance(given, Mapping) and "prompt" in given:
+        raise InvalidInput(f"{field}.prompt", "a stage has no such field; give a batch the option then_prompt")
     try:
         stage = Stage(given) if isinstance(given, str) else msgspec.convert(given, Stage, from_attributes=True)
     except msgspec.ValidationError as error:

@@ -187,10 +187,11 @@ class BatchRun:
     async def _accept(self) -> Batch:
         plan = self._plan
         self._listener.phase("accept", plan.checked.rows)
-        rows, options = self._counted(plan.arguments()), {"then": plan.request.way, **self._batch_options()}
+        rows = self._counted(plan.rows())
+        options = {"then": plan.request.way, **plan.definition(), **self._batch_options()}
         try:
             accepted = await self._wiring.service.submissions.submit_many(
-                plan.request.callee, rows, options, keep=True, key=plan.key, meta=plan.meta()
+                plan.request.callee, rows, options, keep=True, key=plan.key, meta=plan.meta(), checked=True
             )
         except (Unacknowledged, Interrupted) as error:
             # Whether or not the batch was accepted, the next run finds out by its key.

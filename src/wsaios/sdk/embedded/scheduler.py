@@ -450,7 +450,10 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
                 (True to wait out an outage of the provider; the default for models), `outage_timeout_s` (600), and
                 `on_stop` (``"fail"`` the remaining rows, which is the default, or ``"pause"`` the batch). `max_cost`
                 and `token_budget` pause the batch when it has used that much. With an
-                `idempotency_key`, submitting the same rows again returns the first batch.
+                `idempotency_key`, submitting the same rows again returns the first batch. For a model, `prompt` is a
+                template that each row fills in, and `system`, `schema` and `params` apply to all rows. `then_prompt`
+                has a template for each model in `then`, which also sees the previous ``{result}``. `id_column` names
+                the column that identifies each row. With any of these, or `store_columns`, exports have all columns.
 
         Raises:
             InvalidInput: names the invalid row (counted from 1).

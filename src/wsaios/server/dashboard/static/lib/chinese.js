@@ -64,6 +64,8 @@ export const CHINESE = {
   "Hold work": "暂缓任务",
   "ID column (optional)": "ID 列（可选）",
   "In use": "当前用量",
+  "JSON Schema of the answer (optional)": "回答的 JSON Schema（可选）",
+  "Parameters as JSON (optional)": "JSON 格式的参数（可选）",
   "Input": "输入",
   "Estimated calls": "估算用量的调用",
   "Input tokens": "输入 Token",

@@ -6,6 +6,20 @@ import { busy, heading, note } from "../lib/widgets.js";
 import { capFields, takeCaps } from "./batch_caps.js";
 import { noModels } from "./resources.js";
 
+/** Remove the schema and the parameters from a form's data, and return those that were filled in as options. */
+function takeJson(data) {
+  const options = {};
+  for (const name of ["schema", "params"]) {
+    try {
+      if (data.get(name).trim()) options[name] = JSON.parse(data.get(name));
+    } catch (error) {
+      throw new Error(`${name}: ${error.message}`);
+    }
+    data.delete(name);
+  }
+  return options;
+}
+
 export async function uploadPage({ root, query }) {
   const models = await items("/models");
   // The first model is preselected, and the built-in embedding model would answer a prompt with numbers.
@@ -16,7 +30,7 @@ export async function uploadPage({ root, query }) {
   const onsubmit = busy(async () => {
     const body = new FormData(form);
     for (const name of ["prompt", "system", "id"]) if (!body.get(name).trim()) body.delete(name);
-    const options = { name: body.get("file").name.slice(0, 60), hold: true, on_stop: "pause", ...takeCaps(body) };
+    const options = { name: body.get("file").name.slice(0, 60), hold: true, on_stop: "pause", ...takeCaps(body), ...takeJson(body) };
     body.set("options", JSON.stringify(options));
     location.hash = `#/batches/${(await post("/batches/upload", body)).id}`;
   });
@@ -29,6 +43,8 @@ export async function uploadPage({ root, query }) {
     note(t("Put a column's name in braces, as in “Summarize: {text}”.")),
     note(t("Without a template, the columns “prompt” or “messages”, “system” and “max_tokens” are sent.")),
     h("label", {}, t("System text (optional)"), h("textarea", { name: "system", rows: 2 })),
+    h("label", {}, t("JSON Schema of the answer (optional)"), h("textarea", { name: "schema", rows: 2 })),
+    h("label", {}, t("Parameters as JSON (optional)"), h("input", { name: "params", placeholder: '{"temperature": 0}' })),
     h("label", {}, t("ID column (optional)"), h("input", { name: "id" })),
     note(t("The download has this column's values as “input_id”. They must be unique.")),
     capFields(),
