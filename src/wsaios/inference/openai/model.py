@@ -90,7 +90,7 @@ class OpenAiModel:
     async def generate(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Request all texts concurrently. With the parameter ``stream``, a text is streamed and then joined."""
         calls = [
-            _or_error(self._failover.call(partial(self._generate, given), at_most_once=given.at_most_once))
+            _or_error(self._failover.call(partial(self._generate, given), [given], at_most_once=given.at_most_once))
             for given in inputs
         ]
         return [await calls[0]] if len(calls) == 1 else await asyncio.gather(*calls)
@@ -102,7 +102,7 @@ class OpenAiModel:
             pieces = self._pieces(given, server, StreamedAnswer())
             return await anext(pieces), pieces
 
-        first, rest = await self._failover.call(begin, at_most_once=given.at_most_once)
+        first, rest = await self._failover.call(begin, [given], at_most_once=given.at_most_once)
         async with aclosing(rest):
             yield first
             async for piece in rest:
@@ -130,12 +130,14 @@ class OpenAiModel:
     async def _embed_alone(self, given: ModelInput) -> ModelOutput:
         if given.request is None:
             return (await self._embed([given]))[0]
-        return await self._failover.call(partial(self._forwarder.forward, given), at_most_once=given.at_most_once)
+        return await self._failover.call(
+            partial(self._forwarder.forward, given), [given], at_most_once=given.at_most_once
+        )
 
     async def _embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput]:
         texts = [given.text for given in inputs]
         send = partial(self._client.post, path="/embeddings", body={**inputs[0].params, "input": texts})
-        document = await self._failover.call(send, at_most_once=inputs[0].at_most_once)
+        document = await self._failover.call(send, inputs, at_most_once=inputs[0].at_most_once)
         return vectors_of(document, texts, packed=inputs[0].params.get("encoding_format") == "base64")
 
     async def _generate(self, given: ModelInput, server: Server) -> ModelOutput:
