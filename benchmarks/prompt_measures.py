@@ -15,7 +15,15 @@ def prompt_measures(*, quick: bool) -> list[Measure]:
         _start_up("wsaios", "wsaios batch run"),
         _memory("few", few, None),
         _memory("many", many, Baseline(f"{few:,} rows", "prompt_memory.few", "peak_mib")),
+        # Two rows of the first size fit into one of SQLite's pages, but only one of the second.
+        *(_ledger_size(1_000 if quick else 10_000, size_bytes) for size_bytes in (2_000, 2_048)),
     ]
+
+
+def _ledger_size(n: int, size_bytes: int) -> Measure:
+    figures = (Figure("ratio", f"ledger ÷ input, {n:,} rows and a template of {size_bytes:,} bytes each", "×"),)
+    size: dict[str, int | str] = {"n": n, "row_bytes": size_bytes, "template_bytes": size_bytes}
+    return Measure(f"ledger_size.{size_bytes}", "ledger_size", figures, size, durable=False, repeats_itself=True)
 
 
 def _rate(client: str, name: str, n: int) -> Measure:

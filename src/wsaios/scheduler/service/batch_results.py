@@ -118,10 +118,12 @@ def _window(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:
 
 
 async def result_fields(inspector: Inspector, batch: Batch) -> list[str] | None:
-    """Return the fields that the batch has stored, or else those of the `schema` argument of a model's first row.
+    """Return the fields of the schema in the definition, or else of one that ``batch run`` found or the first row has.
 
-    Return None if neither says, so that a schema in the model's settings applies.
+    Return None if there is none, so that a schema in the model's settings applies.
     """
+    if (schema := definition_of(batch.meta).schema) is not None and not batch.meta.get(THEN):
+        return list(schema_fields(schema))
     if isinstance(stored := batch.meta.get(FIELDS), list):
         return list(dict.fromkeys(map(str, stored)))
     if not batch.ranges or not batch.handler.startswith(MODEL) or batch.meta.get(THEN):
