@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from wsaios.config.file import Config
-from wsaios.config.models import EndpointConfig, ModelConfig
+from wsaios.config.models import EndpointConfig, ModelConfig, name_on_server
 from wsaios.config.prices import Price
 from wsaios.inference.published_prices import installed, is_public, published_price
 from wsaios.kernel.prices import PriceList
@@ -11,7 +11,7 @@ from wsaios.kernel.prices import PriceList
 
 def own_price(name: str, model: ModelConfig, config: Config) -> Price | None:
     """Return the model's `price`, or else the entry of ``[prices]`` for its name or for its name at the provider."""
-    known_as = model.model or name.removeprefix(f"{model.backend}:")
+    known_as = model.model or name_on_server(name, model.backend)
     return model.price or config.prices.get(name) or config.prices.get(known_as)
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import os
+import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -45,6 +46,7 @@ from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.errors import InvalidInput, UnknownModel
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.model import Model
+from wsaios.kernel.prices import format_price
 from wsaios.scheduler.api.records import Records
 
 _ANTHROPIC_FORM: Final = f"{ANTHROPIC}:"
@@ -174,6 +176,11 @@ class Models:
                 model.price = model.config.price.price_list()
             else:
                 model.price = provider_price(_endpoints(model)) if in_dollars else None
+
+    def describe_prices(self) -> dict[str, str]:
+        """Return the current price and its source, for each model that has one."""
+        now_us = time.time_ns() // 1000
+        return {name: format_price(each.price, now_us) for name, each in self.served.items() if each.price is not None}
 
     def why_unpriced(self, name: str) -> str:
         """Return what keeps a model without a price from getting a published one; empty if there can be none."""
