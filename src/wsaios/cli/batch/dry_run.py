@@ -50,3 +50,4 @@ def _lines(found: Preview, model: str) -> Iterator[str]:
         most = found.max_output_cost
         output = "" if most is None else f", and at most {format_cost(most)} for the output"
         yield f"cost: about {format_cost(found.estimated_input_cost)} for the input{output}"
+        yield f"price: {found.price}"

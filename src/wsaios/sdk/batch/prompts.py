@@ -1,5 +1,6 @@
 """The prompt options of a ``batch run``, and the preview that ``--dry-run`` prints."""
 
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -11,7 +12,7 @@ from wsaios.config.schema_file import read_schema
 from wsaios.inference.formats.requests import outputs_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.kernel.usage import BILLION
+from wsaios.kernel.prices import format_price
 from wsaios.scheduler.planning.batch_options import stage_prompts
 from wsaios.scheduler.planning.model_inputs import estimate_tokens, model_input, parse_params
 from wsaios.scheduler.planning.template import Template
@@ -46,6 +47,7 @@ class Preview(msgspec.Struct, frozen=True):
         estimated_input_tokens: An estimate from the number of characters in all rows.
         max_output_tokens: The sum of the rows' token limits; None if there is no limit.
         estimated_input_cost, max_output_cost: What those tokens cost; None without a price, or without a limit.
+        price: That price, and where it came from.
     """
 
     rows: int
@@ -54,6 +56,7 @@ class Preview(msgspec.Struct, frozen=True):
     max_output_tokens: int | None
     estimated_input_cost: float | None = None
     max_output_cost: float | None = None
+    price: str | None = None
 
 
 def prompts_of(
@@ -99,20 +102,25 @@ def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None) -> 
     first: list[dict[str, Any]] = []
     count = tokens = 0
     limits: int | None = 0
+    price, now_us = None if model is None else model.price, time.time_ns() // 1000
+    input_cost = output_cost = 0.0
     for row in rows:
         given = model_input(row, embeds=True, system=None, params={}) if model is None else model.input_of(row)
         count += 1
-        tokens += estimate_tokens(given)
+        tokens += (read := estimate_tokens(given))
         limit = given.params.get("max_completion_tokens", given.params.get("max_tokens"))
         outputs = 1 if given.request is None else outputs_of(given.request)
         limits = limits + limit * outputs if limits is not None and isinstance(limit, int) and limit > 0 else None
+        if price is not None:
+            rates = price.rates(now_us, read, str(given.params.get("service_tier") or ""))
+            input_cost += read * rates.input + rates.requests
+            output_cost += limit * outputs * rates.output if isinstance(limit, int) else 0
         if count <= _SHOWN_ROWS:
             first.append({"messages": given.messages, "params": given.params})
-    price = None if model is None else model.config.price
     if price is None:
         return Preview(count, first, tokens, limits)
-    output_cost = None if limits is None else price.nanocost(0, limits) / BILLION
-    return Preview(count, first, tokens, limits, price.nanocost(tokens, 0) / BILLION, output_cost)
+    most = None if limits is None else round(output_cost / 1e6, 9)
+    return Preview(count, first, tokens, limits, round(input_cost / 1e6, 9), most, format_price(price, now_us))
 
 
 def _shared(options: PromptOptions, folder: Path) -> dict[str, Any]:
