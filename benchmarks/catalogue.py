@@ -74,6 +74,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]
     measures += [_service(512 if quick else 40_000), _round_trip(quick=quick), _sequential(400 if quick else 4_000)]
     measures += [_online(kind, 200 if quick else 10_000) for kind in ("local", "server")]
+    measures.append(_gateway(2_000 if quick else 20_000))
     measures.append(_openai_batch(200 if quick else 50_000))
     measures.append(_simulator(2_000 if quick else 1_000_000))
     return [*measures, _blocked(max(1_000, many // 10), 50 if quick else 300), _waiting(many)]
@@ -340,6 +341,17 @@ def _online(kind: str, n: int) -> Measure:
         Figure("alone_per_s", f"batch rows alone, {model}", "/s", detail=True),
     )
     return Measure(f"service.online.{kind}", "online", figures, {"n": n, "kind": kind})
+
+
+def _gateway(n: int) -> Measure:
+    relay = "bare aiohttp relay"
+    figures = (
+        Figure("cpu_us", "CPU time of an online chat call, 64 callers", "µs", Baseline(relay, key="relay_cpu_us")),
+        Figure("added_ms", "latency added to a chat call, one caller", "ms", Baseline(relay, key="relay_added_ms")),
+        Figure("relay_cpu_us", f"CPU time of a call, {relay}", "µs", detail=True),
+        Figure("relay_added_ms", f"added latency, {relay}", "ms", detail=True),
+    )
+    return Measure("service.gateway", "gateway", figures, {"n": n})
 
 
 def _openai_batch(n: int) -> Measure:

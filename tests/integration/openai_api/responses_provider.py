@@ -1,0 +1,117 @@
+"""A server whose dialect depends on the model's name, and which does what the last message says.
+
+``native`` has the Responses API, and the others have only chat. ``strict`` refuses ``stream_options``.
+"""
+
+import json
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+from uuid import uuid4
+
+KEY = "sk-the-key-of-the-provider"
+CHAT_USAGE = {
+    "prompt_tokens": 7,
+    "completion_tokens": 3,
+    "total_tokens": 10,
+    "prompt_tokens_details": {"cached_tokens": 2},
+}
+USAGE = {
+    "input_tokens": 7,
+    "input_tokens_details": {"cached_tokens": 2, "cache_write_tokens": 0},
+    "output_tokens": 3,
+    "output_tokens_details": {"reasoning_tokens": 0},
+    "total_tokens": 10,
+}
+_SHARED = {"id": "chatcmpl-theirs", "created": 1, "model": "theirs"}
+
+
+class Provider(ThreadingHTTPServer):
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), _Request)
+        self.url = f"http://127.0.0.1:{self.server_port}/v1"
+        self.requests = []
+
+    def __enter__(self):
+        Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+        return self
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+
+class _Request(BaseHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+    def do_POST(self):
+        body = json.loads(self.rfile.read(int(self.headers["content-length"])))
+        self.server.requests.append((self.path, body))
+        if self.path == "/v1/responses" and body["model"] == "native":
+            self._respond(body)
+        elif self.path != "/v1/chat/completions":
+            self._whole(404, {"detail": "Not Found"})
+        elif body["model"] == "strict" and "stream_options" in body:
+            self._whole(422, {"detail": [{"loc": ["body", "stream_options"], "msg": "Extra inputs are not permitted"}]})
+        elif body["messages"][-1]["content"] == "busy":
+            self._whole(503, {"error": {"message": "later"}}, {"retry-after": "2", "retry-after-ms": "1500"})
+        else:
+            self._chat(body)
+
+    def _chat(self, body):
+        last = body["messages"][-1]
+        text = f"It is {last['content']}" if last["role"] == "tool" else str(last["content"])
+        message, reason = {"content": text}, text.removeprefix("end ") if text.startswith("end ") else "stop"
+        if body.get("tools") and last["role"] != "tool":
+            function = {"name": body["tools"][0]["function"]["name"], "arguments": '{"city": "Lima"}'}
+            calls = [{"id": f"call_{n}", "type": "function", "function": function} for n in range(2)]
+            message, reason = {"content": None, "reasoning_content": "Ask.", "tool_calls": calls}, "tool_calls"
+        if not body.get("stream"):
+            choice = {"index": 0, "message": {"role": "assistant", **message}, "finish_reason": reason}
+            self._whole(200, _SHARED | {"object": "chat.completion", "choices": [choice], "usage": CHAT_USAGE})
+            return
+        chunks = [{"choices": [{"index": 0, "delta": each}]} for each in _deltas(message)]
+        if text != "break":
+            chunks.append({"choices": [{"index": 0, "delta": {}, "finish_reason": reason}]})
+            chunks += [{"choices": [], "usage": CHAT_USAGE}] if "stream_options" in body else []
+        self._stream(_SHARED | {"object": "chat.completion.chunk"} | each for each in chunks)
+
+    def _respond(self, body):
+        unique, text = uuid4().hex, KEY if body["input"] == "leak" else "native"
+        part = {"type": "output_text", "text": text, "annotations": []}
+        item = {"id": f"msg_{unique}", "type": "message", "role": "assistant", "status": "completed", "content": [part]}
+        begun = {"id": f"resp_{unique}", "object": "response", "created_at": 1, "model": "theirs", "output": []}
+        begun |= {"parallel_tool_calls": True, "tool_choice": "auto", "tools": []}
+        response = begun | {"status": "completed", "output": [item], "usage": USAGE}
+        if not body.get("stream"):
+            self._whole(200, response)
+            return
+        place = {"item_id": item["id"], "output_index": 0, "content_index": 0, "logprobs": []}
+        events = [{"type": "response.created", "response": begun}]
+        events += [{"type": "response.output_text.delta", "delta": letter, **place} for letter in text]
+        events += [] if body["input"] == "break" else [{"type": "response.completed", "response": response}]
+        self._stream([each | {"sequence_number": at} for at, each in enumerate(events)])
+
+    def _stream(self, events):
+        self._send(200, "".join(f"data: {json.dumps(each)}\n\n" for each in events), "text/event-stream", {})
+
+    def _whole(self, status, document, headers=None):
+        self._send(status, json.dumps(document), "application/json", headers or {})
+
+    def _send(self, status, text, kind, headers):
+        self.send_response(status)
+        for name, value in {"content-type": kind, **headers}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(text.encode())
+
+
+def _deltas(message):
+    """Split a message into letters. Those of its tool calls alternate."""
+    for field in ("reasoning_content", "content"):
+        yield from ({field: letter} for letter in message.get(field) or "")
+    calls = message.get("tool_calls", [])
+    for at, call in enumerate(calls):
+        yield {"tool_calls": [call | {"index": at, "function": call["function"] | {"arguments": ""}}]}
+    for letter in calls[0]["function"]["arguments"] if calls else "":
+        yield from ({"tool_calls": [{"index": at, "function": {"arguments": letter}}]} for at in range(len(calls)))
