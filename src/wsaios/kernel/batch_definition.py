@@ -37,6 +37,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
         id_column: The column that identifies each row.
         store_columns: Store the rows' columns, even if no other field needs them.
         embeds: Whether the first model computes vectors, as far as that was known at submission.
+        reuse: Whether rows take the answers that other batches have for the same requests, instead of asking again.
     """
 
     hold: bool | None = None
@@ -52,6 +53,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     id_column: str | None = None
     store_columns: bool = False
     embeds: bool = False
+    reuse: bool = False
 
     @property
     def shared(self) -> dict[str, Any]:
@@ -84,7 +86,7 @@ class Stop(msgspec.Struct, frozen=True):
     """Why a batch stopped by itself.
 
     Attributes:
-        reason: ``outage``, ``account``, ``refused``, ``unusable``, ``cap`` or ``uncounted``.
+        reason: ``outage``, ``account``, ``refused``, ``unusable``, ``cap``, ``uncounted`` or ``reuse``.
         message: The provider's last error, or the cap that was reached.
     """
 
@@ -102,6 +104,7 @@ _REASONS: Final = {
     "account": "the provider rejects every call; check the key, the credit and the model",
     "refused": "the provider refused all of the first rows for the same reason",
     "unusable": "all of the first rows were paid for, and none gave a usable answer",
+    "reuse": "the answers of earlier batches could not be read",
 }
 _DEFAULT: Final = BatchDefinition()
 

@@ -132,6 +132,8 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         price: What the tokens of a model cost.
         batched: Whether it takes a list of rows; None if only workers know.
         model: Set if it is known to be a model.
+        fingerprints: For a model whose answers can be reused, the digest of its server and settings. It may be followed
+            by the one that can be derived from the metadata of a ``batch run`` of release 0.2.0.
     """
 
     name: str
@@ -152,6 +154,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
     price: PriceList | None = None
     batched: bool | None = None
     model: ModelSpec | None = None
+    fingerprints: tuple[str, ...] = ()
 
 
 class Processes(msgspec.Struct, frozen=True):

@@ -108,6 +108,7 @@ class BatchView(msgspec.Struct, frozen=True):
         then: The queue of each pipeline stage.
         paused: Whether the batch itself is paused and unfinished. A paused lane or scheduler does not count.
         stopped: Why it has stopped by itself; None once it is resumed, or its failed rows are replayed.
+        reused: Number of rows that took the answer of another batch instead of making a call.
         stores_columns: Whether the ledger has the columns of its input, and not only the arguments of its calls.
     """
 
@@ -124,6 +125,7 @@ class BatchView(msgspec.Struct, frozen=True):
     paused: bool = False
     definition: BatchDefinition = BatchDefinition()
     stopped: Stop | None = None
+    reused: int = 0
     stores_columns: bool = False
 
     @property

@@ -14,6 +14,7 @@ from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
+from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.registry import Models, completed, declaration, is_served
 from wsaios.inference.weights import MINILM
@@ -137,8 +138,14 @@ class Registry:
             raise
         spec = spec_of(handler, kind, batch_size or 1, max_wait_s, tries, calls)
         self.schemas[name] = schema
-        self.publish(replace(spec, preemptible=preemptible, limit=limit, implicit=implicit, model=_model_spec(handler)))
+        spec = replace(spec, preemptible=preemptible, limit=limit, implicit=implicit, model=_model_spec(handler))
+        self.publish(replace(spec, fingerprints=self._fingerprints(handler)))
         return handler
+
+    def _fingerprints(self, handler: Handler) -> tuple[str, ...]:
+        if isinstance(handler.function, ServedModel):
+            return fingerprints_of(handler.function, self.models.config.folder)
+        return (MINILM,) if handler.name == MODEL + MINILM else ()
 
     def publish(self, spec: HandlerSpec) -> None:
         """Store a handler's new or changed spec, and report it."""

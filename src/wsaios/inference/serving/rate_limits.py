@@ -53,6 +53,12 @@ class RateLimits:
             self._spec = replace(self._spec, reserved_share=share)
             self._changed()
 
+    def identify(self, fingerprints: tuple[str, ...]) -> None:
+        """Publish the spec with other fingerprints, because another model answers from now on."""
+        if self._spec is not None and fingerprints != self._spec.fingerprints:
+            self._spec = replace(self._spec, fingerprints=fingerprints)
+            self._changed()
+
     def announce(self, per_minute: Mapping[str, float]) -> None:
         """Take note of the limits that the server sent with a response, by unit."""
         found = {**self._per_minute, **per_minute, **self._given}

@@ -12,6 +12,7 @@ from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.engine import AttemptRef, Report, Resumed, Work
 from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.record import RecordChange
+from wsaios.kernel.reuse import FoundAnswer, Search
 from wsaios.kernel.run import NewRun, Run, StoredDefinition
 from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Outcome, Shard
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb
@@ -104,6 +105,22 @@ class SealKeyedBatch(msgspec.Struct):
     key: str
     digest: str
     window_us: int
+
+
+class ReuseAnswers(msgspec.Struct):
+    """Give rows the answers that a search has found, unless the core has abandoned it. The reply is None."""
+
+    token: Token
+    search: Search
+    answers: list[FoundAnswer]
+
+
+class EndSearch(msgspec.Struct):
+    """End a search for answers, which has failed if there is an `error`. The reply is None."""
+
+    token: Token
+    search: Search
+    error: str = ""
 
 
 class AbortBatch(msgspec.Struct):
@@ -346,6 +363,8 @@ Event = (
     | FindKeyedBatch
     | SealKeyedBatch
     | DefineBatch
+    | ReuseAnswers
+    | EndSearch
     | ReleaseBatch
     | StartRun
     | Publish
@@ -413,6 +432,7 @@ class Effects(msgspec.Struct):
         alone: No other step may run before those answers arrive.
         run_traces: The ``traceparent`` of those `runs` that have one, by id.
         definitions: The definitions that render the payloads in `works`, by batch.
+        searches: The searches for answers to start.
     """
 
     commit: Commit
@@ -434,3 +454,4 @@ class Effects(msgspec.Struct):
     alone: bool = False
     run_traces: dict[int, str] = {}
     definitions: dict[int, BatchDefinition] = {}
+    searches: list[Search] = []

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from wsaios.kernel.batch_definition import CHANGEABLE, DEFINITION, STOP, BatchDefinition, OnStop, put_definition
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.stage import Meta
 from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
 from wsaios.kernel.usage import BILLION
@@ -92,7 +93,8 @@ def changes_of(options: Mapping[str, Any]) -> dict[str, Any]:
 
 def identity_of(options: Mapping[str, Any]) -> str:
     """Return a text that is equal for options that ask the same of each row. It is empty if they ask nothing."""
-    fixed = {name: value for name, value in options.items() if name in _CHECKS and name not in CHANGEABLE}
+    asking = _CHECKS.keys() - {*CHANGEABLE, "reuse"}
+    fixed = {name: value for name, value in options.items() if name in asking}
     return msgspec.json.encode(fixed, order="sorted").decode() if fixed else ""
 
 
@@ -125,7 +127,7 @@ def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, s
     Raises:
         InvalidInput: an option could have no effect.
     """
-    kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP}}
+    kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP, REUSED}}
     handlers = [template.handler, *(stage.handler for stage in template.then)]
     put_definition(kept, new_definition(options, handlers, specs))
     return kept
@@ -144,6 +146,15 @@ def new_definition(options: Mapping[str, Any], handlers: Sequence[str], specs: S
             raise InvalidInput(name, f"applies only to a model, and {handlers[0]} is not one")
         if name in fields and embeds and name in {"system", "schema"}:
             raise InvalidInput(name, f"does not apply to {handlers[0]}, which is an embedding model")
+    if fields.get("reuse") and not handlers[0].startswith(MODEL):
+        raise InvalidInput("reuse", f"applies only to a model, and {handlers[0]} is not one")
+    if fields.get("reuse") and first is not None and not first.fingerprints:
+        raise InvalidInput(
+            "reuse", f"the scheduler does not know the settings of {handlers[0]}; declare the model there"
+        )
+    if fields.get("reuse") and handlers[1:]:
+        # Otherwise each stage would replace the row, and no later batch could tell what was asked.
+        fields["store_columns"] = True
     prompts = stage_prompts("then_prompt", fields.pop("then_prompt", ()), handlers[1:])
     definition = changed(BatchDefinition(then_prompts=prompts), fields, handlers, specs)
     return replace(definition, embeds=embeds) if definition.renders else definition

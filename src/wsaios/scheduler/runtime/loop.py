@@ -18,6 +18,7 @@ from wsaios.kernel.ports.events import (
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Committed, Ledger, RecoveryState
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.reuse import Search
 from wsaios.kernel.task import Failure
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.call_thread import CallThread
@@ -78,6 +79,7 @@ class Loop:
         self._room: list[asyncio.Future[None]] = []
         self.core: Core | None = None
         self.waiters = Waiters()
+        self.start_searches: Callable[[list[Search]], None] = lambda _: None
         self.chunks = ChunkQueues()
         self.recorders = Recorders(log)
         self.pending_rows = 0
@@ -416,6 +418,7 @@ class Loop:
         for message, fields in effects.warnings:
             self._log.warning(message, **fields)
         self._cancel_and_resume(effects)
+        self.start_searches(effects.searches)
         if effects.works:
             self.recorders.dispatching(effects.works)
             self._failpoint("driver.before_dispatch")

@@ -36,6 +36,7 @@ _PARKED: Final = {
     "seal": ("seal", "its batch is not sealed yet"),
     "only": ("pause", "this process is restricted to another batch"),
     "provider": ("pause", "its batch is held because the provider fails"),
+    "reuse": ("order", "its batch is looking for answers to reuse"),
     "stopped": ("pause", "its batch has stopped"),
     "fill": ("order", "its micro-batch is still filling"),
 }

@@ -14,6 +14,7 @@ from wsaios.kernel.intake import NOT_ADMITTED
 from wsaios.kernel.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import PausedKeys, Payload, Reads, Rows, TaskView, Totals
 from wsaios.kernel.retry import SUSPECT_DEATHS
+from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.run import RunState
 from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
@@ -388,7 +389,7 @@ class Inspector:
 def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
     """Build the public view of a batch. `paused` holds the pause keys in effect; a finished batch ignores them."""
     definition = definition_of(batch.meta)
-    meta = {name: value for name, value in batch.meta.items() if name not in {THEN, DEFINITION, DIGEST, STOP}}
+    meta = {name: value for name, value in batch.meta.items() if name not in {THEN, DEFINITION, DIGEST, STOP, REUSED}}
     return BatchView(
         id=encode(batch.id, "batch"),
         state=BatchState(batch.state).name.lower(),
@@ -404,6 +405,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         # Viewers may not read what a batch asks, just as they may not read a task's arguments.
         definition=definition.split()[0],
         stopped=stop_of(batch.meta),
+        reused=batch.meta.get(REUSED, 0),
         stores_columns=definition.renders,
     )
 

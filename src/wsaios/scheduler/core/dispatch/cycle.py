@@ -17,6 +17,7 @@ from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_oversized
+from wsaios.scheduler.core.dispatch.reuse import SEARCHING, Reuse
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.stage_counts import Key
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -66,6 +67,7 @@ class Cycle:
         self.breakers = Breakers(table, self.stops, self._is_paused)
         self.first_rows = FirstRows(table, self.stops)
         self.caps = Caps(table, self.stops)
+        self.reuse = Reuse(table, self.stops, self.wake)
         self._halted = self._waits = False
         self._inheritance = PriorityInheritance(table)
         self._limiters, self._arbiter = self._executor.slots.limiters, self._executor.arbiter
@@ -408,6 +410,8 @@ class Cycle:
             window.parked = "only"
         elif self.bulk_held and not shard.grade:
             window.parked = "degraded"
+        elif shard.batch and self.reuse.holds(shard):
+            window.parked = SEARCHING
         elif not self._stage_room:
             window.parked = "queue"
         elif shard.batch and (self.breakers.active or self.first_rows.series) and self._provider_holds(shard):

@@ -1,0 +1,62 @@
+"""The fingerprints by which a batch recognises that an earlier answer came from the same model.
+
+They are computed when a model is registered, so nothing here imports a model or uses the network.
+"""
+
+import hashlib
+import sys
+from contextlib import suppress
+from importlib.machinery import PathFinder
+from pathlib import Path
+from types import CodeType
+
+from wsaios.inference.custom import CustomModel
+from wsaios.inference.huggingface.backend import TransformersBackend
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision
+
+
+def fingerprints_of(model: ServedModel, folder: Path) -> tuple[str, ...]:
+    """Return the `HandlerSpec.fingerprints` of a model. `folder` is the one in which its files are looked for."""
+    backend, config = model.backend, model.config
+    settings = [config.backend, config.api, config.system, config.params, config.schema, config.options]
+    if model.fallback is not None:
+        return (fingerprint([settings, fingerprints_of(model.fallback, folder)]),)
+    if isinstance(backend, TransformersBackend):
+        known = backend.found or (folder / Path(backend.model).expanduser()).is_dir()
+        return (fingerprint([settings, backend.model, backend.version() if known else None]),)
+    if isinstance(backend, CustomModel):
+        # Two instances of a class may differ in ways that only their names show.
+        return (fingerprint([settings, model.name, _code_digest(backend, config.backend, folder)]),)
+    identity, revision = model_identity(model), model_revision(model)
+    return fingerprint([identity, revision]), f"{fingerprint({model.name: identity})}/{revision}"
+
+
+def _code_digest(backend: CustomModel, name: str, folder: Path) -> str | None:
+    """Return a digest of the file that defines a class or, in a notebook, of its methods. None if it is not here."""
+    module = name.partition(":")[0]
+    file = getattr(sys.modules[module], "__file__", None) if module in sys.modules else _file_of(module, folder)
+    if file is not None:
+        with suppress(OSError):
+            return hashlib.sha256(Path(file).read_bytes()).hexdigest()
+    if module != "__main__":
+        return None
+    kind = backend.source if isinstance(backend.source, type) else type(backend.source)
+    codes = [each.__code__ for each in vars(kind).values() if hasattr(each, "__code__")]
+    return fingerprint([_instructions(code) for code in codes])
+
+
+def _instructions(code: object) -> object:
+    """Return what a function's code does, without the name of its notebook cell."""
+    if not isinstance(code, CodeType):
+        return sorted(map(repr, code)) if isinstance(code, frozenset) else repr(code)
+    return [code.co_code.hex(), code.co_names, [_instructions(each) for each in code.co_consts]]
+
+
+def _file_of(module: str, folder: Path) -> str | None:
+    path, spec = [str(folder), *sys.path], None
+    for part in module.split("."):
+        if (spec := PathFinder.find_spec(part, path)) is None:
+            return None
+        path = list(spec.submodule_search_locations or ())
+    return None if spec is None else spec.origin

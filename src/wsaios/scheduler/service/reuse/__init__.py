@@ -1,0 +1,1 @@
+"""Finds the answers that other batches have for the rows of a batch."""
