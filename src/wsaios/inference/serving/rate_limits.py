@@ -22,6 +22,16 @@ _DRIFT: Final = 0.2
 """The relative change of the average row that is worth registering the handler again."""
 
 
+def announced_in(offered: HandlerSpec) -> dict[str, float]:
+    """Return the limits per minute, by unit, from which a worker's `RateLimits` made this spec."""
+    rates = {} if offered.limit is None else offered.limit.rates
+    return {
+        unit: round(rates[unit].amount * 60 / rates[unit].per_s / _STEADY, 6)
+        for unit in (REQUESTS, TOKENS)
+        if unit in rates
+    }
+
+
 class RateLimits:
     """Spreads a model's calls evenly over each minute. A configured limit takes precedence over an announced one.
 
