@@ -16,6 +16,7 @@ from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.rate_limits import announced_in
 from wsaios.inference.serving.registry import Models, completed, declaration, is_served
 from wsaios.inference.weights import MINILM
 from wsaios.kernel.codec.json_value import checked
@@ -34,6 +35,7 @@ from wsaios.scheduler.planning.calls import (
     seconds,
 )
 from wsaios.scheduler.planning.limits import of_handler
+from wsaios.sdk.model_specs import ModelSpecs
 
 if TYPE_CHECKING:
     from wsaios.monitoring.traces.export import Exporter
@@ -77,7 +79,8 @@ class Registry:
         self.models = Models(config, log, lambda: self._answers)
         self._on_change: Callable[[HandlerSpec], None] = lambda _: None
         self._answers: Records | None = None
-        self._started = self._serves_online = False
+        self._started = False
+        self._model_specs = ModelSpecs(self.models)
 
     def connect(self, on_change: Callable[[HandlerSpec], None], answers: Records | None) -> None:
         """Report every later spec to `on_change`, and keep the models' cached answers in `answers`, if given."""
@@ -149,8 +152,25 @@ class Registry:
 
     def publish(self, spec: HandlerSpec) -> None:
         """Store a handler's new or changed spec, and report it."""
-        self.specs[spec.name] = spec
+        self.specs[spec.name] = spec = self._model_specs.completed(spec)
         self._on_change(spec)
+
+    def refresh_models(self) -> None:
+        """Publish the specs of the models whose prices or reserved calls have changed."""
+        self.models.reprice()
+        for spec in self._model_specs.outdated(self.specs):
+            self.publish(spec)
+
+    def take_offer(self, offered: HandlerSpec) -> HandlerSpec:
+        """Take note of what workers say about a handler, and return its spec on this scheduler's terms."""
+        if not offered.name.startswith(MODEL):
+            return offered
+        if (model := self.models.served.get(offered.name.removeprefix(MODEL))) is not None:
+            model.limits.announce(announced_in(offered))
+        elif self._model_specs.offers.get(offered.name) != offered:
+            self._model_specs.offers[offered.name] = offered
+            self.refresh_models()
+        return self._model_specs.completed(offered)
 
     def add_model(
         self, name: str, config: ModelConfig, source: object = None, *, implicit: bool = False, replaces: bool = False
@@ -166,6 +186,7 @@ class Registry:
         if check_name("name", f"{MODEL}{name}") not in self.handlers:
             self.install_model(models.add(name, config, source), implicit=implicit)
         elif replaces and name in models.served and name not in models.config.models:
+            models.check_currency(config.price)
             model = models.build(name, completed(name, config, models.config), source)
             self.put_model(model, self.reserved_share(model))
         else:
@@ -175,6 +196,7 @@ class Registry:
         """Register a built model with its `reserved_share`. An earlier one of its name finishes its calls."""
         self.models.retire(model.name)
         self.models.served[model.name] = model
+        self.models.reprice()
         self.handlers.put_back(MODEL + model.name, None)
         self.install_model(model)
         model.limits.reserve(share)
@@ -194,8 +216,8 @@ class Registry:
         handler = self.add_handler(name, model, options, lane=lane, batch_size=size, implicit=implicit)
         if self.traces is not None:
             model.trace(self.traces.emit)
-        spec = replace(self.specs[name], unpriced=model.config.price is None)
-        self.publish(model.limits.attach(spec, self.publish))
+        self.publish(model.limits.attach(self.specs[name], self.publish))
+        self.refresh_models()
         if self._started:
             self.models.preload()
         return handler
@@ -206,13 +228,14 @@ class Registry:
         Raises:
             InvalidInput: a model reserves all its calls.
         """
-        self._serves_online = True
+        self._model_specs.serves_online = True
+        self.refresh_models()
         for model in self.models.served.values():
             model.limits.reserve(self.reserved_share(model))
 
     def reserved_share(self, model: ServedModel) -> float:
         """Return the share of a model's calls to keep free. Raises `InvalidInput` if that would be all of them."""
-        return model.online_share() if self._serves_online else 0.0
+        return model.online_share() if self._model_specs.serves_online else 0.0
 
     def runs_locally(self, name: str) -> bool:
         """Return whether the handler with this name is not listed by a remote lane."""

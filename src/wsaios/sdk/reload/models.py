@@ -51,6 +51,7 @@ class ModelChanges:
         for name, config in settings.items():
             # A new price alone is no reason to load a model again.
             models.served[name].config = config
+        registry.refresh_models()
 
     def _checked(self, name: str, old: Config, new: Config) -> ModelConfig:
         path, registry = key_path("models", name), self._registry
