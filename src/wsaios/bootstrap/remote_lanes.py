@@ -1,7 +1,7 @@
 """Connect the engines of remote lanes to a scheduler."""
 
 import secrets
-from collections.abc import Container, Mapping, MutableMapping
+from collections.abc import Callable, Container, Mapping, MutableMapping
 from functools import partial
 from typing import Any, Final
 
@@ -35,6 +35,7 @@ class RemoteLanes:
         engine: The engine for the scheduler's loop.
         loop: That loop; set it before the start.
         schemas: The JSON Schemas of the arguments of workers' handlers.
+        take_offer: Gets each spec that workers offer, and returns it on the scheduler's terms.
         pools: The lanes whose number of workers the scheduler can change.
     """
 
@@ -54,6 +55,7 @@ class RemoteLanes:
         self._lanes = {name: LaneRegistered(LaneSpec(name, 0), frozenset()) for name in configs}
         self.schemas: dict[str, dict[str, Any]] = {}
         self.pools: dict[str, WorkerPool] = {}
+        self.take_offer: Callable[[HandlerSpec], HandlerSpec] = lambda spec: spec
         self._identity = ""
         for name, config in configs.items():
             transport = transports_of(config)[0](name, config, log.warning)
@@ -99,9 +101,11 @@ class RemoteLanes:
     def _supplied(self, lane: str, supply: Supply) -> None:
         for name, offer in supply.handlers.items():
             known = self._specs.get(name)
-            if name in self._registered or (known is not None and known.lane != lane):
+            if known is not None and known.lane != lane:
                 continue
-            spec = replace(offer.spec, name=name, lane=lane, kind=None, implicit=False)
+            spec = self.take_offer(replace(offer.spec, name=name, lane=lane, kind=None, implicit=False))
+            if name in self._registered:
+                continue
             if spec != known or offer.schema != self.schemas.get(name):
                 self._specs[name], self.schemas[name] = spec, offer.schema
                 self.loop.post(HandlerRegistered(spec))

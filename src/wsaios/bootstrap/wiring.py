@@ -15,6 +15,7 @@ from wsaios.bootstrap.ledgers import LazyReads, ledger_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings, callback_keys, check_settings
 from wsaios.bootstrap.step_handlers import StepHandlers
+from wsaios.bootstrap.unpriced_models import UnpricedModels
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
@@ -26,6 +27,7 @@ from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.kernel.trigger import TriggerParsers, TriggerSpec
+from wsaios.kernel.usage import Cap
 from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.scheduler.components.goals import GoalQueue
 from wsaios.scheduler.components.optimizer import ParamOptimizer
@@ -90,6 +92,7 @@ class Wiring:
         self.clock = SystemClock()
         self.log: Log = StderrLog()
         self._specs = specs
+        self._unpriced = UnpricedModels(self.log)
         lanes = lanes_of(settings)
         self.lanes: dict[str, LaneSpec] = {} if settings.only_client else lanes
         self.failpoint = failpoint = from_environment(os.environ.get("WSAIOS_FAILPOINT"))
@@ -177,6 +180,22 @@ class Wiring:
         """Register a handler with the core, if the core is running."""
         if self.loop.running() and self.loop.core is not None:
             self.loop.post(HandlerRegistered(spec))
+            self._unpriced.check((spec,), self.settings.quotas)
+
+    def follow_workers(self, take_offer: Callable[[HandlerSpec], HandlerSpec]) -> None:
+        """Pass each spec that workers offer through `take_offer`."""
+
+        def take(offered: HandlerSpec) -> HandlerSpec:
+            spec = take_offer(offered)
+            self._unpriced.check((spec,), self.settings.quotas)
+            return spec
+
+        if self.remote is not None:
+            self.remote.take_offer = take
+
+    def report_unpriced(self, quotas: Mapping[str, Cap | None]) -> None:
+        """Warn about the models that these quotas cannot limit."""
+        self._unpriced.check(self._specs.values(), quotas)
 
     def load(self, facts: Iterable[tuple[str, str, object]]) -> None:
         """Load the ledger's facts into the components, keeping local changes that are not committed yet."""
@@ -221,6 +240,7 @@ class Wiring:
         if not self.settings.only_client:
             core.wanted_limits = unlike(self.settings.bounds, opening.facts)
             core.cycle.caps.set_quotas(self.settings.quotas)
+            self.report_unpriced(self.settings.quotas)
             core.wanted_triggers = self._declared
             core.wanted_facts = self.pruning.keep_for(self.settings.retention_s, opening.facts)
         if self.remote is not None:
