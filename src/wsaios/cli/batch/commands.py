@@ -49,7 +49,7 @@ def run(
             "--model",
             metavar="NAME",
             help="Model to run instead of a handler: one in wsaios.toml, a built-in one, openai:NAME, "
-            "hf:NAME_OR_FOLDER, or any name on the server at --base-url.",
+            "anthropic:NAME, hf:NAME_OR_FOLDER, or any name on the server at --base-url.",
         ),
     ] = None,
     base_url: Annotated[
@@ -58,7 +58,7 @@ def run(
             "--base-url",
             metavar="URL",
             help="OpenAI-compatible API, such as http://127.0.0.1:8000/v1. Default: OPENAI_BASE_URL. "
-            "The key is read from OPENAI_API_KEY.",
+            "The key is read from OPENAI_API_KEY, or for anthropic:NAME from ANTHROPIC_API_KEY.",
         ),
     ] = None,
     prompt: Annotated[

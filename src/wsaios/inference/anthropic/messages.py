@@ -92,9 +92,11 @@ def _block(part: dict[str, Any]) -> Block:
 
 
 def _file(file: dict[str, Any]) -> Block:
-    data = file.get("file_data") or file.get("file_url")
+    data = file.get("file_data") or file.get("file_url") or ""
     if not data and file.get("file_id"):
         block = {"type": "document", "source": {"type": "file", "file_id": file["file_id"]}}
+    elif not data:
+        raise InvalidRequest("a file needs file_data or file_id")
     elif _is_on_web(data):
         block = {"type": "document", "source": {"type": "url", "url": data}}
     else:

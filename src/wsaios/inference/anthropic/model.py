@@ -1,11 +1,16 @@
 """A model behind Anthropic's Messages API."""
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
 
+from wsaios.config.convert import key_path
 from wsaios.config.models import ModelConfig
+from wsaios.inference.anthropic.requests import messages_request
+from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.failover import CauseOf, Warn
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.responses import ResponsesApi
+from wsaios.kernel.errors import InvalidInput
 
 if TYPE_CHECKING:
     from wsaios.inference.openai.client import HttpClient
@@ -18,6 +23,15 @@ class AnthropicModel(OpenAiModel):
         super().__init__(name, config, warn, cause_of)
         self.api = "chat"
         self._responses = ResponsesApi(configured=False)
+        self.check_params(key_path(key_path("models", name), "params"), config.params)
+
+    @staticmethod
+    def check_params(field: str, params: Mapping[str, Any]) -> None:
+        """Raise `InvalidInput` for parameters with which every request would be refused."""
+        try:
+            messages_request({**params, "messages": [{"role": "user", "content": "Hello"}]})
+        except InvalidRequest as error:
+            raise InvalidInput(field, str(error)) from None
 
     def _new_client(self) -> "HttpClient":
         from wsaios.inference.anthropic.client import MessagesClient  # noqa: PLC0415  # aiohttp is slow to import

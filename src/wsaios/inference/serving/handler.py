@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from wsaios.config.models import ModelConfig
+from wsaios.config.models import ModelConfig, name_on_server
 from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
 from wsaios.inference.custom import CustomModel
@@ -75,7 +75,7 @@ class ServedModel:
     def trace(self, emit: Emit) -> None:
         """Record the calls of sampled attempts as spans."""
         operation = {"embeddings": "embeddings", "completions": "text_completion"}.get(self.backend.api, "chat")
-        model = self.config.model or self.name.removeprefix("openai:")
+        model = self.config.model or name_on_server(self.name, self.config.backend)
         self._spans = ModelSpans(emit, operation, model, self.config.backend)
 
     @property
