@@ -13,6 +13,7 @@ def prompt_measures(*, quick: bool) -> list[Measure]:
         *measures,
         _start_up("aiohttp", "bare aiohttp loop"),
         _start_up("wsaios", "wsaios batch run"),
+        _repeat(1_000 if quick else 100_000),
         _memory("few", few, None),
         _memory("many", many, Baseline(f"{few:,} rows", "prompt_memory.few", "peak_mib")),
         # Two rows of the first size fit into one of SQLite's pages, but only one of the second.
@@ -36,6 +37,15 @@ def _rate(client: str, name: str, n: int) -> Measure:
     size: dict[str, int | str] = {"client": client, "n": n, "latency_ms": 200, "running": 500}
     # Curator takes minutes, so it runs once.
     return Measure(f"prompts.{client}", "prompts", figures, size, repeats_itself=client == "curator")
+
+
+def _repeat(n: int) -> Measure:
+    figures = (
+        Figure("ratio", f"repeating {n:,} finished prompts with one added ÷ the first run", "×"),
+        Figure("cpu_us", "CPU time per reused row", "µs", detail=True),
+    )
+    size: dict[str, int | str] = {"client": "wsaios", "n": n, "latency_ms": 200, "running": 500}
+    return Measure("prompts.repeat", "repeated_prompts", figures, size, repeats_itself=True)
 
 
 def _start_up(client: str, name: str) -> Measure:

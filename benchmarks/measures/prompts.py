@@ -2,6 +2,7 @@
 
 import json
 import os
+import resource
 import subprocess
 import sys
 import time
@@ -29,11 +30,25 @@ _ENVIRONMENT: Final = {
 
 def measure(job: Job) -> Values:
     """Send `n` rows through `client`, `running` at a time, to a server that takes `latency_ms`. Check the answers."""
-    folder, n = Path(job.folder), job.number("n")
+    n = job.number("n")
+    with chat_server(job.number("latency_ms")) as url:
+        wall_s, usage = run_client(job, url, n)
+    cpu_s = usage.ru_utime + usage.ru_stime
+    return {
+        "per_s": [n / wall_s],
+        "cpu_us": [cpu_s * 1e6 / n],
+        "total_cpu_ms": [cpu_s * 1e3],
+        "peak_mib": [usage.ru_maxrss / 1024],
+    }
+
+
+def run_client(job: Job, url: str, n: int) -> tuple[float, resource.struct_rusage]:
+    """Write `n` rows, send them, and check the answers. Return the client's seconds and what it used."""
+    folder = Path(job.folder)
     with (folder / "reviews.csv").open("w", encoding="utf-8") as file:
         file.write("id,review\n")
         file.writelines(f"r{number},The tea in order {number} was great and arrived early\n" for number in range(n))
-    with chat_server(job.number("latency_ms")) as url, (folder / "output.txt").open("wb") as output:
+    with (folder / "output.txt").open("wb") as output:
         command = _command(job, url)
         environment = os.environ | _ENVIRONMENT | {"HOME": job.folder, "CURATOR_CACHE_DIR": job.folder}
         begun = time.perf_counter()
@@ -46,13 +61,7 @@ def measure(job: Job) -> Values:
         found = sum(json.loads(line)["result"] == ANSWER for line in file)
     if found != n:
         raise AssertionError(f"expected {n} answers, got {found}")
-    cpu_s = usage.ru_utime + usage.ru_stime
-    return {
-        "per_s": [n / wall_s],
-        "cpu_us": [cpu_s * 1e6 / n],
-        "total_cpu_ms": [cpu_s * 1e3],
-        "peak_mib": [usage.ru_maxrss / 1024],
-    }
+    return wall_s, usage
 
 
 def _command(job: Job, url: str) -> list[str]:

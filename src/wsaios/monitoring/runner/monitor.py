@@ -8,6 +8,7 @@ from typing import Final
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.alerts import AlertsConfig, ScaleConfig
 from wsaios.config.anomalies import AnomaliesConfig
+from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.alert import Alert
 from wsaios.kernel.errors import NotRunning
@@ -248,7 +249,9 @@ class Monitor:
             elif now:
                 usable[name] = served[other]
         for name, model in served.items():
-            model.fallback = usable.get(name)
+            if model.fallback is not usable.get(name):
+                model.fallback = usable.get(name)
+                model.limits.identify(fingerprints_of(model, self._models.config.folder))
 
     def _announce(self, event: str, alert: Alert) -> None:
         write = self._wiring.log.error if event == "alert.degraded" else self._wiring.log.warning

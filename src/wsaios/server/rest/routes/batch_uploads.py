@@ -66,6 +66,7 @@ class BatchOptions(TaskOptions, kw_only=True):
     For a model, `prompt` is a template that each row fills in, and `system`, `schema` and `params` apply to all rows.
     `then_prompt` has a template for each model in `then`, which also sees the previous `{result}`. `id_column` names
     the column that identifies each row. With any of these, or with `store_columns`, the download can add all columns.
+    With `reuse`, a row takes the answer that another batch of the tenant has for the same request to the same model.
     """
 
     name: Name | None = None
@@ -82,6 +83,7 @@ class BatchOptions(TaskOptions, kw_only=True):
     then_prompt: str | list[str | None] | None = None
     id_column: str | None = None
     store_columns: bool | None = None
+    reuse: bool | None = None
 
 
 class NewBatch(BatchOptions, kw_only=True):
