@@ -54,7 +54,7 @@ def api_page() -> str:
         name: method for name, method in _public_methods(operations) if name not in operations.__abstractmethods__
     }
     parts = ["# Python API\n", "Import these names from `wsaios`. Its submodules are internal.\n"]
-    for name in (*FIRST, *sorted(set(package.__all__) - set(FIRST))):
+    for name in ("map", *FIRST, *sorted(set(package.__all__) - set(FIRST))):
         value = getattr(package, name)
         if inspect.isclass(value):
             parts += _class(name, value, shared.values())

@@ -8,6 +8,7 @@ if TYPE_CHECKING:
     from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
     from wsaios.kernel import errors
     from wsaios.kernel import policy as policies
+    from wsaios.kernel.errors import BatchStopped
     from wsaios.kernel.limit import Learn, Limit, LimitView, Rate
     from wsaios.kernel.policy import FairShare
     from wsaios.kernel.ports.model import ModelInput, ModelOutput
@@ -24,14 +25,17 @@ if TYPE_CHECKING:
     from wsaios.sdk.embedded.scheduler import Scheduler
     from wsaios.sdk.embedded.standalone import TaskExecutor
     from wsaios.sdk.handles import Batch, Run, Task
+    from wsaios.sdk.map.function import map as map  # noqa: A004  # not in __all__; see below
     from wsaios.sdk.remote.client import AsyncClient, Client
     from wsaios.sdk.remote.transaction import submit_in
     from wsaios.sdk.triggers import Triggers
     from wsaios.sdk.workflows import Workflow
 
+# Without `map`, which would replace the built-in function in programs that import *.
 __all__ = [
     "AsyncClient",
     "Batch",
+    "BatchStopped",
     "BatchView",
     "Client",
     "Context",
@@ -81,6 +85,7 @@ _EXPORTS = {
     "__version__": "wsaios.kernel.version",
     "AsyncClient": "wsaios.sdk.remote.client",
     "Batch": "wsaios.sdk.handles",
+    "BatchStopped": "wsaios.kernel.errors",
     "BatchView": "wsaios.kernel.views",
     "Client": "wsaios.sdk.remote.client",
     "Context": "wsaios.engines.invoke.context",
@@ -119,6 +124,7 @@ _EXPORTS = {
     "UsageRow": "wsaios.kernel.usage",
     "Why": "wsaios.kernel.views",
     "Workflow": "wsaios.sdk.workflows",
+    "map": "wsaios.sdk.map.function",
     "submit_in": "wsaios.sdk.remote.transaction",
     "use_json_logs": "wsaios.monitoring.json_log",
 }
@@ -139,4 +145,4 @@ def __getattr__(name: str) -> Any:
 
 
 def __dir__() -> list[str]:
-    return sorted([*globals(), *__all__])
+    return sorted([*globals(), *__all__, "map"])

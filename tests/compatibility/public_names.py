@@ -29,7 +29,7 @@ MODULES = ("errors", "policies")
 
 def current():
     """One line per fact that a program may rely on."""
-    exported = {name: getattr(wsaios, name) for name in wsaios.__all__}
+    exported = {name: getattr(wsaios, name) for name in (*wsaios.__all__, "map")}
     for name in MODULES:
         module = exported[name]
         exported |= {

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Generic, Lite
 import msgspec
 
 from wsaios.kernel.alert import AlertList
+from wsaios.kernel.batch_progress import BatchProgress, FoundBatch, HandlerInfo
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import GoalVerb, GoalView
@@ -182,6 +183,44 @@ class BatchDefine(Write[None], frozen=True, tag="batch_define"):
 
     batch: Number
     options: dict[str, Any]
+
+
+class BatchLookUp(Write[FoundBatch | None], frozen=True, tag="batch_look_up"):
+    """Return the accepted batch with this key, or None. It counts as a write, because it waits for a commit."""
+
+    creates_ledger: ClassVar[bool] = True
+    key: Token
+
+
+class BatchResume(Write[Batch], frozen=True, tag="batch_resume"):
+    """Let the batch with this key continue, with only these options of the batch as a whole, and return it.
+
+    It replaces the unfinished batches that have the same key, or the output file `out`. For a batch that has just been
+    accepted, `options` is None, and nothing else happens.
+    """
+
+    key: Token
+    options: dict[str, Any] | None
+    out: str = ""
+
+    def changes(self) -> Changes:
+        """Return ``"tasks"``: it cancels and replays rows."""
+        return "tasks"
+
+
+class BatchProgressOf(Read[BatchProgress], frozen=True, tag="batch_progress"):
+    """Return the status and usage of a batch; with `explain`, also what its rows wait for."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
+    batch: Number
+    explain: bool = False
+
+
+class HandlerOf(Request[HandlerInfo], frozen=True, tag="handler_of"):
+    """Describe a handler that the running scheduler has."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+    name: str
 
 
 class BatchRelease(Write[None], frozen=True, tag="batch_release"):

@@ -286,7 +286,6 @@ class Core:
             self.wanted, self.wanted_limits, self.wanted_triggers, self._settled = None, [], (), True
         self.handover.take(old.handover, old.executor, [old.table.effects, *failed], unsent, reports)
         self._reports.sizes = self.handover.sizes
-        self.spending.watched = old.spending.watched
         self.executor.slots.inherit(old.executor.slots)
         for lane, handler, rows in old.executor.prefetch.all():
             self.executor.prefetch.set_allowance(lane, handler, rows)
@@ -433,7 +432,6 @@ class Core:
 
     def _restrict_to_batch(self, event: ev.RestrictToBatch) -> None:
         self.cycle.only = event.batch
-        self.spending.watch(event.batch)
         self.cycle.wake("only")
         free_keys(self.table)
 

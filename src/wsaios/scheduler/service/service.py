@@ -15,6 +15,7 @@ from wsaios.kernel.task import Batch, HandlerSpec
 from wsaios.kernel.trigger import TriggerParsers
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.batch_runs import BatchRunService
 from wsaios.scheduler.service.component_calls import ComponentCallService
 from wsaios.scheduler.service.control import ControlService
 from wsaios.scheduler.service.goals import GoalService
@@ -89,6 +90,9 @@ class Service:
         self.component_calls = ComponentCallService(loop, reads, read)
         self.workers = WorkerService()
         self.records = RecordService(loop, reads, read, clock)
+        self.batch_runs = BatchRunService(
+            loop, self.batch_by_key, self.inspector, self.waits, self.control, self.records
+        )
         self.configs = ConfigService(self.records)
         self.rollouts = RolloutService(self.workflows, self.records, clock)
         self.goals = GoalService(loop, self.records)

@@ -11,12 +11,9 @@ from wsaios.kernel.ports.filters import TaskFilter
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import format_rate
-from wsaios.scheduler.service.explain import NO_WORKER
 from wsaios.sdk.batch.plan import BatchPlan
 
 _MAX_LISTED: Final = 10
-_WAITING: Final = (State.PENDING, State.READY, State.PAUSED)
-_TRANSIENT: Final = frozenset({"slot", "order", "nothing"})
 
 
 async def refuse_paused(wiring: Wiring, url: str, plan: BatchPlan, batch: Batch) -> None:
@@ -55,30 +52,6 @@ async def describe_limits(wiring: Wiring, plan: BatchPlan, batch: Batch) -> list
                 f"this ledger limits {on} to {bounds}{overrides} (`wsaios limit remove {limit.on}` removes it)"
             )
     return notes
-
-
-async def explain_stall(wiring: Wiring, batch: Batch) -> str:
-    """Explain why no row has finished recently; return "" if rows are running and merely slow."""
-    core = wiring.loop.core
-    if core is None:
-        return ""
-    shards = core.table.shards
-    rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == batch.id]
-    # When many rows await a retry, only those that are due soonest are in memory.
-    retrying = [task for task in rows if task.state == State.RETRYING]
-    if retrying:
-        soonest = min(retrying, key=lambda task: task.due_us or 0)
-        reason, *_ = (soonest.body.reason or "").splitlines() or [""]
-        return f"rows are waiting for a retry; the next one: {reason:.200}"
-    waiting = [] if any(task.state == State.RUNNING for task in rows) else await _rows(wiring, batch, _WAITING, 1)
-    if not waiting:
-        return ""
-    why = await wiring.service.inspector.why(decode(waiting[0]))
-    if why.waits_for in _TRANSIENT:
-        return ""
-    if why.detail.startswith(NO_WORKER):
-        return why.detail
-    return f"nothing is running: {why.id} is {why.state}: {why.detail}; to change that, stop this run first"
 
 
 async def _rows(wiring: Wiring, batch: Batch, states: tuple[State, ...], most: int) -> list[str]:

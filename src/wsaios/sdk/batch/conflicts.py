@@ -107,22 +107,9 @@ def unless_outdated(plan: BatchPlan, found: Batch | None, note: Callable[[str], 
     return None
 
 
-def replaced_batches(plan: BatchPlan, batches: Iterable[BatchView], current: str) -> list[str]:
-    """Return the ids of the unfinished batches that `current` replaces: those with the same key or output file."""
-    mine = {"key": plan.key, "out": str(plan.paths.results)}
-    return [
-        batch.id
-        for batch in batches
-        if batch.id != current
-        and batch.state == _SEALED
-        and not batch.finished
-        and any(batch.meta.get(name) == value for name, value in mine.items())
-    ]
-
-
 def owns_out(plan: BatchPlan, batch: Batch | None) -> bool:
     """Return whether the batch was submitted with the same output files as the plan."""
-    return batch is not None and batch.meta.get("out") == str(plan.paths.results)
+    return batch is not None and plan.files is not None and batch.meta.get("out") == str(plan.paths.results)
 
 
 def _hint(plan: BatchPlan) -> str:

@@ -41,6 +41,17 @@ class InputFile:
         if not self.size_bytes:
             raise InputError(self.source, "", "the file is empty")
 
+    def table(
+        self,
+        options: TableOptions,
+        wanted: Sequence[str],
+        text_column: str,
+        *,
+        only_wanted: bool,  # noqa: ARG002  # a file is read whole
+    ) -> "InputTable":
+        """Return its table. `only_wanted` says that the batch needs no other columns than `wanted`."""
+        return InputTable(self, options, wanted, text_column)
+
     def _check_path(self) -> None:
         source = self.source
         if not is_text(str(self.path)):

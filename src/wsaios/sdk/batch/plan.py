@@ -41,6 +41,7 @@ from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
+from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.registry import Registry
 from wsaios.tables.content import OnBytes
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
@@ -101,6 +102,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     """A validated batch that is ready to run.
 
     Attributes:
+        files: the output files; None if the results go back to a Python program.
         registry: the handlers and models. No model is loaded yet.
         specs: the handlers that each row passes through, in order.
         key: identifies the batch; equal for the same input, mapping, handlers, prompt, model and options.
@@ -116,7 +118,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     table: InputTable
     intake: RowSelection
     checked: CheckedInput
-    paths: Paths
+    files: Paths | None
     registry: Registry
     specs: tuple[HandlerSpec, ...]
     key: str
@@ -125,6 +127,13 @@ class BatchPlan(msgspec.Struct, frozen=True):
     kept: KeptColumns | None = None
     layout: ResultLayout = ResultLayout.of()
     warn: Callable[[str], None] = lambda _: None
+
+    @property
+    def paths(self) -> Paths:
+        """The output files of a batch that has them."""
+        if self.files is None:
+            raise InvalidInput("--out", "this batch has no output file")
+        return self.files
 
     @property
     def models(self) -> Models:
@@ -149,12 +158,11 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""
-        request = self.request
+        request, files = self.request, self.files
         return {
             "name": self.file.path.name,
             "key": self.key,
-            "input": str(self.file.path),
-            "out": str(self.paths.results),
+            **({} if files is None else {"input": str(self.file.path), "out": str(files.results)}),
             "digest": self.checked.digest,
             "reading": self.table.reading(),
             "wanted": list(self.table.wanted),
@@ -219,6 +227,7 @@ def prepare(
     on_size: Callable[[int], None],
     on_bytes: OnBytes,
     on_note: Callable[[str], None] = lambda _: None,
+    supplied: Supplied | None = None,
 ) -> BatchPlan:
     """Validate the request and its whole input, and return the plan. Nothing is created.
 
@@ -228,34 +237,34 @@ def prepare(
         on_size: called once with the size of the input in bytes, before it is read.
         on_bytes: called with the number of bytes read so far.
         on_note: called with each note on what was detected or skipped in the input, also if it is refused.
+        supplied: what a Python program gives. With it, there is no output file, and the request's `out` is not used.
 
     Raises:
         InvalidInput, InputError: names the option, or the position in the input.
         UnknownHandler, UnknownModel, MissingExtra: a handler or model is not available.
     """
-    file = InputFile(request.source)
+    given = supplied or Supplied()
+    file = given.rows or InputFile(request.source)
     request, lines = _with_request_lines(request, file)
     if (request.handler is None) == (request.model is None):
         raise InvalidInput("--handler", "give either --handler module:function or --model NAME")
     if request.resume and request.fresh:
         raise InvalidInput("--fresh", "it starts over, while --resume continues; give only one of them")
     columns = ColumnMapping.parse(request.mapping)
-    paths = Paths.of(request.out)
-    if file.path.resolve() in {paths.results, paths.errors}:
-        raise InvalidInput("--out", f"{request.out} would overwrite the input; name another file")
-    registry = _registry_with_models(request, folder)
+    paths = _paths(request, file) if supplied is None else None
+    registry = _registry_with_models(request, folder, given.config)
     handlers, models = registry.handlers, registry.models
     if models.config.limits:
         on_note("the file's [limits] apply only once a scheduler has stored them; for this run use --running or --rate")
     request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
-    handler, required, accepted = _add_callee(request, registry, folder, whole_requests=lines is not None)
+    handler, required, accepted = _add_callee(request, registry, folder, given, whole_requests=lines is not None)
     prompts = _prompts(request, models, folder, lines)
     if request.overflow not in OVERFLOWS:
         raise InvalidInput("--overflow", f"must be one of {', '.join(OVERFLOWS)}, not {request.overflow!r:.80}")
     check_integer("--buffer", request.buffer, 1, MAX_BUFFER)
     stages_of(request.callee, request.way or (), "--then")
     for stage in request.then:
-        _add_stage(stage, _attempt_options(request), registry, folder)
+        _add_stage(stage, _attempt_options(request), registry, folder, given)
     then_prompts = then_prompts_of(request.then_prompts, request.then)
     if request.then:
         chain = Chain("--then", (request.callee, *request.then), registry.specs.get, then_prompts)
@@ -264,7 +273,8 @@ def prepare(
     request.budget.check(request.model, models, handlers)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
     on_size(file.size_bytes)
-    table = InputTable(file, request.reading, wanted, text_column(wanted, request.id_column))
+    only_wanted = bool(columns.pairs) or (accepted is not None if prompts is None else prompts.template is not None)
+    table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
     try:
         intake = RowSelection(
             file.source,
@@ -279,19 +289,39 @@ def prepare(
             _cells(handler, spreadsheet=table.kind == "xlsx") if request.model is None else None,
             then_prompts,
         )
-        checked = CheckedInput(check(lambda: table.rows(on_bytes), intake, table.findings), table.digest)
+        rows = check(lambda: table.rows(on_bytes), intake, table.findings) if file.size_bytes else 0
+        checked = CheckedInput(rows, table.digest)
     finally:
         for note in table.notes:
             on_note(note)
     kept = KeptColumns(table, intake, checked) if request.keep_columns else None
     fields = answer_fields((request.callee, *request.then), prompts, models.served)
     layout = ResultLayout.of(inputs=() if kept is None else kept.names, fields=fields, keep_failed=request.keep_failed)
-    paths.check_format(checked.rows, layout)
-    key = _key(request, columns, checked, {"reading": table.reading(), **_model_fingerprints(intake, models)})
-    revisions = _revisions(handlers)
+    if paths is not None:
+        paths.check_format(checked.rows, layout)
+    key = _key(
+        request,
+        columns,
+        checked,
+        {"reading": table.reading(), "returned": paths is None or None, **_model_fingerprints(intake, models)},
+    )
+    revisions = _revisions(handlers) | dict(given.revisions)
     return BatchPlan(
         request, file, table, intake, checked, paths, registry, specs, key, folder, revisions, kept, layout, on_note
     )
+
+
+def handler_options(plan: BatchPlan, name: str) -> dict[str, Any]:
+    """Return the options with which one of the plan's handlers is registered."""
+    request = plan.request
+    return _attempt_options(request) | (_limit_options(request, plan.models) if name == request.callee else {})
+
+
+def _paths(request: BatchRequest, file: InputFile) -> Paths:
+    paths = Paths.of(request.out)
+    if file.path.resolve() in {paths.results, paths.errors}:
+        raise InvalidInput("--out", f"{request.out} would overwrite the input; name another file")
+    return paths
 
 
 def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRequest, RequestLines | None]:
@@ -307,12 +337,12 @@ def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRe
     return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines
 
 
-def _registry_with_models(request: BatchRequest, folder: Path) -> Registry:
+def _registry_with_models(request: BatchRequest, folder: Path, config: Config | None) -> Registry:
     """Find the models that ``--model`` and ``--then`` name. The configuration is read only if it can matter."""
     names = [each.removeprefix(MODEL) for each in request.then if each.startswith(MODEL)]
     wanted = names or request.model is not None or request.config is not None
     wanted = wanted or request.lane not in {None, *lanes_of(Settings())}
-    config = read_config(request.config, folder) if wanted else Config(folder)
+    config = config or (read_config(request.config, folder) if wanted else Config(folder))
     # Only the first handler may run in the lane that lists it; `prepare` looks that up.
     registry = Registry(config, lanes_of(Settings(local_lanes(config.lanes))), StderrLog(), routes={})
     models = registry.models
@@ -352,7 +382,7 @@ def _remote_lane(request: BatchRequest, models: Models) -> dict[str, RemoteLane]
 
 
 def _add_callee(
-    request: BatchRequest, registry: Registry, folder: Path, *, whole_requests: bool
+    request: BatchRequest, registry: Registry, folder: Path, given: Supplied, *, whole_requests: bool
 ) -> tuple[Handler, frozenset[str], frozenset[str] | None]:
     """Register the first handler, and return it with the required and accepted argument names (None: any)."""
     size, lane, models = request.batch_size, request.lane, registry.models
@@ -360,7 +390,10 @@ def _add_callee(
         check_integer("--batch-size", size, 1, MAX_BATCH_SIZE)
     options = _attempt_options(request) | _limit_options(request, models)
     if request.model is None:
-        function = (function_or_stand_in if _remote_lane(request, models) else import_function)(request.callee, folder)
+        find = function_or_stand_in if _remote_lane(request, models) else import_function
+        function = (
+            given.functions[request.callee] if request.callee in given.functions else find(request.callee, folder)
+        )
         handler = registry.add_handler(request.callee, function, options, lane=lane, batch_size=size)
         fields = arguments_taken(function, None, batched=True) if handler.batched else ()
         required = frozenset((*handler.required, *(each.name for each in fields if each.required)))
@@ -380,9 +413,11 @@ def _add_callee(
     return handler, names, names
 
 
-def _add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder: Path) -> None:
+def _add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder: Path, given: Supplied) -> None:
     """Register a ``--then`` handler."""
-    if not stage.startswith(MODEL):
+    if stage in given.functions:
+        registry.add_handler(stage, given.functions[stage], options)
+    elif not stage.startswith(MODEL):
         registry.add_handler(stage, import_function(stage, folder, "--then"), options)
     elif (served := registry.models.served.get(stage.removeprefix(MODEL))) is not None:
         registry.install_model(served, options)

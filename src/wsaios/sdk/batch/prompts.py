@@ -23,20 +23,23 @@ _SHOWN_ROWS: Final = 3
 
 
 class PromptOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The values of ``--prompt``, ``--prompt-file``, ``--system``, ``--param`` and ``--schema``."""
+    """The values of ``--prompt``, ``--prompt-file``, ``--system``, ``--param`` and ``--schema``.
+
+    `schema` is the name of a file, or a checked schema.
+    """
 
     template: str | None = None
     file: str | None = None
     system: str | None = None
     params: tuple[str, ...] = ()
-    schema: str | None = None
+    schema: str | dict[str, Any] | None = None
 
     @property
     def given(self) -> dict[str, str]:
         """The text of each option that is set, by flag."""
         params = " ".join(self.params) if self.params else None
         every = {"--prompt": self.template, "--prompt-file": self.file, "--system": self.system, "--param": params}
-        return {flag: text for flag, text in (every | {"--schema": self.schema}).items() if text is not None}
+        return {flag: str(text) for flag, text in (every | {"--schema": self.schema}).items() if text is not None}
 
 
 class Preview(msgspec.Struct, frozen=True):
@@ -128,7 +131,7 @@ def _shared(options: PromptOptions, folder: Path) -> dict[str, Any]:
     if options.params:
         shared["params"] = parse_params(options.params)
     if options.schema is not None:
-        shared["schema"] = read_schema(options.schema, folder)
+        shared["schema"] = read_schema(options.schema, folder) if isinstance(options.schema, str) else options.schema
     return shared
 
 

@@ -56,6 +56,7 @@ from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_s
 from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.embedded.view import Role, SchedulerView
+from wsaios.sdk.handler_info import describe
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.operations import Operations
@@ -128,6 +129,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             Importers(self._prepare_workflow, lambda name: registry.require((name,))),
         )
         self._service = wiring.service
+        self._service.batch_runs.describe = partial(describe, registry)
         self._dispatcher = Dispatcher(self._service)
         self._location = locate(self.url)
         self._can_stand_by = may_stand_by(self._location, standby, serves=chosen.serves)
@@ -461,6 +463,26 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         """
         meta, traced = {"name": name} if name else {}, continued(options)
         return Batch(self, await self._service.submissions.submit_many(handler, rows, traced, keep=keep, meta=meta))
+
+    @on_scheduler_loop
+    async def map(self, data: Any, /, **options: Any) -> Any:
+        """Run each row through a model or a function, and return the rows with their results; see `wsaios.map`.
+
+        `handler` and `model` may name what this scheduler has. Options that would change it, such as `running` or
+        `price`, are then refused. Any other function or model is added to the scheduler. Cancelling the call pauses
+        the batch, and the same call resumes it.
+
+        Raises:
+            BatchStopped, InvalidInput, UnknownHandler, UnknownModel: see `wsaios.map`.
+            NotRunning, NotPossible: the scheduler has not been started, or is on standby.
+        """
+        from wsaios.sdk.map.in_scheduler import LocalScheduler  # noqa: PLC0415  # most programs never need it
+
+        if not self._started:
+            raise self._wiring.loop.not_running()
+        if self.on_standby:
+            raise NotPossible("use map on", "this scheduler", "on standby", "use a client's map")
+        return await LocalScheduler(self, self._registry, self._service.submissions).map(data, options)
 
     async def as_completed(self, tasks: Batch | Iterable[Task]) -> AsyncIterator[Task]:
         """Yield each task once, as it finishes in any state; tasks that have already finished come first."""

@@ -119,9 +119,9 @@ class BarProgress:
     """A progress bar with rows done, rate, failures and remaining time."""
 
     def __init__(self, now_s: Clock = time.monotonic) -> None:
-        from rich.console import Console, RenderableType
-        from rich.progress import BarColumn, Progress, TextColumn
-        from rich.text import Text
+        from rich.console import Console, RenderableType  # noqa: PLC0415  # slow to import
+        from rich.progress import BarColumn, Progress, TextColumn  # noqa: PLC0415  # slow to import
+        from rich.text import Text  # noqa: PLC0415  # slow to import
 
         class WithFooter(Progress):
             footer = ""

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import threading
 from collections.abc import (
     AsyncGenerator,
     AsyncIterable,
@@ -52,6 +53,7 @@ from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES
 from wsaios.sdk.triggers import Triggers
 
 _MARGIN_BYTES: Final = 1 << 16
+_PAUSE_S: Final = 10.0
 
 
 class AsyncClient(Operations):
@@ -156,7 +158,10 @@ class AsyncClient(Operations):
         """
         if not isinstance(rows, Iterable | AsyncIterable):
             raise InvalidInput("rows", f"must be an iterable of mappings, not {type(rows).__name__}")
-        outgoing = await self.outgoing(handler, keep=keep, name=name, options=options)
+        return await self._add_rows(await self.outgoing(handler, keep=keep, name=name, options=options), rows)
+
+    async def _add_rows(self, outgoing: OpenUpload, rows: Rows) -> Batch:
+        """Complete an upload with these rows, or abort it."""
         try:
             if isinstance(rows, AsyncIterable):
                 async for chunk in chunked_async(rows, self.encoded):
@@ -168,6 +173,23 @@ class AsyncClient(Operations):
         except BaseException:
             await outgoing.abort()
             raise
+
+    async def map(self, data: Any, /, **options: Any) -> Any:
+        """Run each row through a model or a handler of the scheduler, and return the rows; see `wsaios.map`.
+
+        `handler` is a name. Options that would change a handler or a model, such as `running` or `base_url`, are
+        refused. Cancelling the call pauses the batch, if the key's role allows that, and the same call resumes it.
+
+        Raises:
+            BatchStopped, InvalidInput: see `wsaios.map`.
+            UnknownHandler, NoOwner: the scheduler does not offer the handler or model, or none is running.
+        """
+        from wsaios.sdk.map.through_client import RemoteScheduler  # noqa: PLC0415  # most programs never need it
+
+        async def upload(opening: requests.BatchOpen, rows: Rows) -> object:
+            return await self._add_rows(await open_upload(self._transport, opening), rows)
+
+        return await RemoteScheduler(self, upload).map(data, options)
 
     async def outgoing(self, handler: str, *, keep: bool, name: str | None, options: Mapping[str, Any]) -> OpenUpload:
         """Open a batch upload to which encoded rows can be added. Prefer `submit_many`."""
@@ -342,6 +364,23 @@ class Client(Blocking[AsyncClient]):
             return BlockingBatch(Batch(inner, self._wait(outgoing.seal())), self._loop_thread)
         except BaseException:
             self._wait(outgoing.abort())
+            raise
+
+    def map(self, data: Any, /, **options: Any) -> Any:
+        """Return the rows with their results; see `AsyncClient.map`. Ctrl-C counts as cancelling it."""
+        ended = threading.Event()
+
+        async def call() -> Any:
+            try:
+                return await self._inner.map(data, **options)
+            finally:
+                ended.set()
+
+        try:
+            return self._wait(call())
+        except KeyboardInterrupt:
+            # Let the cancelled call pause its batch before the program exits.
+            ended.wait(_PAUSE_S)
             raise
 
     def run_workflow(

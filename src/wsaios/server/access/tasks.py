@@ -5,10 +5,12 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.kernel.errors import InvalidInput, UnknownTask
+from wsaios.kernel.batch_progress import FoundBatch, HandlerInfo
+from wsaios.kernel.errors import InvalidInput, UnknownBatch, UnknownHandler, UnknownTask
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.stage import THEN
+from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, NewTask
 from wsaios.kernel.views import UNOWNED, Why
 from wsaios.scheduler.api import requests
@@ -111,6 +113,32 @@ async def find_batch(caller: Caller, request: requests.BatchFind) -> Batch | Non
     batch = await caller.forward(requests.BatchFind(caller.token(request.key)))
     visible = batch is not None and (caller.is_global or batch.tenant == caller.identity.tenant)
     return replace(batch, key=request.key) if batch is not None and visible else None
+
+
+async def look_up_batch(caller: Caller, request: requests.BatchLookUp) -> FoundBatch | None:
+    """Look up a batch among those that the caller's tenant opened."""
+    found = await caller.forward(requests.BatchLookUp(caller.token(request.key)))
+    if found is None or not (caller.is_global or found.batch.tenant == caller.identity.tenant):
+        return None
+    return replace(found, batch=replace(found.batch, key=request.key))
+
+
+async def resume_batch(caller: Caller, request: requests.BatchResume) -> Batch:
+    """Resume a batch that the caller's tenant opened. The key gives that right, as an idempotency key does."""
+    found = await find_batch(caller, requests.BatchFind(request.key))
+    if found is None:
+        raise UnknownBatch(request.key)
+    scoped = replace(request, key=caller.token(request.key))
+    if found.ended.get(State.CANCELLED):  # such rows may run again, which counts like a replay
+        return replace(await caller.quotas.charge(found.tenant, 1, 0, caller.forward, scoped), key=request.key)
+    return replace(await caller.forward(scoped), key=request.key)
+
+
+async def describe_handler(caller: Caller, request: requests.HandlerOf) -> HandlerInfo:
+    """Describe a handler that may be named over the network."""
+    if not caller.offers(request.name):
+        raise UnknownHandler(request.name[:200])
+    return await caller.forward(request)
 
 
 async def open_stream(caller: Caller, request: requests.FollowOpen) -> int:

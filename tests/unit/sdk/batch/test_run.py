@@ -10,7 +10,7 @@ from wsaios.kernel.errors import InputError, LedgerUnavailable, NotPossible
 from wsaios.ledger.sqlite.ledger import SqliteLedger
 from wsaios.scheduler.runtime import recovery
 from wsaios.scheduler.service.inspect import Inspector
-from wsaios.sdk.batch import run as batch_run
+from wsaios.sdk.batch import driver
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.remote.client import AsyncClient
@@ -40,7 +40,7 @@ async def test_a_finished_batch_is_only_compared(bench: Bench) -> None:
 async def test_where_nothing_ends_for_a_while_it_says_what_the_rows_wait_for(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(batch_run, "STALL_S", 0.1)
+    monkeypatch.setattr(driver, "STALL_S", 0.1)
     listener = Listener()
     assert (await bench.run(bench.plan("busy"), listener)).succeeded == 3
     assert "rows are waiting for a retry; the next one: the handler asked to be called again" in listener.notes[0]
@@ -61,7 +61,7 @@ async def test_stored_limits_are_reported_with_the_options_that_they_override(be
 @pytest.fixture
 async def held_up(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> str:
     """What a run says that was stopped after one of its rows, because a limit let no other begin."""
-    monkeypatch.setattr(batch_run, "STALL_S", 0.1)
+    monkeypatch.setattr(driver, "STALL_S", 0.1)
     limit = Limit("handler:rows_of_test:shout", rates={"requests": Rate(1, 3600)})
     async with AsyncClient(bench.ledger) as client:
         await client.limit(limit)

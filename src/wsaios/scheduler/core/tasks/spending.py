@@ -24,9 +24,6 @@ class Spending:
 
     A total is the sum of subtotals. Each subtotal belongs to one core, which overwrites it with its running sum, so no
     core has to read a total before it adds to it.
-
-    Attributes:
-        watched: What the batch that the process is restricted to has used in this process.
     """
 
     def __init__(self, table: TaskTable, caps: Caps) -> None:
@@ -34,13 +31,7 @@ class Spending:
         self._caps = caps
         self._open: dict[_Group, tuple[str, Spend]] = {}
         self._opened = 0
-        self._batch = 0
         self.unwritten: dict[_Group, None] = {}
-        self.watched = NOTHING
-
-    def watch(self, batch: int) -> None:
-        """Sum up the usage of this batch."""
-        self._batch = batch
 
     def record(self, report: Ended, spend: Spend) -> None:
         """Record what an attempt used. Call this before its outcome is applied, which makes a repeated report stale."""
@@ -90,7 +81,5 @@ class Spending:
             before = reservation.spent or {}
             requests = max(before.get(REQUESTS, 0), spend.calls * MILLION)
             reservation.spent = {TOKENS: before.get(TOKENS, 0) + spend.tokens * MILLION, REQUESTS: requests}
-        if self._batch and shard.batch == self._batch:
-            self.watched += spend
         if self._caps.accounts:
             self._caps.record(shard, spend, whole=True)

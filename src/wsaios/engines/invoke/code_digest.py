@@ -1,0 +1,147 @@
+"""A digest of what a function computes, which also works for functions that have no file, as in a notebook."""
+
+import dis
+import functools
+import hashlib
+import inspect
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from itertools import pairwise
+from pathlib import PurePath
+from re import Pattern
+from types import CodeType, FunctionType
+from typing import Any, Final
+
+_SCALARS: Final = (str, bytes, int, float, complex, Decimal, date, time, timedelta, PurePath, Pattern, Enum)
+_CONTAINERS: Final = (list, dict, set)
+_REBINDS: Final = frozenset({"STORE_GLOBAL", "STORE_DEREF", "STORE_ATTR"})
+_ITEM_WRITES: Final = frozenset({"STORE_SUBSCR", "DELETE_SUBSCR"})
+_MUTATORS: Final = frozenset(
+    {"add", "append", "clear", "discard", "extend", "insert", "pop", "popitem", "remove", "setdefault", "update"}
+)
+_MAX_ITEMS: Final = 100_000
+_MAX_DEPTH: Final = 20
+
+
+def code_digest(function: object) -> str:
+    """Return a digest of a callable's code and of the plain values that it reads.
+
+    That covers defaults, the arguments of a partial, closures, globals, the attributes of a bound method's object, and
+    the functions and classes of the same module that it names. Values that this code changes, such as counters and
+    caches, are left out. Of any other object, only the type counts. Comments and line numbers have no effect.
+    """
+    walk = _Walk(_module_of(function))
+    walk.visit(function)
+    # The first pass has found the names that any of the functions changes.
+    walk.parts, walk.seen = [], set()
+    walk.visit(function)
+    return hashlib.sha256(repr(walk.parts).encode(errors="backslashreplace")).hexdigest()
+
+
+class _Walk:
+    def __init__(self, module: str | None) -> None:
+        self._module = module
+        self._rebound: set[str] = set()
+        self._mutated: set[str] = set()
+        self.parts: list[object] = []
+        self.seen: set[int] = set()
+
+    def visit(self, value: Any, depth: int = 0) -> None:
+        if value is None or isinstance(value, _SCALARS):
+            self.parts.append(value.pattern if isinstance(value, Pattern) else value)
+        elif isinstance(value, (tuple, frozenset, *_CONTAINERS)):
+            self._container(value, depth)
+        elif isinstance(value, CodeType):
+            self.parts += (value.co_code, value.co_names, value.co_varnames)
+            self.visit(value.co_consts, depth + 1)
+        elif id(value) not in self.seen and depth < _MAX_DEPTH:
+            self.seen.add(id(value))
+            self._object(value, depth)
+
+    def _container(self, value: Any, depth: int) -> None:
+        self.parts.append((type(value).__name__, len(value)))
+        if (
+            len(value) > _MAX_ITEMS
+            or depth >= _MAX_DEPTH
+            or (isinstance(value, _CONTAINERS) and id(value) in self.seen)
+        ):
+            return
+        self.seen.add(id(value))
+        items = [each for pair in list(value.items()) for each in pair] if isinstance(value, dict) else list(value)
+        for item in sorted(items, key=repr) if isinstance(value, set | frozenset) else items:
+            self.visit(item, depth + 1)
+
+    def _object(self, value: Any, depth: int) -> None:
+        deeper = depth + 1
+        if (wrapped := inspect.getattr_static(value, "__wrapped__", None)) is not None:
+            self.visit(wrapped, deeper)
+        if isinstance(value, functools.partial):
+            for part in (value.func, value.args, value.keywords):
+                self.visit(part, deeper)
+        elif inspect.ismethod(value):
+            self.visit(value.__func__, deeper)
+            self.visit(value.__self__, deeper)
+        elif isinstance(value, FunctionType) and value.__globals__.get("__name__") == self._module:
+            self._function(value, deeper)
+        elif isinstance(value, type) or inspect.isroutine(value):
+            self.parts.append((getattr(value, "__module__", None), getattr(value, "__qualname__", None)))
+            if isinstance(value, type) and value.__module__ == self._module:
+                own = {name: each for name, each in vars(value).items() if name[0] != "_" or inspect.isfunction(each)}
+                self._named(own, deeper)
+        else:
+            self.visit(type(value), deeper)
+            if type(value).__module__ == self._module:
+                self._named(getattr(value, "__dict__", {}), deeper)
+
+    def _function(self, function: FunctionType, depth: int) -> None:
+        code = function.__code__
+        self.visit(code, depth)
+        named, positional = dict(function.__kwdefaults__ or {}), code.co_varnames[: code.co_argcount]
+        named.update(zip(reversed(positional), reversed(function.__defaults__ or ()), strict=False))
+        for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
+            with suppress(ValueError):  # the variable has no value yet
+                named[name] = cell.cell_contents
+        for each in _codes(code):
+            instructions = list(dis.get_instructions(each))
+            self._note_changes(each, instructions)
+            loaded = (step.argval for step in instructions if step.opname == "LOAD_GLOBAL")
+            named.update((name, function.__globals__[name]) for name in loaded if name in function.__globals__)
+        self._named(named, depth)
+
+    def _note_changes(self, code: CodeType, instructions: list[dis.Instruction]) -> None:
+        """Record the names that the code assigns to, and those of the containers that it changes."""
+        if code.co_name not in {"__init__", "__post_init__"}:
+            self._rebound.update(step.argval for step in instructions if step.opname in _REBINDS)
+        names = [step for step in instructions if step.opname.startswith("LOAD_") and isinstance(step.argval, str)]
+        self._mutated.update(first.argval for first, second in pairwise(names) if second.argval in _MUTATORS)
+        for write in (step.positions for step in instructions if step.opname in _ITEM_WRITES and step.positions):
+            # In ``cache[key] = value``, the name starts where the assigned item does.
+            start = write.lineno, write.col_offset
+            self._mutated.update(step.argval for step in names if _start(step) == start)
+
+    def _named(self, values: dict[str, Any], depth: int) -> None:
+        for name, value in list(values.items()):
+            if name not in self._rebound and not (name in self._mutated and isinstance(value, _CONTAINERS)):
+                self.parts.append(name)
+                self.visit(value, depth)
+
+
+def _start(step: dis.Instruction) -> tuple[int | None, int | None] | None:
+    return step.positions and (step.positions.lineno, step.positions.col_offset)
+
+
+def _codes(code: CodeType) -> Iterator[CodeType]:
+    """Yield the code of a function, and that of the functions and comprehensions inside it."""
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _codes(constant)
+
+
+def _module_of(function: Any) -> str | None:
+    while isinstance(function, functools.partial):
+        function = function.func
+    return getattr(function, "__module__", None)

@@ -1,0 +1,52 @@
+"""What a front end learns about a batch that it runs to its end: ``batch run`` and `map`."""
+
+from typing import Any
+
+import msgspec
+
+from wsaios.kernel.task import Batch
+from wsaios.kernel.usage import Spend
+from wsaios.kernel.views import BatchView
+
+
+class FoundBatch(msgspec.Struct, frozen=True):
+    """The newest accepted batch with a key. `has_work` is whether resuming it would run any row."""
+
+    batch: Batch
+    has_work: bool
+
+
+class BatchProgress(msgspec.Struct, frozen=True):
+    """How far a batch has got, as of the last commit.
+
+    Attributes:
+        spent: What the batch has used, including its earlier runs.
+        outage: The provider's last error while the batch is held for an outage; otherwise None.
+        retry: If asked for, why the row that is retried next has failed; None if no row waits for a retry.
+        waiting: If asked for, the id of a waiting row while none is running; otherwise 0.
+    """
+
+    view: BatchView
+    spent: Spend
+    outage: str | None = None
+    retry: str | None = None
+    waiting: int = 0
+
+
+class HandlerInfo(msgspec.Struct, frozen=True):
+    """What another process must know about a handler to plan a batch for it.
+
+    Attributes:
+        required, accepts: The arguments without a default, and all arguments (None: any).
+        reports_usage: Whether it can report tokens.
+        revision: Changes when the handler may give other results; empty if that is not known.
+        types: The built-in types that an argument may have, by name, for reading it from text.
+        model: For a model, the settings that decide how rows become requests and columns; otherwise None.
+    """
+
+    required: tuple[str, ...]
+    accepts: frozenset[str] | None
+    reports_usage: bool
+    revision: str = ""
+    types: dict[str, list[str]] = {}
+    model: dict[str, Any] | None = None

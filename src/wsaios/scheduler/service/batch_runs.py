@@ -1,0 +1,137 @@
+"""Find, resume, replace and follow the batches that are identified by a key, as in ``batch run`` and `map`."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final
+
+from wsaios.kernel.batch_definition import STOP
+from wsaios.kernel.batch_progress import BatchProgress, FoundBatch, HandlerInfo
+from wsaios.kernel.errors import NoOwner, UnknownBatch
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.engine import Cause
+from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.ports.filters import ID_MAX, BatchFilter, TaskFilter
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, BatchState
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.control import ControlService
+from wsaios.scheduler.service.inspect import Inspector
+from wsaios.scheduler.service.records import RecordService
+from wsaios.scheduler.service.usage import batch_spend
+from wsaios.scheduler.service.wait import WaitService
+
+MAX_BATCHES: Final = 10_000
+"""How many of the newest batches are searched for those that a batch replaces."""
+_CHUNK_ROWS: Final = 1000
+_REPLACED: Final = "replaced by a fresh run"
+_WAITING: Final = (State.PENDING, State.READY, State.PAUSED)
+
+
+class BatchRunService:
+    """Runs a batch again under its key.
+
+    Attributes:
+        describe: Describes a registered handler, or raises `UnknownHandler`. None if this process runs no handlers.
+    """
+
+    def __init__(
+        self,
+        loop: Loop,
+        by_key: Callable[[str], Awaitable[Batch | None]],
+        inspector: Inspector,
+        waits: WaitService,
+        control: ControlService,
+        records: RecordService,
+    ) -> None:
+        self._loop = loop
+        self._by_key = by_key
+        self._inspector = inspector
+        self._waits = waits
+        self._control = control
+        self._records = records
+        self.describe: Callable[[str], HandlerInfo] | None = None
+
+    async def handler(self, name: str) -> HandlerInfo:
+        """Describe a handler.
+
+        Raises:
+            UnknownHandler: the scheduler does not have it.
+            NoOwner: no scheduler is running.
+        """
+        if self.describe is None:
+            raise NoOwner(self._loop.name, f"nothing offers the handler {name!r:.200}")
+        return self.describe(name)
+
+    async def look_up(self, key: str) -> FoundBatch | None:
+        """Return the newest batch with this key, or None if there is none or it was not accepted."""
+        await self._control.flush()  # after this, an interrupted submission's rows are discarded
+        batch = await self._by_key(key)
+        if batch is None or batch.state != BatchState.SEALED:
+            return None
+        return FoundBatch(batch, not _is_finished(batch) or bool(await self._replaced_rows(batch)))
+
+    async def resume(self, key: str, options: Mapping[str, Any] | None, out: str) -> Batch:
+        """Let the newest batch with this key continue, and return it.
+
+        Its `options` replace the earlier ones, and a stop ends. It replaces the tenant's other unfinished batches with
+        the same key or the same output file `out`. If it was replaced itself, its cancelled rows run again.
+        Without `options`, it only replaces the others.
+
+        Raises:
+            UnknownBatch: no accepted batch has this key.
+            InvalidInput: an option is invalid or could have no effect.
+        """
+        batch, control = await self._by_key(key), self._control
+        if batch is None or batch.state != BatchState.SEALED:
+            raise UnknownBatch(key)
+        rows = await self._replaced_rows(batch)
+        await self._cancel_replaced(batch, out)
+        if options is None or (_is_finished(batch) and not rows):
+            return batch
+        # On a running scheduler, rows start at once, so the new caps must come first.
+        await control.define(batch.id, options, anew=True)
+        for first in range(0, len(rows), _CHUNK_ROWS):
+            some = rows[first : first + _CHUNK_ROWS]
+            await asyncio.gather(*(control.act("replay", Scope("task", row)) for row in some))
+        if STOP in batch.meta:
+            await control.act("resume", Scope("batch", batch.id))
+        return await self._by_key(key) or batch
+
+    async def progress(self, number: int, *, explain: bool) -> BatchProgress:
+        """Return how far a batch has got; with `explain`, also what its rows wait for. Raises `UnknownBatch`."""
+        view = await self._inspector.batch(number)
+        spent, core = await batch_spend(self._records, number), self._loop.core
+        if core is None:
+            return BatchProgress(view, spent)
+        fault = core.cycle.breakers.holding(number)
+        outage = str(fault.failure) if fault is not None and fault.cause == Cause.OUTAGE else None
+        if not explain:
+            return BatchProgress(view, spent, outage)
+        shards = core.table.shards
+        rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == number]
+        # When many rows await a retry, only those that are due soonest are in memory.
+        if retrying := [task for task in rows if task.state == State.RETRYING]:
+            soonest = min(retrying, key=lambda task: task.due_us or 0)
+            return BatchProgress(view, spent, outage, soonest.body.reason or "")
+        if any(task.state == State.RUNNING for task in rows):
+            return BatchProgress(view, spent, outage)
+        waiting = await self._inspector.tasks(TaskFilter(_WAITING, batch=number), 0, 1)
+        return BatchProgress(view, spent, outage, waiting=decode(waiting[0].id) if waiting else 0)
+
+    async def _replaced_rows(self, batch: Batch) -> list[int]:
+        """Return the rows that were cancelled only because another batch replaced this one."""
+        if not batch.ended.get(State.CANCELLED):
+            return []
+        return [each.id async for each, _ in self._waits.outcomes(batch.ranges) if each.body.reason == _REPLACED]
+
+    async def _cancel_replaced(self, batch: Batch, out: str) -> None:
+        shared = {name: value for name, value in (("key", batch.meta.get("key")), ("out", out)) if value}
+        where = BatchFilter(ID_MAX, batch.tenant, "", (int(BatchState.SEALED),))
+        for other in await self._inspector.batches(MAX_BATCHES, where):
+            is_replaced = any(other.meta.get(name) == value for name, value in shared.items())
+            if is_replaced and not other.finished and other.id != encode(batch.id, "batch"):
+                await self._control.act("cancel", Scope("batch", decode(other.id, "batch")), _REPLACED)
+
+
+def _is_finished(batch: Batch) -> bool:
+    return sum(batch.ended.values()) >= batch.rows

@@ -1,0 +1,232 @@
+"""Take a planned batch to its end with requests alone, so that it works alike in this process and over a connection."""
+
+import asyncio
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, Literal, Protocol
+
+from msgspec.structs import replace
+
+from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
+from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler
+from wsaios.kernel.ids import encode
+from wsaios.kernel.states import ENDED, State
+from wsaios.kernel.task import Batch
+from wsaios.kernel.usage import NOTHING, Usage
+from wsaios.scheduler.api.requests import A, BatchLookUp, BatchProgressOf, BatchResume, Request, WhyOf
+from wsaios.scheduler.service.explain import NO_WORKER
+from wsaios.sdk.batch.conflicts import unless_outdated
+from wsaios.sdk.batch.error_counts import one_line
+from wsaios.sdk.batch.plan import BatchPlan
+
+Phase = Literal["check", "accept", "run", "write"]
+TICK_S: Final = 0.1
+STALL_S: Final = 10.0
+CHUNK_ROWS: Final = 1000
+_TRANSIENT: Final = frozenset({"slot", "order", "nothing"})
+
+
+class BatchListener(Protocol):
+    """Receives the progress of a batch run."""
+
+    def phase(self, phase: Phase, total: int) -> None:
+        """Start a phase; `total` is in bytes for "check", otherwise in rows."""
+
+    def advance(self, done: int, failed: int = 0) -> None:
+        """Report how much of the current phase is done, and how many of those rows failed."""
+
+    def used(self, usage: Usage) -> None:
+        """Report the tokens and cost of the batch so far. Not called while it has used none."""
+
+    def note(self, text: str) -> None:
+        """Show a message to the user."""
+
+
+class Host(ABC):
+    """The scheduler on which a batch runs.
+
+    Attributes:
+        stall_hint: What to add to the explanation of why nothing is running.
+    """
+
+    stall_hint = ""
+
+    @abstractmethod
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+
+    @abstractmethod
+    async def submit(
+        self,
+        handler: str,
+        rows: Iterator[Mapping[str, object]],
+        options: dict[str, Any],
+        key: str,
+        meta: dict[str, Any],
+    ) -> Batch:
+        """Accept a batch that is never pruned, and that `BatchLookUp` finds by its key."""
+
+    @abstractmethod
+    async def release(self, batch: Batch, listener: BatchListener) -> None:
+        """Let the rows of a resumed batch start, or raise an error that says why they cannot."""
+
+    @abstractmethod
+    async def wait(self, batch: Batch) -> None:
+        """Wait until every row of the batch has finished."""
+
+    async def final_progress(self, batch: Batch) -> BatchProgress:
+        """Return the progress of a batch that has finished."""
+        return await self.ask(BatchProgressOf(batch.id))
+
+
+class BatchDriver:
+    """One run of a plan: call `find`, `start` and `follow`, in this order.
+
+    With `handler_wait_s`, it is an error if nothing offers one of the batch's handlers for that long.
+
+    Attributes:
+        batch: The batch with its latest counts; None until it has been found or accepted.
+        before: The rows that had finished when this run began.
+        spent: What the batch has used, including its earlier runs.
+        stopped: Why the batch stopped by itself, in the terms of the request's options.
+    """
+
+    def __init__(
+        self, plan: BatchPlan, host: Host, listener: BatchListener, *, handler_wait_s: float | None = None
+    ) -> None:
+        self._plan = plan
+        self._host = host
+        self._listener = listener
+        self._handler_wait_s = handler_wait_s
+        self._held = False
+        self.batch: Batch | None = None
+        self.before = 0
+        self.spent = NOTHING
+        self.stopped: Stop | None = None
+
+    async def find(self) -> FoundBatch | None:
+        """Return the earlier batch of the same plan, unless there is none or its results must not be used."""
+        found = await self._host.ask(BatchLookUp(self._plan.key))
+        return found if found and unless_outdated(self._plan, found.batch, self._listener.note) else None
+
+    async def start(self, found: FoundBatch | None) -> Batch:
+        """Resume the batch that `find` returned, or submit a new one, and return it."""
+        plan, accepted = self._plan, None
+        if found is None or plan.request.fresh:
+            if plan.request.resume:
+                self._listener.note("there is nothing to resume; starting the batch")
+            self.batch = accepted = await self._submit()
+        elif found.has_work:
+            self._listener.note(f"resuming {encode(found.batch.id, 'batch')}")
+        options = None if accepted else self._batch_options()
+        self.batch = await self._host.ask(BatchResume(plan.key, options, plan.meta().get("out", "")))
+        self.before = 0 if accepted else sum(self.batch.ended.values())
+        return self.batch
+
+    async def follow(self, batch: Batch) -> None:
+        """Report the progress of the batch that `start` returned, until it has finished or stopped."""
+        host, listener = self._host, self._listener
+        if is_finished(batch):
+            self.spent = (await host.final_progress(batch)).spent
+            return
+        await host.release(batch, listener)
+        finished = asyncio.ensure_future(host.wait(batch))
+        listener.phase("run", batch.rows)
+        try:
+            await self._poll(batch, finished)
+            if self.stopped is None:
+                await finished
+                self._report(batch, await host.final_progress(batch))
+        finally:
+            finished.cancel()
+
+    async def _submit(self) -> Batch:
+        plan = self._plan
+        self._listener.phase("accept", plan.checked.rows)
+        rows = self._counted(plan.rows())
+        options = {"then": plan.request.way, **plan.definition(), **self._batch_options()}
+        try:
+            accepted = await self._host.submit(plan.request.callee, rows, options, plan.key, plan.meta())
+        except (Unacknowledged, Interrupted) as error:
+            # Whether or not the batch was accepted, the next run finds out by its key.
+            reason = f"{error.reason or 'it was briefly unavailable'}; nothing is lost, run the same command again"
+            raise LedgerUnavailable("--ledger", reason) from error
+        # The core counts outcomes in its own record before they are committed.
+        return replace(accepted, ended=dict(accepted.ended))
+
+    def _batch_options(self) -> dict[str, Any]:
+        request = self._plan.request
+        holding = {"hold": True, "outage_timeout_s": request.outage_timeout_s, "on_stop": "pause"}
+        return {**request.budget.caps(), **({"hold": False} if request.keep_going else holding)}
+
+    def _counted(self, rows: Iterator[Mapping[str, object]]) -> Iterator[Mapping[str, object]]:
+        for count, row in enumerate(rows, 1):
+            yield row
+            if count % CHUNK_ROWS == 0:
+                self._listener.advance(count)
+
+    async def _poll(self, batch: Batch, finished: "asyncio.Future[None]") -> None:
+        done, moved_s, explained_s, stall_s, unavailable = -1, 0.0, 0.0, STALL_S, False
+        while not finished.done():
+            try:
+                progress = await self._host.ask(BatchProgressOf(batch.id))
+                view, now_s = progress.view, time.monotonic()
+                if done < 0 and progress.spent.unpriced and self._plan.request.budget.max_cost is not None:
+                    unpriced = progress.spent.unpriced
+                    self._listener.note(f"--max-cost leaves out the earlier calls without a price ({unpriced:,})")
+                self._report(batch, progress)
+                if view.stopped is not None and not view.finished:
+                    stop = replace(view.stopped, message=one_line(view.stopped.message))
+                    self.stopped = self._plan.request.budget.explain(stop, self.spent)
+                    return
+                self._report_outage(progress.outage)
+                if view.done != done or self._held:
+                    done, moved_s, explained_s, stall_s = view.done, now_s, now_s, STALL_S
+                elif now_s - explained_s > stall_s:
+                    await self._explain_stall(batch, now_s - moved_s)
+                    explained_s, stall_s = time.monotonic(), 2 * stall_s
+                unavailable = False
+            except LedgerUnavailable as error:
+                # Running rows continue; `finished` fails if the outage is permanent.
+                if not unavailable:
+                    self._listener.note(f"waiting for the ledger: {error.reason}")
+                unavailable = True
+            await asyncio.wait([finished], timeout=TICK_S)
+
+    def _report(self, batch: Batch, progress: BatchProgress) -> None:
+        view, self.spent = progress.view, progress.spent
+        self.batch = replace(batch, ended={state: view.ended.get(state.word, 0) for state in ENDED})
+        if self.spent.tokens or self.spent.nanocost:
+            self._listener.used(self.spent.view())
+        self._listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))
+
+    def _report_outage(self, outage: str | None) -> None:
+        if outage is not None and not self._held:
+            holding = f"holding the batch for up to {self._plan.request.outage_timeout_s:g} s"
+            self._listener.note(f"the provider is not answering; {holding}: {one_line(outage)}")
+        elif outage is None and self._held:
+            self._listener.note("the batch continues")
+        self._held = outage is not None
+
+    async def _explain_stall(self, batch: Batch, stalled_s: float) -> None:
+        """Say why no row has finished recently, unless rows are running and merely slow."""
+        progress, note = await self._host.ask(BatchProgressOf(batch.id, explain=True)), self._listener.note
+        if progress.retry is not None:
+            reason, *_ = progress.retry.splitlines() or [""]
+            note(f"rows are waiting for a retry; the next one: {reason:.200}")
+        elif progress.waiting:
+            why = await self._host.ask(WhyOf(progress.waiting))
+            is_missing = why.waits_for in {"handler", "lane"}
+            if is_missing and self._handler_wait_s is not None and stalled_s >= self._handler_wait_s:
+                raise UnknownHandler(batch.handler, why.detail)
+            if why.detail.startswith(NO_WORKER):
+                note(why.detail)
+            elif why.waits_for not in _TRANSIENT:
+                note(f"nothing is running: {why.id} is {why.state}: {why.detail}{self._host.stall_hint}")
+
+
+def is_finished(batch: Batch) -> bool:
+    """Return whether every row of a batch has finished."""
+    return sum(batch.ended.values()) >= batch.rows

@@ -1,0 +1,89 @@
+"""A scheduler that owns the ledger for the sake of one batch, runs nothing else, and accepts no clients."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from msgspec.structs import replace
+
+from wsaios.bootstrap.interpreter import TUNING
+from wsaios.bootstrap.settings import Settings
+from wsaios.bootstrap.wiring import Wiring
+from wsaios.config.lanes import local_lanes
+from wsaios.inference.serving.cache import ANSWERS
+from wsaios.kernel.batch_progress import BatchProgress
+from wsaios.kernel.ports.events import Hold, RestrictToBatch
+from wsaios.kernel.task import Batch
+from wsaios.scheduler.api.dispatcher import Dispatcher
+from wsaios.scheduler.api.records import Records
+from wsaios.scheduler.api.requests import A, BatchEnd, Request
+from wsaios.scheduler.service.read_retry import read_with_retry
+from wsaios.sdk.batch.blockers import describe_limits, refuse_paused
+from wsaios.sdk.batch.driver import BatchListener, Host
+from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.working_dir import lanes_from
+
+
+class OwnScheduler(Host):
+    """Runs the handlers of one plan. `grace_s` is how long `stop` waits for running rows."""
+
+    stall_hint = "; to change that, stop this run first"
+
+    def __init__(self, plan: BatchPlan, url: str, grace_s: float) -> None:
+        self._plan = plan
+        self._url = url
+        settings = Settings(lanes_from(plan.folder), grace_s=grace_s, serves=False)
+        settings = replace(settings, lanes=local_lanes(plan.models.config.lanes, settings.lanes))
+        self.wiring = Wiring(url, settings, plan.registry.handlers, plan.registry.specs, plan.remote)
+        self._dispatcher = Dispatcher(self.wiring.service)
+        plan.registry.connect(self.wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
+
+    async def start(self, who: str) -> None:
+        """Acquire the ledger under the name `who`. No work starts until `release`."""
+        self.wiring.loop.post(Hold(held=True))
+        await self.wiring.start(who)
+
+    async def stop(self) -> None:
+        """Let running rows finish, release the ledger and unload the models."""
+        await self.wiring.stop()
+        await self._plan.registry.stop()
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+        return await self._dispatcher.ask(request)
+
+    async def submit(
+        self,
+        handler: str,
+        rows: Iterator[Mapping[str, object]],
+        options: dict[str, Any],
+        key: str,
+        meta: dict[str, Any],
+    ) -> Batch:
+        """Accept the batch."""
+        return await self.wiring.service.submissions.submit_many(
+            handler, rows, options, keep=True, key=key, meta=meta, checked=True
+        )
+
+    async def release(self, batch: Batch, listener: BatchListener) -> None:
+        """Load the models, and start the rows of this batch only.
+
+        Raises:
+            NotPossible: the work is paused.
+            ModelUnavailable: a model cannot be loaded.
+        """
+        wiring, plan = self.wiring, self._plan
+        await refuse_paused(wiring, self._url, plan, batch)
+        await plan.models.load(skip=plan.request.model if plan.remote else None)
+        TUNING.expect_requests(plan.models.concurrent_requests)
+        for note in await describe_limits(wiring, plan, batch):
+            listener.note(note)
+        wiring.loop.post(RestrictToBatch(batch.id))
+        wiring.loop.post(Hold(held=False))
+
+    async def wait(self, batch: Batch) -> None:
+        """Wait until every row of the batch has finished."""
+        await self._dispatcher.wait(BatchEnd(batch.id))
+
+    async def final_progress(self, batch: Batch) -> BatchProgress:
+        """Return the progress of a finished batch, waiting out a short outage of the ledger."""
+        return await read_with_retry(self.wiring.loop, super().final_progress, batch)

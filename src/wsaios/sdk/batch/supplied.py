@@ -1,0 +1,111 @@
+"""What a Python program gives to a batch in place of files and importable names."""
+
+import io
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, Protocol
+
+import msgspec
+
+from wsaios.config.file import Config
+from wsaios.kernel.codec.library_values import to_builtin
+from wsaios.kernel.errors import InputError
+from wsaios.sdk.batch.input_file import InputFile, InputTable
+from wsaios.tables.content import Content, OnBytes
+from wsaios.tables.formats.header import folded
+from wsaios.tables.formats.rows import Row
+from wsaios.tables.options import TableOptions
+
+_UNENCODABLE: Final = (TypeError, ValueError, OverflowError, RecursionError)
+
+
+class Records(Protocol):
+    """Rows in memory. `label` is their name in messages, and `names` are the columns."""
+
+    label: str
+    names: Sequence[str]
+
+    def records(self, names: Collection[str]) -> list[dict[str, Any]]:
+        """Return a new dict for each row, with its values in these columns."""
+
+
+class InputRows(InputFile):
+    """Rows in memory, which a batch reads as JSON Lines."""
+
+    def __init__(self, rows: Records) -> None:
+        self._rows = rows
+        self.source, self.path = rows.label, Path(rows.label)
+        self.content, self.size_bytes = Content(io.BytesIO(), rows.label), 0
+
+    def table(self, options: TableOptions, wanted: Sequence[str], text_column: str, *, only_wanted: bool) -> InputTable:
+        """Copy the rows, with no more columns than necessary, so that a change to another one makes no other batch.
+
+        Raises:
+            InputError: a value in a wanted column has no JSON form.
+        """
+        forms, names = set(map(folded, wanted)), self._rows.names
+        needed = [name for name in names if folded(name) in forms]
+        # If a column is missing, the error lists those that exist.
+        complete = all(any(folded(each).startswith(folded(name)) for name in needed) for each in wanted)
+        records, left_out = self._rows.records(needed if only_wanted and wanted and complete else names), {}
+        try:
+            lines = _encoder.encode_lines(records)
+        except _UNENCODABLE:
+            left_out = self._drop_unencodable(records, needed)
+            lines = _encoder.encode_lines(records)
+        self.content, self.size_bytes = Content(io.BytesIO(lines), self.source), len(lines)
+        table = _RowsTable(
+            self, msgspec.structs.replace(options, format="jsonl", encoding="utf-8"), wanted, text_column
+        )
+        for name, reason in left_out.items():
+            table.findings.add(f"column {name}", f"left out the column {name!r}: {reason}")
+        for name in needed:
+            if empty := sum(record.get(name) is None for record in records):
+                table.findings.add(f"empty {name}", f"{name!r} has no value in {empty:,} of {len(records):,} rows")
+        return table
+
+    def _drop_unencodable(self, records: list[dict[str, Any]], needed: Collection[str]) -> dict[str, str]:
+        reasons: dict[str, str] = {}
+        for number, record in enumerate(records, 1):
+            for name in record.keys() - reasons.keys():
+                try:
+                    _encoder.encode(record[name])
+                except _UNENCODABLE as error:
+                    if name in needed:
+                        raise InputError(self.source, f"row {number}, column {name!r}", str(error)) from None
+                    reasons[name] = str(error)
+        for record in records:
+            for name in reasons:
+                record.pop(name, None)
+        return reasons
+
+
+class _RowsTable(InputTable):
+    def rows(self, on_bytes: OnBytes | None = None) -> Iterator[Row]:
+        """Yield the rows without line numbers, which would mean nothing to the user."""
+        return (Row(row.number, 0, row.values) for row in super().rows(on_bytes))
+
+
+class Supplied(msgspec.Struct, frozen=True, kw_only=True):
+    """The parts of a batch whose results go back to a Python program, and not to a file.
+
+    Attributes:
+        rows: The input, in place of the request's `source`.
+        functions: Handlers that are not imported, by name.
+        config: The configuration, in place of the file.
+        revisions: The revisions of handlers, by name, in place of those of their source files or servers.
+    """
+
+    rows: InputRows | None = None
+    functions: Mapping[str, Callable[..., Any]] = {}
+    config: Config | None = None
+    revisions: Mapping[str, str] = {}
+
+
+def _encodable(value: Any) -> Any:
+    if type(value).__module__.partition(".")[0] == "pandas" and type(value).__name__ in {"Period", "Interval"}:
+        return str(value)
+    return to_builtin(value)
+
+
+_encoder: Final = msgspec.json.Encoder(enc_hook=_encodable)

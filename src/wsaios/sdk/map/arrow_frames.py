@@ -1,0 +1,83 @@
+"""Polars frames, Arrow tables, and the other frames that narwhals supports, whose columns each have one type."""
+
+import sys
+from collections.abc import Callable
+from typing import Any
+
+import narwhals as nw
+
+from wsaios.kernel.errors import InputError
+from wsaios.sdk.map.frames import ColumnFrame, Columns
+from wsaios.tables.output.table import json_text
+
+
+class ArrowFrame(ColumnFrame):
+    """A frame with typed columns. `restore` turns its eager form back into the kind that the user gave."""
+
+    def __init__(self, frame: "nw.DataFrame[Any]", restore: Callable[[Any], Any]) -> None:
+        self._frame = frame
+        self._restore = restore
+        self.names, self.rows = frame.columns, len(frame)
+
+    def column(self, at: int) -> list[Any]:
+        """Return the values of a column. NaN counts as missing."""
+        cells = self._frame.get_column(self.names[at])
+        kind = cells.dtype
+        if kind == nw.Float32:
+            # The shortest text of a 32-bit 0.7 is 0.7, while its exact value is 0.699999988079071.
+            return [None if text is None else float(text) for text in cells.fill_nan(None).cast(nw.String).to_list()]
+        return list((cells.fill_nan(None) if kind == nw.Float64 else cells).to_list())
+
+    def with_columns(self, columns: Columns, rows: int) -> Any:
+        """Return a new frame. A column whose values have no common type holds them as JSON text."""
+        added = []
+        for name, values in columns.items():
+            kind = _common_type(values)
+            cells = values if kind is not None else [None if each is None else json_text(each) for each in values]
+            added.append(nw.new_series(name, cells, kind or nw.String(), backend=self._frame.implementation))
+        return self._restore(self._frame.head(rows).with_columns(added).to_native())
+
+
+def arrow_frame(data: Any) -> ArrowFrame | None:
+    """Return the frame, or None if `data` is none. A lazy Polars frame is collected, and returned as a lazy one."""
+    arrow, polars = sys.modules.get("pyarrow"), sys.modules.get("polars")
+    restore: Callable[[Any], Any] = _unchanged
+    if arrow is not None and isinstance(data, arrow.RecordBatch):
+        data, restore = arrow.Table.from_batches([data]), _record_batch
+    elif polars is not None and isinstance(data, polars.LazyFrame):
+        data, restore = data.collect(), polars.DataFrame.lazy
+    try:
+        frame = nw.from_native(data, eager_only=True, pass_through=True)
+    except nw.exceptions.DuplicateError:
+        raise InputError(ArrowFrame.label, "", "two columns have the same name; give each its own") from None
+    return ArrowFrame(frame, restore) if isinstance(frame, nw.DataFrame) else None
+
+
+def _unchanged(frame: Any) -> Any:
+    return frame
+
+
+def _record_batch(table: Any) -> Any:
+    columns = [each.combine_chunks() for each in table.columns]
+    return sys.modules["pyarrow"].RecordBatch.from_arrays(columns, schema=table.schema)
+
+
+def _common_type(values: list[Any]) -> Any:
+    """Return the type that holds all these JSON values, or None if there is none."""
+    present = [each for each in values if each is not None]
+    kinds = set(map(type, present))
+    if kinds == {list}:
+        inner = _common_type([item for each in present for item in each])
+        return None if inner is None else nw.List(inner)
+    if kinds == {dict}:
+        names = {name: None for each in present for name in each}
+        fields = {name: _common_type([each.get(name) for each in present]) for name in names}
+        return nw.Struct(fields) if fields and all(each is not None for each in fields.values()) else None
+    if int in kinds:
+        exact = 2**63 if kinds == {int} else 2**53
+        if not kinds <= {int, float} or any(type(each) is int and abs(each) >= exact for each in present):
+            return None
+        return nw.Int64() if kinds == {int} else nw.Float64()
+    return next(
+        (kind() for of, kind in ((str, nw.String), (float, nw.Float64), (bool, nw.Boolean)) if kinds <= {of}), None
+    )

@@ -1,0 +1,155 @@
+"""The inputs of `map` that are in memory. Each gives its rows, and returns a copy of itself with more columns."""
+
+import sys
+from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from wsaios.kernel.errors import InputError, InvalidInput
+
+Columns = dict[str, list[Any]]
+_KINDS: Final = "a pandas or Polars DataFrame, an Arrow table, a list of dicts, or the path of a file"
+
+
+class Frame(ABC):
+    """Rows in memory.
+
+    Attributes:
+        label: Their name in messages.
+        names: The columns, as templates and arguments name them.
+    """
+
+    label = "DataFrame"
+    names: Sequence[str]
+
+    @abstractmethod
+    def records(self, names: Collection[str]) -> list[dict[str, Any]]:
+        """Return a new dict for each row, with its values in these columns."""
+
+    @abstractmethod
+    def with_columns(self, columns: Columns, rows: int) -> Any:
+        """Return the first `rows` rows with these further columns, as the kind of object that the user gave."""
+
+
+class ColumnFrame(Frame):
+    """A frame that stores columns. `names` may repeat."""
+
+    rows: int
+
+    @abstractmethod
+    def column(self, at: int) -> list[Any]:
+        """Return the values of the column at this position of `names`, with None for missing ones."""
+
+    def records(self, names: Collection[str]) -> list[dict[str, Any]]:
+        """Return a dict for each row. Raises `InputError` if one of `names` does not identify a column."""
+        chosen = [(at, name) for at, name in enumerate(self.names) if name in names]
+        for name, count in Counter(name for _, name in chosen).items():
+            if count > 1:
+                raise InputError(self.label, "", f"{count} columns have the name {name!r}; give each its own")
+        if not chosen:
+            return [{} for _ in range(self.rows)]
+        keys, columns = [name for _, name in chosen], [self.column(at) for at, _ in chosen]
+        return [dict(zip(keys, cells, strict=True)) for cells in zip(*columns, strict=True)]
+
+
+class DictRows(Frame):
+    """A list of dicts, which may differ in their keys."""
+
+    label = "list"
+
+    def __init__(self, rows: Iterable[Any]) -> None:
+        self._rows = []
+        for number, row in enumerate(rows, 1):
+            if not isinstance(row, Mapping):
+                hint = 'for texts, give [{"prompt": text} for text in texts]'
+                raise InputError(self.label, f"row {number}", f"must be a dict, not {type(row).__name__}; {hint}")
+            self._rows.append(dict(row))
+        self.names = list({column_name(key): None for row in self._rows for key in row})
+
+    def records(self, names: Collection[str]) -> list[dict[str, Any]]:
+        """Return a dict for each row, with those of the columns that it has."""
+        wanted = set(names)
+        return [
+            {name: value for key, value in row.items() if (name := column_name(key)) in wanted} for row in self._rows
+        ]
+
+    def with_columns(self, columns: Columns, rows: int) -> list[dict[Any, Any]]:
+        """Return a new list of new dicts."""
+        added = zip(self._rows[:rows], zip(*columns.values(), strict=True), strict=True)
+        return [row | dict(zip(columns, values, strict=True)) for row, values in added]
+
+
+class PandasFrame(ColumnFrame):
+    """A pandas DataFrame. The named levels of its index can be used like columns.
+
+    It does not go through narwhals, which refuses repeated column names and has no place for Python objects.
+    """
+
+    def __init__(self, frame: Any) -> None:
+        self._frame, self.rows = frame.copy(deep=False), len(frame)
+        own = list(map(column_name, frame.columns))
+        levels = {column_name(name): at for at, name in enumerate(frame.index.names) if name is not None}
+        self._levels = [at for name, at in levels.items() if name not in own]
+        self.names = [*own, *(name for name in levels if name not in own)]
+
+    def column(self, at: int) -> list[Any]:
+        """Return the values of a column, or of a level of the index."""
+        frame, width = self._frame, self._frame.shape[1]
+        cells = frame.iloc[:, at] if at < width else frame.index.get_level_values(self._levels[at - width])
+        missing = cells.isna().tolist()
+        if str(cells.dtype).lower() in {"float32", "float[pyarrow]"}:
+            # The shortest text of a 32-bit 0.7 is 0.7, while its exact value is 0.699999988079071.
+            values = [float(str(each)) for each in cells.to_numpy(dtype="float32", na_value=0)]
+        else:
+            values = cells.tolist()
+        return [None if absent else value for value, absent in zip(values, missing, strict=True)]
+
+    def with_columns(self, columns: Columns, rows: int) -> Any:
+        """Return a copy with the same index. Lists and dicts stay Python objects."""
+        pandas, frame = sys.modules["pandas"], self._frame.iloc[:rows].copy()
+        for name, values in columns.items():
+            label = (name, *[""] * (frame.columns.nlevels - 1)) if frame.columns.nlevels > 1 else name
+            # An array is assigned by position, so the index may have repeated labels.
+            frame[label] = pandas.Series(values, dtype=_pandas_type(values)).array
+        return frame
+
+
+def frame_of(data: object) -> Frame:
+    """Return the frame for what the user gave.
+
+    Raises:
+        InvalidInput: it is of another kind.
+    """
+    pandas = sys.modules.get("pandas")
+    if pandas is not None and isinstance(data, pandas.DataFrame):
+        return PandasFrame(data)
+    if not isinstance(data, list | tuple):
+        from wsaios.sdk.map.arrow_frames import arrow_frame  # noqa: PLC0415  # imports narwhals
+
+        if (frame := arrow_frame(data)) is not None:
+            return frame
+    if hasattr(data, "to_frame"):
+        raise InvalidInput("data", f"must be {_KINDS}; for a Series, call to_frame() first")
+    if isinstance(data, Mapping | bytes) or not isinstance(data, Iterable):
+        raise InvalidInput("data", f"must be {_KINDS}, not {type(data).__name__}")
+    return DictRows(data)
+
+
+def column_name(label: object) -> str:
+    """Return a column's label as text. The levels of a multi-level label are joined with dots."""
+    if isinstance(label, tuple):
+        return ".".join(str(part) for part in label if part != "")
+    return str(label)
+
+
+def _pandas_type(values: list[Any]) -> str | None:
+    """Return the type in which None changes no other value, or None to let pandas choose."""
+    kinds = set(map(type, values))
+    has_none = type(None) in kinds
+    kinds.discard(type(None))
+    if kinds == {bool}:
+        return "boolean" if has_none else None
+    if kinds == {int} and all(each is None or -(2**63) <= each < 2**63 for each in values):
+        return "Int64" if has_none else None
+    return None if kinds in ({str}, {float}, {int, float}) else "object"

@@ -1,0 +1,102 @@
+"""`wsaios.map`, which runs a scheduler of its own in a background thread."""
+
+import asyncio
+import contextvars
+import threading
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import Any
+
+from wsaios.bootstrap.ledgers import ledger_url
+from wsaios.kernel.errors import InvalidInput, LedgerOwned
+from wsaios.ledger.location import is_service
+from wsaios.sdk.batch.own_scheduler import OwnScheduler
+from wsaios.sdk.event_loop import loop_factory
+from wsaios.sdk.map.job import MapJob
+from wsaios.sdk.remote.client import Client
+from wsaios.sdk.working_dir import ledger_from
+
+
+def map(data: Any, /, **options: Any) -> Any:  # noqa: A001  # used as wsaios.map
+    """Run each row through a model or a function, and return the rows with their results.
+
+    It blocks and shows its progress, in a script or in a notebook. Results are stored in a ledger as they arrive, so
+    after Ctrl-C, a crash or a stop, the same call resumes. ``from wsaios import *`` does not import this function.
+
+    Args:
+        data: a pandas or Polars DataFrame, an Arrow table, a list of dicts, or the path of a file. It is not changed.
+        **options: those of ``wsaios batch run`` with underscores, such as `model`, `base_url`, `prompt`, `running`,
+            `max_cost`, `token_budget`, `ledger`, `fresh` and `quiet`. `handler` and `then` also take functions.
+            `schema` also takes a pydantic class, a dataclass or a dict. `params` and `map` take dicts, and `price` a
+            pair. `retry_failed` runs the failed rows of an earlier call again.
+
+    Returns:
+        The same kind of object, or a list for a path, in the same order and with the same index. It also has the
+        columns ``result``, the schema's fields and ``error``; a name that is taken gets the prefix ``result_``. With
+        `dry_run`, nothing runs, and it returns the first prompts and an estimate.
+
+    Raises:
+        BatchStopped: the batch reached a cap, or the provider is down or refuses the calls. It has the rows so far.
+        InvalidInput, UnknownHandler, UnknownModel: nothing has run.
+        LedgerOwned: a scheduler is running on the ledger; use its `map` or a client's, or give another `ledger`.
+    """
+    ledger = options.get("ledger")
+    if isinstance(ledger, str | None) and is_service(url := ledger_url(ledger)):
+        with Client(url) as client:
+            return client.map(data, **options | {"ledger": None})
+    job = MapJob(data, options)
+    with job.reporting():
+        plan = job.prepare()
+        if plan.remote and plan.request.callee in job.call.functions:
+            raise InvalidInput("handler", "workers must import it, so give it as 'MODULE:FUNCTION'")
+        if job.call.run.dry_run:
+            return job.preview(plan.models.served.get(str(plan.request.model)))
+        if plan.checked.rows:
+            _in_background(_run(job), lambda: job.note(_stopping(job)))
+        return job.rows()
+
+
+async def _run(job: MapJob) -> None:
+    plan, options = job.plan, job.call.run
+    scheduler = OwnScheduler(plan, ledger_from(plan.folder, options.ledger), options.grace_s)
+    try:
+        await scheduler.start("wsaios.map")
+    except LedgerOwned as error:
+        error.add_note('Give wsaios.map another ledger, such as ledger="other.db", or use scheduler.map or client.map.')
+        raise
+    try:
+        await job.run(scheduler)
+    finally:
+        await scheduler.stop()
+
+
+def _stopping(job: MapJob) -> str:
+    return f"stopping; running rows have {job.call.run.grace_s:g} s to finish, and the same call resumes"
+
+
+def _in_background(work: Coroutine[Any, Any, None], on_interrupt: Callable[[], None]) -> None:
+    """Run `work` on an event loop in another thread, since this one may have a running loop, and wait for it.
+
+    An interrupt cancels the work, and is raised once that has ended. A second one is raised at once.
+    """
+    loop = (loop_factory() or asyncio.new_event_loop)()
+    task, ended = loop.create_task(work), threading.Event()
+
+    def run() -> None:
+        with asyncio.Runner(loop_factory=lambda: loop):
+            try:
+                loop.run_until_complete(asyncio.wait([task]))
+            finally:
+                ended.set()
+
+    # A notebook finds the cell for a thread's output through the context.
+    threading.Thread(target=contextvars.copy_context().run, args=(run,), name="wsaios-map", daemon=True).start()
+    try:
+        ended.wait()
+    except BaseException:
+        on_interrupt()
+        with suppress(RuntimeError):  # the loop has closed already
+            loop.call_soon_threadsafe(task.cancel)
+        ended.wait()
+        raise
+    task.result()

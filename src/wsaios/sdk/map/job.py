@@ -1,0 +1,175 @@
+"""One call of `map`: plan the batch, run it on a scheduler, and return the rows."""
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
+from pathlib import Path
+from typing import Any, Final
+
+from wsaios.config.file import Config
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.kernel.batch_progress import FoundBatch
+from wsaios.kernel.errors import BatchStopped, InvalidInput, LedgerUnavailable, UnknownHandler
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.usage import Usage, format_usage
+from wsaios.kernel.views import amount
+from wsaios.scheduler.api.requests import ActOn
+from wsaios.sdk.batch.driver import BatchDriver, Host
+from wsaios.sdk.batch.error_counts import one_line
+from wsaios.sdk.batch.plan import BatchPlan, prepare
+from wsaios.sdk.batch.prompts import Preview, preview
+from wsaios.sdk.batch.supplied import InputRows, Supplied
+from wsaios.sdk.map.frames import DictRows, Frame, frame_of
+from wsaios.sdk.map.options import OPTIONS, in_python, parse
+from wsaios.sdk.map.results import Results
+from wsaios.sdk.progress.displays import SilentProgress, progress_for
+from wsaios.sdk.progress.notebook import notebook_progress
+
+HANDLER_WAIT_S: Final = 30.0
+"""How long rows may wait for a worker that has their handler."""
+_BEFORE_RESUMING: Final = {"cap": "raise the cap, and ", "uncounted": "remove the cap, and "}
+
+
+class MapJob:
+    """The steps of one call. Inside `reporting`, call `prepare`, then `run` if there are rows, then `rows`.
+
+    Attributes:
+        call: The validated options.
+        plan: The batch, once `prepare` has returned.
+    """
+
+    plan: BatchPlan
+
+    def __init__(self, data: object, options: Mapping[str, Any]) -> None:
+        """Validate the kind of input and the options' names and types. Raises `InvalidInput`."""
+        is_path = isinstance(data, str | os.PathLike)
+        self.call = parse(os.fsdecode(data) if isinstance(data, str | os.PathLike) else "", options)
+        for name, spelled in self.call.given.items():
+            if OPTIONS[name].group == "reading" and not is_path:
+                raise InvalidInput(spelled, "applies only to a file")
+        self._frame: Frame = DictRows([]) if is_path else frame_of(data)
+        self._is_path = is_path
+        self._folder = Path.cwd()
+        self._listener = _PythonListener(quiet=self.call.run.quiet)
+        self._results = Results()
+        self._driver: BatchDriver | None = None
+
+    @contextmanager
+    def reporting(self) -> Iterator[None]:
+        """Show the progress during the block, and name options instead of flags in its errors."""
+        try:
+            yield
+        except InvalidInput as error:
+            error.field, error.reason = in_python(error.field), in_python(error.reason)
+            error.args = (f"{error.field}: {error.reason}",)
+            raise
+        except (LedgerUnavailable, UnknownHandler) as error:
+            error.args = (in_python(str(error)),)
+            raise
+        finally:
+            self._listener.close()
+
+    def note(self, text: str) -> None:
+        """Show a message to the user."""
+        self._listener.note(text)
+
+    def prepare(
+        self,
+        config: Config | None = None,
+        stand_ins: Mapping[str, Any] | None = None,
+        revisions: Mapping[str, str] | None = None,
+    ) -> BatchPlan:
+        """Check every row, and plan the batch. The arguments describe the handlers that a scheduler already has."""
+        call, listener = self.call, self._listener
+        supplied = Supplied(
+            rows=None if self._is_path else InputRows(self._frame),
+            functions={**call.functions, **(stand_ins or {})},
+            config=config,
+            # A function's name holds the digest of its code.
+            revisions={**dict.fromkeys(call.functions, "code:"), **(revisions or {})},
+        )
+        self.plan = plan = prepare(
+            call.request,
+            self._folder,
+            lambda size: listener.phase("check", size),
+            listener.advance,
+            listener.note,
+            supplied,
+        )
+        if self._is_path:
+            self._frame = DictRows(row.values for row in plan.table.verified_rows(plan.checked.rows))
+        return plan
+
+    def preview(self, model: ServedModel | None) -> Preview:
+        """Return what the batch would send to its model."""
+        if self.call.request.model is None:
+            raise InvalidInput("dry_run", "applies only to a model; to try a handler, use limit")
+        return preview(self.plan.arguments(), model)
+
+    async def run(self, host: Host, alone: AbstractAsyncContextManager[Any] | None = None) -> None:
+        """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""
+        self._driver = driver = BatchDriver(self.plan, host, self._listener, handler_wait_s=HANDLER_WAIT_S)
+        async with alone or nullcontext():
+            found = await driver.find()
+            if found is not None and self.call.run.retry_failed and not self.plan.request.fresh:
+                found = await self._replay(host, driver, found.batch.id)
+            batch = await driver.start(found)
+        await driver.follow(batch)
+        await self._results.read(host, batch, self._listener)
+
+    @property
+    def batch(self) -> int | None:
+        """The batch's id, once it has been found or accepted."""
+        return None if self._driver is None or self._driver.batch is None else self._driver.batch.id
+
+    def rows(self) -> Any:
+        """Return the input with the results.
+
+        Raises:
+            BatchStopped: the batch has stopped by itself.
+        """
+        frame, driver = self._frame, self._driver
+        rows = frame.with_columns(self._results.columns(frame.names, self.plan.layout.fields), self.plan.checked.rows)
+        if driver is None or driver.batch is None:
+            return rows
+        name, done = encode(driver.batch.id, "batch"), self._results.errors.count(None)
+        if (stop := driver.stopped) is not None:
+            how = f"{_BEFORE_RESUMING.get(stop.reason, '')}call map again to resume"
+            so_far = f"{done:,} of {amount(self.plan.checked.rows, 'row')} have a result"
+            raise BatchStopped(name, stop.reason, f"{in_python(str(stop))}; {so_far}; {how}", rows)
+        for line in self._summary(driver, name, done):
+            self._listener.note(line)
+        return rows
+
+    async def _replay(self, host: Host, driver: BatchDriver, batch: int) -> FoundBatch | None:
+        replayed = await host.ask(ActOn("replay", Scope("batch", batch), ""))
+        self._listener.note(f"running {amount(int(replayed), 'failed row')} again")
+        return await driver.find()
+
+    def _summary(self, driver: BatchDriver, name: str, succeeded: int) -> Iterator[str]:
+        rows, results = self.plan.checked.rows, self._results
+        yield f"{name}: {amount(rows, 'row')}, {succeeded:,} succeeded, {rows - succeeded:,} failed"
+        if driver.spent.tokens or driver.spent.nanocost:
+            yield f"usage: {format_usage(driver.spent.view())}"
+        if results.truncated:
+            yield f"truncated: the token limit cut off {amount(len(results.truncated), 'result')}"
+        if succeeded < rows:
+            yield f"first error: {one_line(next(filter(None, results.errors)))}"
+            yield "to run the failed rows again, add retry_failed=True"
+        if driver.before >= rows:
+            yield "the batch had already finished; nothing was run (fresh=True starts over)"
+
+
+class _PythonListener:
+    """A progress display that starts with its first use, and names options instead of flags."""
+
+    def __init__(self, *, quiet: bool) -> None:
+        self._display = SilentProgress() if quiet else notebook_progress() or progress_for(quiet=False)
+        self.phase, self.advance, self.close = self._display.phase, self._display.advance, self._display.close
+
+    def used(self, usage: Usage) -> None:
+        self._display.used(usage)
+
+    def note(self, text: str) -> None:
+        self._display.note(in_python(text))

@@ -1,0 +1,53 @@
+"""Read the outcomes of a batch, and turn them into the columns that `map` adds."""
+
+from collections.abc import Collection, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch
+from wsaios.kernel.views import RowResult
+from wsaios.scheduler.api.requests import BatchResults
+from wsaios.sdk.batch.driver import CHUNK_ROWS, BatchListener, Host
+from wsaios.sdk.map.frames import Columns
+from wsaios.tables.output.layout import error_text, free_name, free_names
+
+_PREFIX: Final = "result_"
+_SUCCEEDED: Final = State.SUCCEEDED.word
+_decode: Final = msgspec.json.Decoder().decode
+
+
+class Results:
+    """The result and the error of each row that has been read, and the positions of truncated results."""
+
+    def __init__(self) -> None:
+        self.values: list[Any] = []
+        self.errors: list[str | None] = []
+        self.truncated: set[int] = set()
+
+    async def read(self, host: Host, batch: Batch, listener: BatchListener) -> None:
+        """Read all rows of a batch, finished or not."""
+        listener.phase("write", batch.rows)
+        while page := await host.ask(BatchResults(batch.id, len(self.values), CHUNK_ROWS)):
+            self.values += [_decode(row.result) if row.result else None for row in page]
+            self.errors += [None if row.state == _SUCCEEDED else _error(row) for row in page]
+            self.truncated.update(row.row - 1 for row in page if row.truncated)
+            listener.advance(len(self.values))
+
+    def columns(self, taken: Collection[str], fields: Sequence[str]) -> Columns:
+        """Return ``result``, the `fields`, ``truncated`` if any result is, and ``error``.
+
+        A name that is in `taken`, or that a field shares with one of the others, gets the prefix ``result_``.
+        """
+        result, truncated, error = (free_name(name, taken, _PREFIX) for name in ("result", "truncated", "error"))
+        marker = {truncated: [at in self.truncated for at in range(len(self.values))]} if self.truncated else {}
+        objects = [each if isinstance(each, dict) else {} for each in self.values] if fields else []
+        names = free_names(fields, {*taken, result, *marker, error}, _PREFIX)
+        values = {name: [each.get(field) for each in objects] for field, name in names.items()}
+        return {result: self.values, **values, **marker, error: self.errors}
+
+
+def _error(row: RowResult) -> str:
+    kind, message = ("", "") if row.failure is None else (row.failure.kind, row.failure.message)
+    return error_text(kind or row.state.capitalize(), message)

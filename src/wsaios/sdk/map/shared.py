@@ -1,0 +1,148 @@
+"""`map` on a scheduler that also runs other work: in this process, or through a client."""
+
+import asyncio
+from abc import abstractmethod
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from wsaios.config.file import Config
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.kernel.batch_progress import HandlerInfo
+from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, WsaiosError
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.task import MODEL, Batch
+from wsaios.scheduler.api.requests import A, ActOn, BatchEnd, BatchStatusOf, HandlerOf, Request
+from wsaios.sdk.batch.driver import BatchListener, Host
+from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.embedded.responder import SchedulerResponder
+from wsaios.sdk.handler_info import function_stand_in, model_stand_in
+from wsaios.sdk.map.job import MapJob
+from wsaios.sdk.map.options import OPTIONS, MapCall
+from wsaios.sdk.operations import Operations
+
+_OF_SCHEDULER: Final = ("ledger", "config", "grace_s")
+_OF_BATCH: Final = frozenset(
+    {
+        *("handler", "model", "then", "then_prompt", "buffer", "overflow", "mapping", "id_column", "limit", "attach"),
+        *("lane", "max_attempts", "outage_timeout_s", "keep_going", "max_cost", "token_budget"),
+        *("resume", "fresh", "reuse", "retry_failed", "quiet", "dry_run"),
+    }
+) | {name for name, option in OPTIONS.items() if option.group in {"prompt", "reading"}}
+"""The options that travel with a batch. All others are settings of a handler or a model."""
+_PAUSE_S: Final = 5.0
+
+
+class SharedScheduler(Host):
+    """Runs one call of `map` on a scheduler that has its own handlers and limits."""
+
+    def __init__(self, operations: Operations) -> None:
+        self._operations = operations
+        self._responder = SchedulerResponder(operations)
+        self._row_options: dict[str, Any] = {}
+
+    async def map(self, data: object, options: Mapping[str, Any]) -> Any:
+        """Return the rows with their results. If this is cancelled, the batch is paused."""
+        job = MapJob(data, options)
+        with job.reporting():
+            plan = await self._prepare(job)
+            if job.call.run.dry_run:
+                return await asyncio.to_thread(job.preview, self._model_to_preview(plan))
+            if plan.checked.rows:
+                try:
+                    # The lock keeps two equal calls from submitting the batch twice.
+                    await job.run(self, self._operations.lock(f"map/{plan.key}"))
+                except asyncio.CancelledError:
+                    await self._pause(job)
+                    raise
+            return await asyncio.to_thread(job.rows)
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+        return await self._responder.ask(request)
+
+    async def submit(
+        self,
+        handler: str,
+        rows: Iterator[Mapping[str, object]],
+        options: dict[str, Any],
+        key: str,
+        meta: dict[str, Any],
+    ) -> Batch:
+        """Accept the batch, with the options that ``batch run`` would set on its handler."""
+        return await self._upload(handler, rows, options | self._row_options, key, meta)
+
+    async def release(self, batch: Batch, listener: BatchListener) -> None:
+        """Undo a pause, such as that of an interrupted call. Raises `NotPossible` if the caller may not."""
+        view = await self.ask(BatchStatusOf(batch.id))
+        if view.paused and view.stopped is None:
+            try:
+                await self.ask(ActOn("resume", Scope("batch", batch.id), ""))
+            except Forbidden:
+                raise NotPossible("run", view.id, "paused", "ask an operator to resume it") from None
+            listener.note(f"{view.id} was paused, and runs again")
+
+    async def wait(self, batch: Batch) -> None:
+        """Wait until every row of the batch has finished."""
+        await self._responder.wait(BatchEnd(batch.id))
+
+    @abstractmethod
+    async def _upload(
+        self,
+        handler: str,
+        rows: Iterator[Mapping[str, object]],
+        options: dict[str, Any],
+        key: str,
+        meta: dict[str, Any],
+    ) -> Batch:
+        """Accept a batch, as `submit` does."""
+
+    @abstractmethod
+    def _adds(self, name: str, call: MapCall) -> bool:
+        """Return whether this call adds the handler to the scheduler, rather than using one that it has."""
+
+    def _model_to_preview(self, plan: BatchPlan) -> ServedModel | None:
+        """Return the model whose requests `dry_run` shows; None for a built-in one."""
+        raise InvalidInput("dry_run", f"only the scheduler knows the settings of {plan.request.callee}; use limit")
+
+    def _config(self) -> Config:
+        """Return the configuration for the handlers that a call adds."""
+        return Config(Path.cwd())
+
+    async def _prepare(self, job: MapJob) -> BatchPlan:
+        call, request = job.call, job.call.request
+        if refused := call.given.keys() & _OF_SCHEDULER:
+            raise InvalidInput(call.given[min(refused)], "is a setting of the scheduler; only wsaios.map takes it")
+        offered: dict[str, HandlerInfo] = {}
+        for name in (request.callee, *request.then):
+            if not self._adds(name, call):
+                offered[name] = await self.ask(HandlerOf(name))
+        if request.callee in offered and (refused := call.given.keys() - _OF_BATCH):
+            where = "the scheduler's configuration, add_model or add_handler"
+            raise InvalidInput(
+                call.given[min(refused)], f"the scheduler already has {request.callee}; set this in {where}"
+            )
+        of_rows = {"lane": request.lane, "max_attempts": request.max_attempts}
+        self._row_options = {name: value for name, value in of_rows.items() if value is not None}
+        job.call = replace(call, request=replace(request, lane=None))
+        models = {name.removeprefix(MODEL): model_stand_in(each) for name, each in offered.items() if each.model}
+        return await asyncio.to_thread(
+            job.prepare,
+            replace(self._config(), models=models, lanes={}, limits={}),
+            {name: function_stand_in(each) for name, each in offered.items() if not each.model},
+            {name: f"definition:{each.revision}" for name, each in offered.items()},
+        )
+
+    async def _pause(self, job: MapJob) -> None:
+        if job.batch is None:
+            return
+        name = encode(job.batch, "batch")
+        with suppress(WsaiosError, TimeoutError):
+            await asyncio.wait_for(self.ask(ActOn("pause", Scope("batch", job.batch), "map was interrupted")), _PAUSE_S)
+            job.note(f"paused {name}; the same call resumes it")
+            return
+        job.note(f"{name} could not be paused, and continues; the same call follows it, and cancel({name!r}) ends it")
