@@ -1,15 +1,17 @@
-"""Add the tokens and cost of finished attempts to their tasks, to the ledger's totals and to the caps."""
+"""Price the tokens of finished attempts, and add them to their tasks, to the ledger's totals and to the caps."""
 
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
 
 from wsaios.kernel.limit import MILLION, REQUESTS
-from wsaios.kernel.ports.engine import Ended
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.prices import PriceList, charges_of, priced
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Shard
-from wsaios.kernel.usage import BY_BATCH, BY_TENANT, DAY_US, NOTHING, TOKENS, Spend, Subtotal
+from wsaios.kernel.usage import BY_BATCH, BY_TENANT, DAY_US, NOTHING, TOKENS, Charge, Spend, Subtotal
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -24,6 +26,9 @@ class Spending:
 
     A total is the sum of subtotals. Each subtotal belongs to one core, which overwrites it with its running sum, so no
     core has to read a total before it adds to it.
+
+    Attributes:
+        watched: What the batch that the process is restricted to has used in this process.
     """
 
     def __init__(self, table: TaskTable, caps: Caps) -> None:
@@ -31,7 +36,13 @@ class Spending:
         self._caps = caps
         self._open: dict[_Group, tuple[str, Spend]] = {}
         self._opened = 0
+        self._batch = 0
         self.unwritten: dict[_Group, None] = {}
+        self.watched = NOTHING
+
+    def watch(self, batch: int) -> None:
+        """Sum up the usage of this batch."""
+        self._batch = batch
 
     def record(self, report: Ended, spend: Spend) -> None:
         """Record what an attempt used. Call this before its outcome is applied, which makes a repeated report stale."""
@@ -39,16 +50,18 @@ class Spending:
         task, reservation = table.tasks.get(report.task), table.executor.slots.reservation((report.task, report.fence))
         if task is not None and task.state == State.RUNNING and task.fence == report.fence:
             shard = table.shards[task.shard]
+            spend = self._priced(shard.handler, report, spend)
             task.body.spend = (task.body.spend or NOTHING) + spend
         elif reservation is not None and report.freed:
             # Its task was cancelled or paused, but the call was paid for.
-            shard, spend = reservation.shard, msgspec.structs.replace(spend, truncated=0)
+            shard = reservation.shard
+            spend = msgspec.structs.replace(self._priced(shard.handler, report, spend), truncated=0)
         else:
             return
         day = table.now_us // DAY_US
         self._add((shard.tenant, day, shard.handler, None), spend)
         self._add((shard.tenant, day, shard.handler, shard.batch), spend)
-        self._enforce(shard, reservation, spend)
+        self._enforce(shard, reservation, spend, whole=not spend.estimated or report.verdict == Verdict.SUCCEEDED)
 
     def write(self) -> None:
         """Add the changed subtotals to the commit."""
@@ -61,6 +74,18 @@ class Spending:
         if len(self._open) > _MAX_OPEN:
             self._open = {}
 
+    def _priced(self, handler: str, report: Ended, spend: Spend) -> Spend:
+        """Return a model's usage at the scheduler's prices, and that of any other handler as it was reported."""
+        charges: Sequence[Charge] = report.charges
+        if not charges and spend.tokens and self._price_of(handler) is not None:
+            # A worker of release 0.2.0 reports totals, with a cost at its own prices.
+            charges = charges_of(handler, spend)
+        return priced(spend, charges, self._price_of, self._table.now_us) if charges else spend
+
+    def _price_of(self, handler: str) -> PriceList | None:
+        spec = self._table.executor.handlers.get(handler)
+        return None if spec is None else spec.price
+
     def _add(self, group: _Group, spend: Spend) -> None:
         key, before = self._open.get(group) or (self._new_key(group), NOTHING)
         self._open[group] = key, before + spend
@@ -72,7 +97,7 @@ class Spending:
         prefix = Subtotal.prefix(tenant if batch is None else batch, day)
         return f"{prefix}{self._table.now_us:x}.{self._table.epoch}.{self._opened}"
 
-    def _enforce(self, shard: Shard, reservation: Reservation | None, spend: Spend) -> None:
+    def _enforce(self, shard: Shard, reservation: Reservation | None, spend: Spend, *, whole: bool) -> None:
         """Charge a model's tokens to the rate limits, as `Context.used` does for other handlers, and the caps."""
         model = shard.handler.startswith(MODEL)
         uncounted = model and spend.calls > 0 and not spend.tokens
@@ -81,5 +106,7 @@ class Spending:
             before = reservation.spent or {}
             requests = max(before.get(REQUESTS, 0), spend.calls * MILLION)
             reservation.spent = {TOKENS: before.get(TOKENS, 0) + spend.tokens * MILLION, REQUESTS: requests}
+        if self._batch and shard.batch == self._batch:
+            self.watched += spend
         if self._caps.accounts:
-            self._caps.record(shard, spend, whole=True)
+            self._caps.record(shard, spend, whole=whole)
