@@ -63,9 +63,10 @@ class Budget(msgspec.Struct, frozen=True, kw_only=True):
             if not models.served:
                 raise InvalidInput("--max-cost", "needs a model with a price; for a handler, use --token-budget")
             for name, served in models.served.items():
-                if served.config.price is None:
+                if served.price is None:
                     how = "give --price INPUT,OUTPUT per million tokens, or " if name == model else ""
-                    raise InvalidInput("--max-cost", f"{name} has no price; {how}set its price in wsaios.toml")
+                    why = f" ({why})" if (why := models.why_unpriced(name)) else ""
+                    raise InvalidInput("--max-cost", f"{name} has no price{why}; {how}set its price in wsaios.toml")
 
     def caps(self) -> dict[str, object]:
         """Return the caps as options of the batch."""
