@@ -156,6 +156,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         """Register the built-in handlers and the configured models, and prepare to follow changes to them."""
         registry, wiring = self._registry, self._wiring
         registry.connect(wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
+        wiring.follow_workers(registry.take_offer)
         if registry.traces is not None:
             trace_loop(wiring.loop, registry.traces)
         self._built_in = BuiltinHandlers(registry, settings, wiring.log, wiring.lifecycle.leaving)
