@@ -175,6 +175,8 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
 def _usage_lines(summary: Summary) -> Iterator[str]:
     if summary.usage is not None and (summary.usage.tokens or summary.usage.cost):
         yield f"usage: {format_usage(summary.usage)}"
+        if summary.ran:
+            yield from (printable(f"price of {model}: {price}") for model, price in summary.prices.items())
     if summary.cache_hits is not None and summary.ran:
         yield f"cache: {amount(summary.cache_hits, 'hit')}"
     if summary.truncated:

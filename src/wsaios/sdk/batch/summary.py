@@ -27,6 +27,7 @@ class Summary(msgspec.Struct, frozen=True):
         usage: the tokens and cost of the batch, including its earlier runs; None if it has used none.
         truncated: the results that the token limit cut off.
         cache_hits: the answers that came from the cache in this run; None if no model has a cache.
+        prices: by model, the price in this run and where it came from.
     """
 
     id: str | None
@@ -48,6 +49,7 @@ class Summary(msgspec.Struct, frozen=True):
     usage: Usage | None = None
     truncated: int = 0
     cache_hits: int | None = None
+    prices: dict[str, str] = {}
 
     @property
     def ended(self) -> int:
@@ -84,5 +86,6 @@ def summary_of(
         errors=str(plan.paths.errors) if finished and done > succeeded else None,
         ledger=ledger,
         cache_hits=plan.models.cache_hits,
+        prices=plan.models.describe_prices(),
         **counts,
     )
