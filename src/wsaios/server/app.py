@@ -65,6 +65,7 @@ class Server:
             input_ids=InputIds(responder),
             log=view.log,
             endpoint_health=registry.models.endpoint_health,
+            price_of=lambda name: registry.specs[name].price if name in registry.specs else None,
             model_api=partial(model_api, registry.models),
             online=OnlineCalls(view.chunk_queues, responder),
             online_wait_s=partial(online_wait_s, registry.models),

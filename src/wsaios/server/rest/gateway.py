@@ -9,6 +9,7 @@ from typing import IO, Any, Protocol
 
 from wsaios.config.mqtt import MqttConfig
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.prices import PriceList
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api.requests import Request
 from wsaios.scheduler.api.updates import FeedSource
@@ -127,6 +128,7 @@ class Gateway:
         role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
         online_wait_s: Returns how long an online call of a model's handler may wait to start.
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
+        price_of: Returns the price of a model's handler, if it has one.
         model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
@@ -142,6 +144,7 @@ class Gateway:
     online_wait_s: Callable[[str], float]
     openai: BatchRunner
     endpoint_health: Callable[[str], list[str]]
+    price_of: Callable[[str], PriceList | None]
     input_ids: InputIds
     model_api: Callable[[str], str]
     waits: Waits = field(default_factory=Waits)

@@ -1,11 +1,13 @@
 """The scheduler as a whole: its overview, handlers, models, limits and policy."""
 
+import time
 from typing import Annotated, Any, Final
 
 import msgspec
 
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
+from wsaios.kernel.prices import format_price
 from wsaios.kernel.task import MODEL
 from wsaios.kernel.views import Overview
 from wsaios.scheduler.api import requests
@@ -22,6 +24,7 @@ class Model(msgspec.Struct):
     """A model, and the handler that tasks name to call it.
 
     `endpoints` has "healthy", "unhealthy" or "unchecked" for each of its servers, as this scheduler finds them.
+    `price` describes what its tokens cost, and where that price came from.
     """
 
     name: str
@@ -29,6 +32,7 @@ class Model(msgspec.Struct):
     batch_size: int
     schema: dict[str, Any]
     endpoints: list[str]
+    price: str | None
 
 
 class NewLimits(Body):
@@ -64,7 +68,17 @@ async def list_models(call: Call) -> Page[Model]:
     """List the models."""
     handlers = [each for each in (await list_handlers(call)).items if each.name.startswith(MODEL)]
     named, health = {each.name.removeprefix(MODEL): each for each in handlers}, call.gateway.endpoint_health
-    return Page([Model(name, each.name, each.batch_size, each.schema, health(name)) for name, each in named.items()])
+
+    def price(handler: str) -> str | None:
+        found = call.gateway.price_of(handler)
+        return None if found is None else format_price(found, time.time_ns() // 1000)
+
+    return Page(
+        [
+            Model(name, each.name, each.batch_size, each.schema, health(name), price(each.name))
+            for name, each in named.items()
+        ]
+    )
 
 
 @routes.add("GET", "/limits", Role.VIEWER)
