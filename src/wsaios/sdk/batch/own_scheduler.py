@@ -35,6 +35,7 @@ class OwnScheduler(Host):
         settings = replace(settings, lanes=local_lanes(plan.models.config.lanes, settings.lanes))
         self.wiring = Wiring(url, settings, plan.registry.handlers, plan.registry.specs, plan.remote)
         self._dispatcher = Dispatcher(self.wiring.service)
+        self.wiring.follow_workers(plan.registry.take_offer)
         plan.registry.connect(self.wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
 
     async def start(self, who: str) -> None:
