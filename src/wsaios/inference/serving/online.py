@@ -89,7 +89,8 @@ class OnlineRows:
         try:
             async with pool.use() as model:
                 if isinstance(backend, OpenAiModel):
-                    return await asyncio.gather(*(self._ask(backend, pieces, *each) for each in enumerate(inputs)))
+                    calls = [self._ask(backend, pieces, *each) for each in enumerate(inputs)]
+                    return [await calls[0]] if len(calls) == 1 else await asyncio.gather(*calls)
                 if isinstance(model, WorkerModel):
                     return await model.generate_pieces(inputs, self._on_piece(inputs, pieces))
                 return await model.generate(inputs)

@@ -36,6 +36,7 @@ from wsaios.server.rest.routes import (
 from wsaios.server.rest.routing import Routes
 
 ROUTES: Final = (
+    openai_api.ONLINE_ROUTES,
     tasks.routes,
     batch_uploads.routes,
     batches.routes,
@@ -51,7 +52,7 @@ ROUTES: Final = (
     accounts.routes,
     workers.routes,
     alerts.routes,
-    *openai_api.ROUTES,
+    *openai_api.OTHER_ROUTES,
 )
 """The routes under /api/v1 and /v1. They are matched in this order, so the busiest come first."""
 

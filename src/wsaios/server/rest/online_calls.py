@@ -64,10 +64,10 @@ class OnlineCalls:
             with queues.open() as queue:
                 running = self._start(caller, call, queue, left)
                 running.add_done_callback(lambda _: queue.close())
+                if not call.streamed:
+                    # Like any answer, it leaves only after the commit that records its usage.
+                    await asyncio.shield(running)
                 while chunks := await queue.take():
-                    if not call.streamed:
-                        # Like any answer, it leaves only after the commit that records its usage.
-                        await asyncio.shield(running)
                     yield chunks
                 number, result = running.result()
                 if result != b"%d" % queue.received:

@@ -8,9 +8,10 @@ from wsaios.server.rest.openai import batches, files, models, online
 from wsaios.server.rest.openai.errors import error_response
 from wsaios.server.rest.openai.routing import PREFIX
 
-__all__ = ["ROUTES", "error_response", "serves"]
+__all__ = ["ONLINE_ROUTES", "OTHER_ROUTES", "error_response", "serves"]
 
-ROUTES: Final = (models.routes, online.routes, files.routes, batches.routes)
+ONLINE_ROUTES: Final = online.routes
+OTHER_ROUTES: Final = (models.routes, files.routes, batches.routes)
 
 
 def serves(request: Request) -> bool:
