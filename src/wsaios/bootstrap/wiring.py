@@ -89,6 +89,8 @@ class Wiring:
         check_settings(settings)
         self.settings = self.core_settings = settings
         """`settings` change with the configuration; `core_settings` are those that the core started with."""
+        self.fair_by_default = False
+        """Whether tenants share fairly if neither the settings nor the ledger has a policy. A server sets it."""
         self.clock = SystemClock()
         self.log: Log = StderrLog()
         self._specs = specs
@@ -234,7 +236,10 @@ class Wiring:
         )
         core.changes = self.changes
         core.runs.set_language(self._language)
-        wanted = ordering_of(stored, self.settings.policy, fair_share=self.settings.fair_share)
+        fair_share = self.settings.fair_share
+        if fair_share is None and self.fair_by_default and not any(fact[:2] == ORDER for fact in opening.facts):
+            fair_share = True
+        wanted = ordering_of(stored, self.settings.policy, fair_share=fair_share)
         if wanted != stored and not self.settings.only_client:
             core.wanted = wanted
         if not self.settings.only_client:

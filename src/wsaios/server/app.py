@@ -47,6 +47,7 @@ class Server:
         registry = view.registry
         prepare_models(registry)
         view.enable_alerts()
+        view.share_fairly()
         self._views: dict[str, tuple[HandlerSpec, HandlerView]] = {}
         catalog = Catalog(registry.specs.keys, self._handler_view)
         for name in registry.specs:

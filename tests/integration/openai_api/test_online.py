@@ -314,12 +314,12 @@ def test_waiting_calls_go_before_earlier_tasks_and_in_one_call(server, client, r
     until(lambda: len(tasks(rest, "succeeded")) == 5)
 
 
-def test_the_quota_and_the_flex_tier_lower_the_priority(server):
+def test_a_quota_leaves_a_call_in_the_interactive_class_and_the_flex_tier_does_not(server):
     key = server.new_key("low", "submitter")
     with client_of(server, key) as client:
         ask(client, "hi")
         ask(client, "hi", service_tier="flex")
-    assert [task["priority"] for task in tasks(server.client(key))] == [-50, 0]
+    assert [task["priority"] for task in tasks(server.client(key))] == [-50, 50]
 
 
 @pytest.mark.slow

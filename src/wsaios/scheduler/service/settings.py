@@ -32,7 +32,11 @@ class SettingsService:
         core = await self._core()
         now = core.executor.ordering
         wanted = ordering_of(now, policy, fair_share=fair_share)
-        return now if wanted == now else await post(self._loop, lambda token: Reorder(token, wanted))
+        # "No fair share" is stored even if nothing changes, or a service would later apply its default.
+        if wanted == now and fair_share is not False:
+            return now
+        ordering: Ordering = await post(self._loop, lambda token: Reorder(token, wanted))
+        return ordering
 
     async def limit(self, limits: Iterable[Limit]) -> list[LimitView]:
         """Set these limits, and return all limits in effect with their current usage.

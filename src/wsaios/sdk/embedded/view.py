@@ -92,6 +92,10 @@ class SchedulerView:
         """Turn alerts on, unless the configuration turns them off."""
         self._monitor.enable_by_default()
 
+    def share_fairly(self) -> None:
+        """Turn fair share on at the start, unless the settings or the ledger's stored policy say otherwise."""
+        self._wiring.fair_by_default = True
+
     def limit_child_workflows(self, check: Callable[[str, int], Awaitable[None]]) -> None:
         """Call `check` with the tenant and the depth before a child workflow starts. It may raise `QuotaExceeded`."""
         self._wiring.step_handlers.check_quotas = check

@@ -177,7 +177,9 @@ class SchedulerConfig:
         if limits := [new.get(on, Limit(on)) for on in old | new if old.get(on) != new.get(on)]:
             await service.limit(limits)
         policy = None if wanted.policy == sent.policy else wanted.policy or Ordering().policy
-        fair_share = None if wanted.fair_share == sent.fair_share else wanted.fair_share or False
+        fair_share = None
+        if wanted.fair_share != sent.fair_share:
+            fair_share = self._wiring.fair_by_default if wanted.fair_share is None else wanted.fair_share
         if (policy, fair_share) != (None, None):
             await service.order_by(policy, fair_share=fair_share)
         if self._sent is not None:

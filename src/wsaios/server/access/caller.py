@@ -6,7 +6,14 @@ from typing import Any, Final, Literal
 
 from wsaios.kernel.errors import Forbidden, UnknownBatch, UnknownRun, UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, DEFAULT_TENANT, PRIORITY_MAX, HandlerSpec
+from wsaios.kernel.task import (
+    API_HANDLER,
+    CALLBACK_HANDLER,
+    DEFAULT_TENANT,
+    INTERACTIVE_FROM,
+    PRIORITY_MAX,
+    HandlerSpec,
+)
 from wsaios.scheduler.api.requests import BatchStatusOf, Request, Responder, RunStatus, StatusOf
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.access.quotas import Quotas
@@ -35,6 +42,7 @@ class Caller:
         forward: answers a request without any check. Only the rules may use it.
         uploads: the open batch uploads by handle. A responder may be shared, so other handles are refused.
         streams: the handles of the open completion streams.
+        online: whether this request is an online call, which stays in the interactive class under any quota.
     """
 
     def __init__(
@@ -47,6 +55,7 @@ class Caller:
         self.quotas = quotas
         self.uploads: dict[int, Any] = {}
         self.streams: set[int] = set()
+        self.online = False
         self._owners = owners
 
     def require(self, role: Role) -> None:
@@ -66,8 +75,13 @@ class Caller:
     @property
     def max_priority(self) -> int:
         """The highest priority that the tenant's quota allows."""
-        highest = self.quotas.of(self.identity.tenant).max_priority
+        highest = self.max_priority_of(self.identity.tenant)
         return PRIORITY_MAX if highest is None else highest
+
+    def max_priority_of(self, tenant: str) -> int | None:
+        """Return the highest priority that this request may have for a tenant, or None if there is no quota."""
+        highest = self.quotas.of(tenant).max_priority
+        return max(highest, INTERACTIVE_FROM) if self.online and highest is not None else highest
 
     async def check_task(self, number: int) -> None:
         """Raise `UnknownTask` if the task belongs to another tenant."""

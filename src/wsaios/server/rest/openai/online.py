@@ -96,6 +96,7 @@ def _checked(call: Call, url: str, body: dict[str, Any]) -> OnlineCall:
     if url == EMBEDDINGS:
         _check_embeddings(body, streamed=streamed)
     priority = BULK_TO if body.get("service_tier") == "flex" else PRIORITY_MAX
+    call.guard.online = True
     wait_s = call.gateway.online_wait_s(handler)
     return OnlineCall(handler, url, body, streamed, min(priority, call.guard.max_priority), wait_s)
 
