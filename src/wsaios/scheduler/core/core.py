@@ -130,6 +130,8 @@ class Core:
             ev.AbortBatch: self._batches.abort,
             ev.ReleaseBatch: self._batches.release,
             ev.DefineBatch: self._batches.define,
+            ev.ReuseAnswers: self.cycle.reuse.take,
+            ev.EndSearch: self.cycle.reuse.end,
             ev.Act: self._act,
             ev.StartRun: self.runs.start,
             ev.Publish: self._catalog.publish,
@@ -338,6 +340,7 @@ class Core:
                 self._batches.discard(batch)
         self._dependencies.recover(opening.releases)
         self.reordering.recover(opening.facts)
+        self.cycle.reuse.recover(opening.facts)
         # A stored pause may never have reached the engine.
         table.effects.recalls |= bool(table.paused)
         self._control.recover()
@@ -407,6 +410,7 @@ class Core:
 
     def _handler_registered(self, event: ev.HandlerRegistered) -> None:
         self.executor.handler(event.spec)
+        self.cycle.reuse.registered(event.spec)
         if self._goal_loop is not None:
             self._goal_loop.replan()
 

@@ -66,6 +66,7 @@ _CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
     "then_prompt": _templates,
     "id_column": _column,
     "store_columns": _boolean,
+    "reuse": _boolean,
 }
 
 

@@ -1,0 +1,167 @@
+"""With `reuse`, a batch pays only for the requests that no other batch has an answer to."""
+
+import asyncio
+from itertools import count
+
+import pytest
+
+from tests.acceptance.model_service import chat, error, model_service
+from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, in_python, rows_of, until
+from wsaios import Scheduler
+from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.service.reuse import request_keys, service
+
+JUDGE = {"then": ["model/judge"], "then_prompt": "judge {result} by {rule}", "prompt": "{text}"}
+_TOPICS = count()
+
+
+@pytest.fixture
+async def scheduler(provider, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(request_keys, "PART_ROWS", 3)
+    async with Scheduler("sqlite:///work.db") as running:
+        running.add_model("chat", running=2)
+        running.add_model("judge")
+        yield running
+
+
+def prompts(*texts):
+    return [{"prompt": text} for text in texts]
+
+
+async def run(scheduler, rows, handler=HANDLER, **options):
+    """Return a finished batch's results, and how many of its rows were reused."""
+    batch = await scheduler.submit_many(handler, rows, **{"reuse": True, **options})
+    results = [await task.result() for task in batch]
+    return results, (await scheduler.batch_status(batch.id)).reused
+
+
+async def test_every_way_pays_only_for_an_added_row(way, provider):
+    # The service's ledger outlives the test.
+    system = f"topic {next(_TOPICS)}"
+    await finished(way, await way.submit(5, system=system))
+    provider.reset()
+    batch = await way.submit(6, system=system, reuse=True)
+    view = await finished(way, batch)
+    assert (view.ended, view.reused, provider.prompts) == ({"succeeded": 6}, 5, ["row 5"])
+    await assert_billed_as_recorded(way, batch, provider)
+
+
+async def test_without_the_option_every_row_is_asked_again(scheduler, provider):
+    await run(scheduler, rows_of(2))
+    assert (await run(scheduler, rows_of(2), reuse=False))[1] == 0
+    assert len(provider.requests) == 4
+
+
+async def test_corrected_and_reordered_rows_cost_only_themselves(scheduler, provider):
+    await run(scheduler, prompts(*"abcdefg"))
+    provider.reset()
+    assert await run(scheduler, prompts(*"gfxdcba")) == (list("GFXDCBA"), 6)
+    assert await run(scheduler, prompts(*"exb")) == (list("EXB"), 3)
+    assert provider.prompts == ["x"]
+
+
+async def test_equal_rows_stay_separate_calls(scheduler, provider):
+    numbers = count()
+    provider.script = lambda _: chat(f"sample {next(numbers)}")
+    first, _ = await run(scheduler, prompts(*"aaaa"))
+    second, reused = await run(scheduler, prompts(*"aaaaa"))
+    assert (second, reused) == ([*first, "sample 4"], 4)
+    assert len(set(second)) == 5
+
+
+async def test_the_rendered_request_counts_and_not_how_it_was_written(scheduler, provider):
+    await run(scheduler, [{"word": "tea", "other": 1}], prompt="say {word}", params={"seed": 1, "top_p": 1})
+    row = {"messages": [{"role": "user", "content": "say tea"}], "params": {"top_p": 1, "seed": 1}}
+    assert await run(scheduler, [row]) == (["SAY TEA"], 1)
+    assert len(provider.requests) == 1
+
+
+@pytest.mark.parametrize(
+    "other", [{"tenant": "b"}, {"system": "be brief"}, {"params": {"seed": 2}}, {"handler": "model/judge"}]
+)
+async def test_another_tenant_request_or_model_is_asked(scheduler, provider, other):
+    await run(scheduler, prompts("a"))
+    assert await run(scheduler, prompts("a"), **other) == (["A"], 0)
+    assert len(provider.requests) == 2
+
+
+async def test_answers_belong_to_the_server_and_the_settings_that_gave_them(provider, tmp_path):
+    async def run_with(**settings):
+        async with Scheduler(f"sqlite:///{tmp_path}/work.db") as scheduler:
+            scheduler.add_model("chat", **settings)
+            return await run(scheduler, prompts("a"))
+
+    with model_service() as other:
+        other.script = lambda _: chat("other")
+        await run_with()
+        assert await run_with(base_url=other.url) == (["other"], 0)
+    assert await run_with(params={"temperature": 2}) == (["A"], 0)
+    assert await run_with(running=7) == (["A"], 1)
+    assert len(provider.requests) == 2
+
+
+async def test_a_failed_row_is_asked_again_and_a_cut_off_answer_stays_marked(scheduler, provider):
+    provider.script = lambda request: error(400, "no") if "bad" in str(request.body) else chat("half", "length")
+    await finished(in_python(scheduler), (await scheduler.submit_many(HANDLER, prompts("bad", "long"))).id)
+    provider.reset()
+    asked, reused = await scheduler.submit_many(HANDLER, prompts("bad", "long"), reuse=True)
+    assert (await asked.result(), await reused.result(), provider.prompts) == ("BAD", "half", ["bad"])
+    status = await reused.status()
+    assert (status.truncated, status.finish_reason, status.usage.tokens) == (True, "length", 0)
+
+
+async def test_a_stopped_batch_gives_its_answers_and_those_use_no_cap(scheduler, provider):
+    stopped = await scheduler.submit_many(HANDLER, rows_of(20), token_budget=90)
+    paid = (await until(in_python(scheduler), stopped.id, lambda view: view.stopped)).done
+    results, reused = await run(scheduler, rows_of(20), token_budget=9 * (21 - paid))
+    assert (results, reused) == ([f"ROW {number}" for number in range(20)], paid)
+    assert len(provider.requests) == 20
+
+
+async def test_a_chain_reuses_as_many_stages_as_are_the_same(scheduler, provider):
+    rows = [{"text": "a", "rule": "x"}, {"text": "b", "rule": "x"}]
+    await run(scheduler, rows[:1], prompt="{text}")
+    assert await run(scheduler, rows, **JUDGE) == (["JUDGE A BY X", "JUDGE B BY X"], 1)
+    assert sorted(provider.prompts) == ["a", "b", "judge A by x", "judge B by x"]
+    provider.reset()
+    rows[1]["rule"] = "y"
+    assert await run(scheduler, rows, **JUDGE) == (["JUDGE A BY X", "JUDGE B BY Y"], 2)
+    assert await run(scheduler, rows, **JUDGE | {"then_prompt": "rate {result}"}) == (["RATE A", "RATE B"], 2)
+    assert await run(scheduler, rows, prompt="{text}") == (["A", "B"], 2)
+    assert sorted(provider.prompts) == ["judge B by y", "rate A", "rate B"]
+
+
+async def test_a_function_after_the_model_runs_again_even_with_a_small_buffer(scheduler, provider):
+    seen = []
+
+    @scheduler.handler(name="note")
+    async def note(answer):
+        seen.append(answer)
+        return answer.lower()
+
+    then = [{"handler": "note", "buffer": 2}]
+    await run(scheduler, prompts(*"abcde"), then=then)
+    assert await run(scheduler, prompts(*"abcdef"), then=then) == (list("abcdef"), 5)
+    assert (len(seen), len(provider.requests)) == (11, 6)
+
+
+async def test_a_large_answer_is_reused_whole(scheduler, provider):
+    provider.script = lambda _: chat("x" * 1_200_000)
+    first, _ = await run(scheduler, prompts("a"))
+    assert await run(scheduler, prompts("a")) == (first, 1)
+
+
+async def test_a_search_that_fails_stops_the_batch_instead_of_paying_again(scheduler, provider, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(service, "search_for_batch", lambda *_: 1 / 0)
+        batch = await scheduler.submit_many(HANDLER, prompts("a"), reuse=True, on_stop="pause")
+        view = await until(in_python(scheduler), batch.id, lambda view: view.stopped)
+    assert (view.stopped.reason, provider.requests) == ("reuse", [])
+    await scheduler.resume(batch.id)
+    assert await asyncio.gather(*(task.result() for task in batch)) == ["A"]
+
+
+async def test_reuse_is_refused_for_a_function(scheduler):
+    with pytest.raises(InvalidInput, match="reuse: applies only to a model"):
+        await scheduler.submit_many("work", [{}], reuse=True)
