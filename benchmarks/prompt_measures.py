@@ -8,6 +8,7 @@ def prompt_measures(*, quick: bool) -> list[Measure]:
     n = 1_000 if quick else 50_000
     few, many = (1_000, 2_000) if quick else (100_000, 1_000_000)
     measures = [_rate("aiohttp", "bare aiohttp loop", n), _rate("wsaios", "wsaios batch run", n)]
+    measures.append(_rate("map", "wsaios.map on a DataFrame", n))
     measures += [] if quick else [_rate("curator", "Bespoke Curator", n)]
     return [
         *measures,
@@ -29,6 +30,8 @@ def _ledger_size(n: int, size_bytes: int) -> Measure:
 
 def _rate(client: str, name: str, n: int) -> Measure:
     baseline = None if client == "aiohttp" else Baseline("bare aiohttp loop", "prompts.aiohttp")
+    if client == "map":
+        baseline = Baseline("wsaios batch run", "prompts.wsaios")  # the target is at least 0.9
     figures = (
         Figure("per_s", f"{n:,} prompts, 200 ms latency, 500 at a time, with start-up: {name}", "/s", baseline),
         Figure("cpu_us", "CPU time per row", "µs", detail=True),

@@ -71,6 +71,8 @@ def _command(job: Job, url: str) -> list[str]:
         command += ["--base-url", url, "--prompt", "Sentiment of: {review}", "--id", "id", "--out", "answers.jsonl"]
         return [*command, "--running", running, "--ledger", job.ledger(), "--quiet"]
     python = sys.executable
+    if client == "map":
+        return [python, str(ROOT / "benchmarks" / "peers" / "map_prompts.py"), url, running, job.ledger()]
     if client == "curator":
         subprocess.run([ROOT / "tools" / "peers.sh", python, _CURATOR, "constraints/curator.txt"], check=True)
         python = str(_CURATOR / "bin" / "python")
