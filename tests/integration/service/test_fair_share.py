@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios import AsyncClient, Scheduler
+from wsaios import Scheduler
 from wsaios.server.app import Server
 
 URL = "sqlite:///work.db"
@@ -22,9 +22,9 @@ async def test_fair_share_is_the_default(tmp_path, monkeypatch, config, stored, 
     monkeypatch.chdir(tmp_path)
     (tmp_path / "wsaios.toml").write_text(config)
     if stored:
-        async with AsyncClient(URL) as client:
-            await client.order_by(**stored)
+        async with Scheduler(URL) as earlier:
+            await earlier.order_by(**stored)
     scheduler = Scheduler(URL)
     server = Server(scheduler)
     async with server.lifespan(server.app):
-        assert ((await scheduler.ordering()).fair is not None) == fair
+        assert ((await scheduler.order_by()).fair is not None) == fair
