@@ -34,10 +34,6 @@ class Price(msgspec.Struct, frozen=True):
         """Whether all tokens cost nothing, which is the same in every currency."""
         return not any((self.input, self.output, self.cached_input, self.cache_write, self.reasoning))
 
-    def nanocost(self, input_tokens: int, output_tokens: int) -> int:
-        """Return the cost of tokens in billionths."""
-        return round((input_tokens * self.input + output_tokens * self.output) * 1000)
-
     def price_list(self) -> PriceList:
         """Return the price in the form that the scheduler uses."""
         rates = Rates(

@@ -1,4 +1,4 @@
-"""Add what the scheduler decides to the specs of models: their prices, and for those on workers their reserved calls."""
+"""Add what the scheduler decides to the specs of models: prices, and on workers the calls kept for online use."""
 
 from collections.abc import Iterator
 

@@ -46,10 +46,11 @@ async def test_a_cap_stops_the_batch_within_one_round_until_it_is_raised(service
     assert "usage: 180 tokens (140 in, 40 out), cost 0.30" in summary_lines(done, plan().request)
 
 
-async def test_a_cap_that_cannot_be_measured_stops_the_batch(service):
+async def test_a_cap_binds_on_estimates_if_the_server_reports_no_tokens(service):
     service.script = lambda _: Reply(200, {"choices": [{"message": {"content": "x"}}]})
-    summary = await run(running=2, budget=Budget(max_tokens=1000))
-    assert (summary.stopped.reason, len(service.requests)) == ("uncounted", 2)
+    summary = await run(running=2, budget=Budget(max_tokens=35))
+    assert (summary.stopped.reason, summary.usage.estimated) == ("cap", len(service.requests))
+    assert 35 <= summary.usage.tokens < 50
 
 
 @pytest.mark.parametrize(

@@ -27,9 +27,10 @@ from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.serving.structured import ResponseFormats, Structured
 from wsaios.inference.serving.whole_requests import answer_requests
 from wsaios.kernel.errors import InvalidInput, MissingExtra, OperatorError
-from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.ports.span import Emit
 from wsaios.kernel.prices import PriceList
+from wsaios.kernel.task import MODEL
 from wsaios.scheduler.planning.model_inputs import model_input
 
 Backend = OpenAiModel | CustomModel | TransformersBackend
@@ -129,7 +130,7 @@ class ServedModel:
         inputs = [each for each in checked if isinstance(each, ModelInput)]
         if not inputs:
             return checked
-        meter = Meter(len(rows), self.config.price)
+        meter = Meter(context, MODEL + self.name, remote=isinstance(self.backend, OpenAiModel))
         results: list[Any] = [*checked]
         ask = partial(self._answer, partial(self._call, meter, online, context))
         if isinstance(self.backend, OpenAiModel) and any(map(is_responses, inputs)):
@@ -160,13 +161,7 @@ class ServedModel:
         call: Call = self.pool.embed if self.embeds else generate
         if self._spans is not None:
             call = partial(self._spans.call, call, context._attempts)  # noqa: SLF001  # not part of its public API
-        try:
-            outputs = await call(inputs)
-        except UnusableAnswer as error:
-            # Its token counts cover the whole request, so only the first row is charged.
-            meter.count(inputs, [error])
-            return [error] * len(inputs)
-        meter.count(inputs, outputs)
+        outputs = await meter.call(call, inputs)
         self.limits.observe(inputs, outputs)
         check = partial(checked_answer, from_provider=isinstance(self.backend, OpenAiModel))
         return [check(given, each, online=given.row in online) for given, each in zip(inputs, outputs, strict=True)]

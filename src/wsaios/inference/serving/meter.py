@@ -1,60 +1,139 @@
-"""Count the tokens and cost of each row of one call of a model's handler."""
+"""Count the tokens of each request that one call of a model's handler makes. The scheduler prices them."""
 
+import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-from wsaios.config.models import Price
+from msgspec.structs import replace
+
+from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.usage import Metered
 from wsaios.inference.formats.endings import may_be_incomplete
+from wsaios.inference.openai.errors import ConnectionDropped, ResponseTimeout
+from wsaios.inference.openai.failover import on_unanswered
+from wsaios.inference.serving.calls import Answer, Call
+from wsaios.inference.serving.estimates import estimate_input, estimate_output
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
-from wsaios.kernel.usage import NOTHING, Spend
+from wsaios.kernel.usage import Charge, Spend
 
 _MAX_TOKENS: Final = 10**9
-_REASON_CHARS: Final = 64
+_NAME_CHARS: Final = 64
+_UNANSWERED: Final = (ConnectionDropped, ResponseTimeout, asyncio.CancelledError)
 
 
 class Meter:
-    """Sums the answers that each row was given. A row may be asked for several times, or not at all."""
+    """Charges each request to its row. A row may be asked for several times, or not at all.
 
-    def __init__(self, rows: int, price: Price | None) -> None:
-        self._spent = [NOTHING] * rows
-        self._price = price
+    Args:
+        handler: That of the model which gets the requests.
+        remote: Whether the model is on a server. A server may bill a request that it does not answer, or whose tokens
+            it does not report, so those tokens are estimated.
+    """
 
-    def count(self, inputs: Sequence[ModelInput], outputs: Sequence[ModelOutput | Exception]) -> None:
-        """Record what the model returned. Of errors, only an unusable answer with known token counts was paid for."""
-        for given, output in zip(inputs, outputs, strict=False):
-            answer = output.paid if isinstance(output, UnusableAnswer) else output
-            if isinstance(answer, ModelOutput):
-                self._spent[given.row] += spend_of(answer, self._price)
+    def __init__(self, context: Context, handler: str, *, remote: bool) -> None:
+        self._context = context
+        self._handler = handler
+        self._remote = remote
+        self._pieces: dict[int, list[object]] = {}
+        self._reasons: dict[int, str] = {}
+
+    async def call(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
+        """Return the outputs of `call`, and charge its requests however it ends."""
+        token = on_unanswered.set(self._count_unanswered)
+        try:
+            outputs = await call(inputs)
+        except UnusableAnswer as error:
+            # Its token counts cover the whole request, so only the first row is charged.
+            self._count(inputs, [error])
+            return [error] * len(inputs)
+        except BaseException as error:
+            self._count(inputs, [error] * len(inputs))
+            raise
+        finally:
+            on_unanswered.reset(token)
+        self._count(inputs, outputs)
+        return outputs
+
+    def streamed(self, row: int, piece: object) -> None:
+        """Note a piece of a row's answer that was passed on, since the token counts may never follow."""
+        self._pieces.setdefault(row, []).append(piece)
 
     def metered(self, row: int, output: object, result: object) -> object:
-        """Return a row's `result` with its usage. `output` is the final answer, which may come from a cache."""
-        spend = self._spent[row]
+        """Return a row's `result` with the finish reason of `output`, its final answer, which may come from a cache."""
+        reason, cut_off = self._reasons.get(row), False
         if isinstance(output, ModelOutput) and output.finish_reason is not None:
-            spend += Spend(truncated=int(may_be_incomplete(output)), finish_reason=_reason(output))
-        return result if spend is NOTHING else Metered(result, spend)
+            reason, cut_off = output.finish_reason, may_be_incomplete(output)
+        if reason is None:
+            return result
+        return Metered(result, Spend(truncated=int(cut_off), finish_reason=safe_name(reason)))
 
-    def amounts(self, input_tokens: int, output_tokens: int) -> dict[str, float]:
-        """Return token counts and their cost as keywords for `Context.used`."""
-        cost = {} if self._price is None else {"cost": self._price.nanocost(input_tokens, output_tokens) / 1e9}
-        return {"input_tokens": input_tokens, "output_tokens": output_tokens, **cost}
+    def _count_unanswered(self, inputs: Sequence[ModelInput], error: Exception) -> None:
+        self._count(inputs, [error] * len(inputs))
 
+    def _count(self, inputs: Sequence[ModelInput], outputs: Sequence[ModelOutput | BaseException]) -> None:
+        # One row's share of an embeddings request may be 0, but a server that reports 0 for all has not counted.
+        reported = any(tokens_of(each) for each in map(_answer_in, outputs) if each is not None)
+        for given, output in zip(inputs, outputs, strict=False):
+            answer, pieces = _answer_in(output), self._pieces.pop(given.row, [])
+            unanswered = not isinstance(output, ModelOutput) and (
+                bool(pieces) or (self._remote and isinstance(output, _UNANSWERED))
+            )
+            if answer is None and not unanswered:
+                continue
+            answer = answer or ModelOutput(None)
+            if answer.finish_reason is not None:
+                self._reasons[given.row] = answer.finish_reason
+            if unanswered or self._remote:
+                answer = _completed(answer, given, pieces, reported=reported, broken=unanswered)
+            self._context._charge(given.row, self._charge_of(given, answer))  # noqa: SLF001  # not public
 
-def spend_of(answer: ModelOutput, price: Price | None) -> Spend:
-    """Return the tokens, the cost and the finish reason of an answer."""
-    read, written = _count(answer.input_tokens), _count(answer.output_tokens)
-    known = answer.input_tokens is not None or answer.output_tokens is not None
-    cost = price.nanocost(read, written) if price is not None and known else None
-    return Spend(1, read, written, read + written, cost or 0, int(cost is None), 0, _reason(answer))
+    def _charge_of(self, given: ModelInput, answer: ModelOutput) -> Charge:
+        """Return a request's counts, with no kind exceeding the total that includes it."""
+        read, written = safe_count(answer.input_tokens), safe_count(answer.output_tokens)
+        cached = min(safe_count(answer.cached_input_tokens), read)
+        return Charge(
+            self._handler,
+            input_tokens=read,
+            output_tokens=written,
+            cached_input_tokens=cached,
+            cache_write_tokens=min(safe_count(answer.cache_write_tokens), read - cached),
+            reasoning_tokens=min(safe_count(answer.reasoning_tokens), written),
+            estimated=bool(answer.estimated),
+            counted=answer.input_tokens is not None or answer.output_tokens is not None,
+            service_tier=safe_name(given.params.get("service_tier") or ""),
+        )
 
 
 def tokens_of(answer: ModelOutput) -> int:
     """Return the input and output tokens of an answer together; 0 if the model does not say."""
-    return _count(answer.input_tokens) + _count(answer.output_tokens)
+    return safe_count(answer.input_tokens) + safe_count(answer.output_tokens)
 
 
-def _count(tokens: int | None) -> int:
+def _answer_in(output: ModelOutput | BaseException) -> ModelOutput | None:
+    """Return an output, or what an error says was paid for."""
+    answer = getattr(output, "paid", None) if isinstance(output, BaseException) else output
+    return answer if isinstance(answer, ModelOutput) else None
+
+
+def _completed(
+    answer: ModelOutput, given: ModelInput, pieces: Sequence[object], *, reported: bool, broken: bool
+) -> ModelOutput:
+    """Return an answer with estimates in place of the counts that it lacks."""
+    read, written = (answer.input_tokens, answer.output_tokens) if reported else (None, None)
+    estimated = answer.estimated or read is None or (broken and written is None)
+    if read is None:
+        read = estimate_input(given)
+    if written is None:
+        calls = {"tool_calls": answer.tool_calls}
+        written = sum(map(estimate_output, pieces or [answer.value, answer.thinking, answer.refusal, calls]))
+        estimated |= written > 0
+    if not estimated:
+        return answer
+    return replace(answer, input_tokens=read, output_tokens=written, estimated=True)
+
+
+def safe_count(tokens: int | None) -> int:
     """Return a count that is safe to store and to sum, whatever a server or a user's class reported."""
     try:
         return min(max(int(tokens or 0), 0), _MAX_TOKENS)
@@ -62,5 +141,6 @@ def _count(tokens: int | None) -> int:
         return 0
 
 
-def _reason(answer: ModelOutput) -> str | None:
-    return None if answer.finish_reason is None else storable(str(answer.finish_reason)[:_REASON_CHARS])
+def safe_name(value: object) -> str:
+    """Return a short text that is safe to store, such as a finish reason."""
+    return storable(str(value)[:_NAME_CHARS])

@@ -5,7 +5,6 @@
 import asyncio
 import secrets
 import time
-from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -19,7 +18,6 @@ from wsaios.inference.pool import Pool
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
-from wsaios.scheduler.planning.model_inputs import estimate_tokens
 
 
 class _Reply:
@@ -85,41 +83,30 @@ class OnlineRows:
         self, pool: Pool, backend: object, meter: Meter, inputs: Sequence[ModelInput]
     ) -> Sequence[ModelOutput | Exception]:
         """Generate as `pool` does, and pass on the pieces of the streamed rows as they come."""
-        pieces = Counter[int]()
-        try:
-            async with pool.use() as model:
-                if isinstance(backend, OpenAiModel):
-                    calls = [self._ask(backend, pieces, *each) for each in enumerate(inputs)]
-                    return [await calls[0]] if len(calls) == 1 else await asyncio.gather(*calls)
-                if isinstance(model, WorkerModel):
-                    return await model.generate_pieces(inputs, self._on_piece(inputs, pieces))
-                return await model.generate(inputs)
-        except asyncio.CancelledError:
-            # A model reports its tokens at the end. Without an estimate, leaving just before that would be free.
-            read = sum(estimate_tokens(inputs[at]) for at in pieces)
-            if pieces:
-                self._context.used(**meter.amounts(read, pieces.total()))
-            raise
+        async with pool.use() as model:
+            if isinstance(backend, OpenAiModel):
+                return await asyncio.gather(*(self._ask(backend, meter, given) for given in inputs))
+            if isinstance(model, WorkerModel):
+                return await model.generate_pieces(inputs, self._on_piece(inputs, meter))
+            return await model.generate(inputs)
 
-    async def _ask(
-        self, backend: OpenAiModel, pieces: Counter[int], at: int, given: ModelInput
-    ) -> ModelOutput | Exception:
+    async def _ask(self, backend: OpenAiModel, meter: Meter, given: ModelInput) -> ModelOutput | Exception:
         reply = self._replies.get(given.row)
         if reply is None or not (chunks := reply.chunks):
             return (await backend.generate([given]))[0]
 
         def on_chunk(chunk: dict[str, Any]) -> None:
-            pieces[at] += 1
+            meter.streamed(given.row, chunk)
             chunks.relay(chunk)
 
         return await backend.relay(_with_options(given, reply.stream_options), on_chunk)
 
-    def _on_piece(self, inputs: Sequence[ModelInput], pieces: Counter[int]) -> Callable[[int, str], bool]:
+    def _on_piece(self, inputs: Sequence[ModelInput], meter: Meter) -> Callable[[int, str], bool]:
         first = {given.row: at for at, given in reversed(list(enumerate(inputs)))}
 
         def on_piece(at: int, text: str) -> bool:
-            pieces[at] += 1
             row = inputs[at].row
+            meter.streamed(row, text)
             reply = self._replies.get(row)
             if reply is not None and reply.chunks:
                 reply.chunks.text(at - first[row], text)

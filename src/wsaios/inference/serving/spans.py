@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence
 
 from wsaios.inference.serving.calls import Answer, Call
-from wsaios.inference.serving.meter import spend_of
+from wsaios.inference.serving.meter import safe_count, safe_name
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.ports.span import Attributes, Emit, Span
@@ -57,11 +57,11 @@ async def _within(span: TraceContext, call: Call, inputs: Sequence[ModelInput]) 
 
 
 def _usage(outputs: list[ModelOutput]) -> Attributes:
-    spends, found = [spend_of(each, None) for each in outputs], Attributes()
+    found = Attributes()
     if any(each.input_tokens is not None for each in outputs):
-        found["gen_ai.usage.input_tokens"] = sum(each.input_tokens for each in spends)
+        found["gen_ai.usage.input_tokens"] = sum(safe_count(each.input_tokens) for each in outputs)
     if any(each.output_tokens is not None for each in outputs):
-        found["gen_ai.usage.output_tokens"] = sum(each.output_tokens for each in spends)
-    if reasons := [each.finish_reason for each in spends if each.finish_reason]:
+        found["gen_ai.usage.output_tokens"] = sum(safe_count(each.output_tokens) for each in outputs)
+    if reasons := [safe_name(each.finish_reason) for each in outputs if each.finish_reason]:
         found["gen_ai.response.finish_reasons"] = reasons
     return found

@@ -1,0 +1,58 @@
+"""Published prices, compared with what genai-prices itself calculates."""
+
+from datetime import UTC, datetime, timedelta
+from random import Random
+
+import pytest
+from genai_prices import Usage
+from genai_prices.data import providers
+
+from wsaios.inference.published_prices import published_price
+from wsaios.kernel.usage import Charge
+
+URLS = {
+    "openai": "https://api.openai.com/v1",
+    "anthropic": "https://api.anthropic.com",
+    "google": "https://generativelanguage.googleapis.com/v1beta/openai",
+    "deepseek": "https://api.deepseek.com/v1",
+    "perplexity": "https://api.perplexity.ai",
+}
+
+
+@pytest.mark.parametrize("name", URLS)
+def test_a_request_costs_what_the_library_says_at_any_length_time_and_service_tier(name):
+    random, provider, compared = Random(1), next(each for each in providers if each.id == name), 0
+    for info in provider.models:
+        price = published_price(URLS[name], info.id)
+        if price is None or provider.find_model(info.id) is not info:
+            continue
+        for read in (1000, 200_000, 200_001, 300_000):
+            at = datetime.now(UTC) + timedelta(days=random.uniform(0, 400))
+            tier = random.choice(["", "flex", "priority", "auto"])
+            charge = Charge("model/m", read, 500, 300, 200, 100, service_tier=tier)
+            usage = Usage(
+                input_tokens=read,
+                output_tokens=500,
+                cache_read_tokens=300,
+                cache_write_tokens=200,
+                output_reasoning_tokens=100,
+            )
+            context = {"service_tier": tier} if tier else None
+            bill = info.calc_price(usage, provider, genai_request_timestamp=at, price_context=context).total_price
+            assert price.nanocost(charge, int(at.timestamp() * 1e6)) == pytest.approx(float(bill) * 1e9, abs=1), info.id
+            compared += 1
+    assert compared >= 8
+
+
+@pytest.mark.parametrize(
+    "url, model",
+    [
+        ("http://127.0.0.1:8000/v1", "gpt-4o-mini"),
+        ("https://llm.example.org/v1", "gpt-4o-mini"),
+        ("https://api.openai.com.example.org/v1", "gpt-4o-mini"),
+        ("https://[", "gpt-4o-mini"),
+        (URLS["openai"], "no-such-model"),
+    ],
+)
+def test_a_price_applies_only_to_a_known_model_at_its_provider(url, model):
+    assert published_price(url, model) is None
