@@ -108,8 +108,9 @@ class LocalScheduler(SharedScheduler):
         plan, registry = self._plan, self._registry
         (handler,) = (each for each in plan.registry.handlers if each.name == name)
         size = plan.registry.specs[name].batch_size
+        lane = self._row_options.get("lane") if name == plan.request.callee else None
         function, options = handler.function, handler_options(plan, name)
-        settings = (function.config if isinstance(function, ServedModel) else function, options, size)
+        settings = (function.config if isinstance(function, ServedModel) else function, options, size, lane)
         if self._is_added(name) and self._added.handlers[name][1] == settings:
             return
         if self._added.users[name] > 0:
@@ -118,8 +119,9 @@ class LocalScheduler(SharedScheduler):
         if isinstance(function, ServedModel):
             registry.models.retire(function.name)
             function = registry.models.add(function.name, function.config)
-            registry.install_model(function, options, batch_size=size, implicit=True)
+            registry.install_model(function, options, lane=lane, batch_size=size, implicit=True)
         else:
             size_if_batched = size if handler.batched else None
-            registry.add_handler(name, function, options, lane=handler.lane, batch_size=size_if_batched, implicit=True)
+            lane = lane or handler.lane
+            registry.add_handler(name, function, options, lane=lane, batch_size=size_if_batched, implicit=True)
         self._added.handlers[name] = function, settings

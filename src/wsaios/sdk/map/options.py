@@ -129,6 +129,7 @@ def in_python(text: str) -> str:
             return f'{name}={{"{key}": "{value}"}}'
         return f"{name}=True" if known.type is bool and found[0] != text else name
 
+    text = text.replace("--price INPUT,OUTPUT", "price=(INPUT, OUTPUT)")
     return _FLAG.sub(option, text).replace("run the same command again", "call map again")
 
 

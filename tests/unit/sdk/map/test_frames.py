@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import string
 import threading
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -141,6 +142,7 @@ def test_a_value_without_a_json_form_is_an_error_only_where_it_is_needed():
         (["text"], {"handler": picky}, InputError, "row 1: must be a dict"),
         ({"n": [1]}, {"handler": picky}, InvalidInput, "not dict"),
         ([{"m": 1}], {"handler": picky}, InputError, """'m'.*use map={"n": "COLUMN"}"""),
+        ([{"m": 1}], {"model": "openai:chat"}, InputError, "^list, row 1: no column 'prompt'"),
         ([{"n": 1}], {"handler": picky, "sheet": "a"}, InvalidInput, "sheet: applies only to a file"),
         ([{"n": 1}], {"handler": picky, "max_cost": 1}, InvalidInput, "^max_cost: .* use token_budget"),
         ([{"n": 1}], {"handler": "nobody:work"}, UnknownHandler, "nobody"),
@@ -199,3 +201,11 @@ async def test_it_works_inside_an_event_loop_and_says_what_to_do_beside_a_schedu
     async with wsaios.Scheduler():
         with pytest.raises(LedgerOwned, match=r"scheduler\.map"):
             await asyncio.to_thread(run, [{"n": 1}], picky)
+
+
+@pytest.mark.slow
+async def test_a_scheduler_runs_a_given_function_in_the_given_lane():
+    async with wsaios.Scheduler() as scheduler:
+        out = await scheduler.map([{"s": "a b"}], handler=string.capwords, lane="process", quiet=True)
+        (task,) = await scheduler.tasks()
+    assert (out[0]["result"], task.lane) == ("A B", "process")

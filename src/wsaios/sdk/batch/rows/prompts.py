@@ -112,7 +112,7 @@ class Prompts(msgspec.Struct, frozen=True):
                 return row.values
             arguments = self._input(row, source) | self.shared
         except InvalidInput as error:
-            raise InputError(source, row.place, f"{error.field!r} {error.reason}") from None
+            raise _in_row(error, row, source) from None
         if self.task_rows:
             arguments |= _task_arguments(row.values, embeds=self.embeds)
         if not self.embeds:
@@ -183,6 +183,11 @@ class Prompts(msgspec.Struct, frozen=True):
             return f" where it is not a whole number above 0, as in {row.place}"
         arguments["params"] = params | {self.token_limit: count}
         return None
+
+
+def _in_row(error: InvalidInput, row: Row, source: str) -> InputError:
+    """Return the error with the row's place in its file, unless it has that already."""
+    return error if isinstance(error, InputError) else InputError(source, row.place, f"{error.field!r} {error.reason}")
 
 
 def template_error(error: InvalidInput, row: Row, source: str) -> InputError:
