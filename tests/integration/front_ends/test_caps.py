@@ -44,6 +44,20 @@ def test_accepted_work_over_a_quota_waits_and_says_why(server, provider):
     assert sum(provider.bill) == 45
 
 
+def test_a_repeated_post_with_another_cap_is_refused(server):
+    def post(**cap):
+        body = {"handler": HANDLER, "rows": rows_of(1), **cap}
+        return server.http.post("/batches", json=body, headers={"Idempotency-Key": "capped"})
+
+    first = post(token_budget=1000).json()
+    assert post(token_budget=1000).json() == post().json() == first
+    for cap in ("token_budget", "max_cost"):
+        refused = post(**{cap: 5})
+        assert (refused.status_code, cap in refused.json()["detail"]) == (409, True)
+    server.http.patch(f"/batches/{first['id']}", json={"token_budget": 2000})
+    assert post(token_budget=2000).json() == first
+
+
 @pytest.mark.parametrize("cap", ["max_cost", "token_budget"])
 async def test_a_cap_is_refused_if_no_handler_can_report_usage(cap):
     async with Scheduler("sqlite:///:memory:") as scheduler:

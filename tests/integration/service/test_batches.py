@@ -149,3 +149,8 @@ def test_a_batch_can_be_followed_paused_and_cancelled(http):
         assert next(stream)[1]["state"] == "paused"
         assert ok(http.post(f"{path}/cancel")) == {"count": 2}
         assert list(stream)[-1][1]["counts"] == {"cancelled": 2}
+
+
+def test_a_stage_with_a_prompt_is_refused(http):
+    body = {"handler": "add", "rows": [{"a": 1}], "then": [{"handler": "echo", "prompt": "Judge {result}"}]}
+    assert "prompt" in problem(http.post("/batches", json=body), 422)["detail"]

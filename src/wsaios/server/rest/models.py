@@ -26,6 +26,13 @@ class Body(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
         return {name: value for name, value in fields.items() if value is not None and name not in others}
 
 
+class NewStage(Stage, frozen=True, forbid_unknown_fields=True):
+    """A handler that is called with each result of the previous one. A model's template is a batch's `then_prompt`.
+
+    It holds at most `buffer` rows of a batch, and `overflow` says what happens when it is full.
+    """
+
+
 class TaskOptions(Body, kw_only=True):
     """The options of `Scheduler.submit` that batches have too. Times are RFC 3339 strings or Unix timestamps."""
 
@@ -39,7 +46,7 @@ class TaskOptions(Body, kw_only=True):
     concurrency_key: Name | None = None
     concurrency_limit: Count | None = None
     traceparent: Name | None = None
-    then: list[Name | Stage] | None = None
+    then: list[Name | NewStage] | None = None
     callback: str | None = None
     max_attempts: Count | None = None
     timeout_s: Seconds | None = None

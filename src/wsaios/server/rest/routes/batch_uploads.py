@@ -12,7 +12,7 @@ from weakref import WeakValueDictionary
 import msgspec
 from starlette.datastructures import FormData, UploadFile
 
-from wsaios.kernel.batch_definition import OnStop
+from wsaios.kernel.batch_definition import CHANGEABLE, OnStop, definition_of
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.task import Batch, BatchState, HandlerSpec
@@ -198,7 +198,18 @@ async def _submit(
         raise IdempotencyConflict(idempotency_key(call) or "", batch_id)
     if batch.state == BatchState.STAGING:
         raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
+    if key:
+        _check_same_options(batch, options)
     return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows, tuple(notes))
+
+
+def _check_same_options(batch: Batch, options: Mapping[str, Any]) -> None:
+    """Refuse a repeated submission that asks for another cap or hold, since only an operator may change those."""
+    definition, batch_id = definition_of(batch.meta), encode(batch.id, "batch")
+    for name in CHANGEABLE:
+        if name in options and options[name] != getattr(definition, name):
+            hint = f"change it with PATCH /batches/{batch_id}"
+            raise NotPossible("repeat", batch_id, f"a batch with another {name}", hint)
 
 
 async def upload_once(call: Call, opening: requests.BatchOpen, chunks: Iterator[list[bytes]]) -> Batch:
