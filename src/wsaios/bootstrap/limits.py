@@ -9,6 +9,6 @@ from wsaios.scheduler.service.submit import Limits
 
 def configured_limits(given: Limits, config: Config) -> Limits:
     """Return the limits `given` in code, with the file's limit for models unless the code has set one."""
-    if not isinstance(given, Limits) or given.model_bytes != MODEL_BYTES:
-        return given  # `check_settings` refuses another type
+    if getattr(given, "model_bytes", None) != MODEL_BYTES:
+        return given  # this includes a value of another type, which `check_settings` refuses
     return msgspec.structs.replace(given, model_bytes=config.payloads.model_bytes)

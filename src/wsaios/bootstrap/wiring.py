@@ -25,7 +25,7 @@ from wsaios.kernel.ports.components import Changes, CoreComponents, by_component
 from wsaios.kernel.ports.events import HandlerRegistered
 from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.task import HandlerSpec, LaneSpec
+from wsaios.kernel.task import MODEL, HandlerSpec, LaneSpec
 from wsaios.kernel.trigger import TriggerParsers, TriggerSpec
 from wsaios.kernel.usage import Cap
 from wsaios.ledger.failpoint_exit import from_environment
@@ -44,6 +44,7 @@ from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
+from wsaios.scheduler.runtime.references import References
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.search.background import BackgroundSamplers
 from wsaios.scheduler.service.inspect import Read
@@ -99,7 +100,13 @@ class Wiring:
         self.lanes: dict[str, LaneSpec] = {} if settings.only_client else lanes
         self.failpoint = failpoint = from_environment(os.environ.get("WSAIOS_FAILPOINT"))
         self.ledger = ledger_of(url, settings, failpoint)
-        self.engine = LocalEngine(handlers, self.lanes, now_us=self.clock.now_us, warn=self.log.warning)
+        self.engine = LocalEngine(
+            handlers,
+            self.lanes,
+            max_model_bytes=settings.limits.model_bytes,
+            now_us=self.clock.now_us,
+            warn=self.log.warning,
+        )
         self.state_watchers = StateWatchers(self._watcher_failed)
         self.remote: RemoteLanes | None = None
         if remote and not settings.only_client:
@@ -136,6 +143,7 @@ class Wiring:
         )
         self._reuse = ReuseService(self.loop, reads, read, self.clock)
         self.loop.start_searches = self._reuse.start
+        self.loop.references = References(self.service.blobs.get, settings.limits.bytes_for(MODEL))
         self.service.component_calls.components = self.components
         self.engine.call_state = lambda call: call.answer(self.components)
         if self.remote is not None:

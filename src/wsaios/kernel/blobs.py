@@ -45,7 +45,12 @@ class Blob(NamedTuple):
 
     def reference(self, kind: str) -> str:
         """Return the string that stands for it. `kind` is a media type or `JSON`."""
-        return f"wsaios-blob:{self.name}:{kind}"
+        return reference(self.name, kind)
+
+
+def reference(name: str, kind: str) -> str:
+    """Return the string that stands for the blob with this name. `kind` is a media type or `JSON`."""
+    return f"wsaios-blob:{name}:{kind}"
 
 
 def size_of(name: str) -> int:

@@ -13,6 +13,7 @@ from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.task import Failure
 
 MAX_DEPTH: Final = 100
+USE_REFERENCE: Final = "store it elsewhere and pass a reference to it"
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 
@@ -27,7 +28,7 @@ class _BadKey:
 class JsonWriter:
     """Encodes values as JSON, up to a maximum size in bytes. `remedy` ends the error for a larger one."""
 
-    def __init__(self, max_bytes: int, remedy: str = "store it elsewhere and pass a reference to it") -> None:
+    def __init__(self, max_bytes: int, remedy: str = USE_REFERENCE) -> None:
         self._remedy = remedy
         self._max_bytes = max_bytes
 

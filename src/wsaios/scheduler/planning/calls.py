@@ -8,7 +8,7 @@ from typing import Any, Final, get_args
 
 import msgspec
 
-from wsaios.kernel.codec.json_text import JsonWriter, without_sets
+from wsaios.kernel.codec.json_text import USE_REFERENCE, JsonWriter, without_sets
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput
@@ -67,8 +67,10 @@ _SORTED: Final = msgspec.json.Encoder(order="sorted")
 class TaskBuilder:
     """Builds validated tasks. `max_payload_bytes` limits the size of the JSON-encoded arguments."""
 
-    def __init__(self, max_payload_bytes: int, idempotency_window_s: float = IDEMPOTENCY_WINDOW_S) -> None:
-        self._writer = JsonWriter(max_payload_bytes)
+    def __init__(
+        self, max_payload_bytes: int, idempotency_window_s: float = IDEMPOTENCY_WINDOW_S, *, remedy: str = USE_REFERENCE
+    ) -> None:
+        self._writer = JsonWriter(max_payload_bytes, remedy)
         self._window_us = int(idempotency_window_s * 1e6)
 
     def build(

@@ -33,6 +33,7 @@ from wsaios.scheduler.runtime.recovery import (
     CoreFactory,
     Recovery,
 )
+from wsaios.scheduler.runtime.references import References, refer_to_blobs
 from wsaios.scheduler.runtime.rendered_calls import render_calls
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.runtime.waiters import Waiters
@@ -81,6 +82,7 @@ class Loop:
         self.waiters = Waiters()
         self.start_searches: Callable[[list[Search]], None] = lambda _: None
         self.chunks = ChunkQueues()
+        self.references: References | None = None
         self.recorders = Recorders(log)
         self.pending_rows = 0
         self.pending_bytes = 0
@@ -422,11 +424,12 @@ class Loop:
         if effects.works:
             self.recorders.dispatching(effects.works)
             self._failpoint("driver.before_dispatch")
+            works = await self._complete(effects, None if pending.committed is None else pending.committed.result())
             # After a long pause another owner may have started the same work; the core is then discarded.
             if self._ledger.holds() or await self._still_owns():
-                await self._dispatch(effects, None if pending.committed is None else pending.committed.result())
+                await self._dispatch(works)
             else:
-                self._unsent += effects.works
+                self._unsent += works
             self._failpoint("driver.after_dispatch")
         if effects.preempts:
             # After the dispatch, because the calls to preempt may include ones that were just dispatched.
@@ -450,15 +453,23 @@ class Loop:
         if effects.resumes:
             self._engine.resume(effects.resumes)
 
-    async def _dispatch(self, effects: Effects, committed: Committed | None) -> None:
+    async def _complete(self, effects: Effects, committed: Committed | None) -> list[Work]:
+        """Return the calls to make, with their whole arguments. An attempt for which there are none fails."""
         works = effects.works
         if committed is not None and committed.payloads:
             _fill(works, committed)
+        if self.references is not None and refer_to_blobs(works):
+            works, failed = await self.references.resolve(works)
+            if failed:
+                self.post(Reported(None, failed))
         if effects.definitions:
             specs = {} if self.core is None else self.core.executor.handlers
             works, failed = render_calls(works, effects.definitions, specs)
             if failed:
                 self.post(Reported(None, failed))
+        return works
+
+    async def _dispatch(self, works: list[Work]) -> None:
         receipts = await self._engine.submit(works)
         for work, receipt in zip(works, receipts, strict=True):
             if receipt == Receipt.REJECTED:

@@ -11,11 +11,12 @@ from wsaios.kernel.errors import (
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import Reads, Totals
-from wsaios.kernel.task import Batch, HandlerSpec
+from wsaios.kernel.task import MODEL, Batch, HandlerSpec
 from wsaios.kernel.trigger import TriggerParsers
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.batch_runs import BatchRunService
+from wsaios.scheduler.service.blobs import BlobService
 from wsaios.scheduler.service.component_calls import ComponentCallService
 from wsaios.scheduler.service.control import ControlService
 from wsaios.scheduler.service.goals import GoalService
@@ -80,7 +81,9 @@ class Service:
         self._reads = reads
         self._read = read
         self.inspector = Inspector(reads, read, lambda: loop.core, clock)
-        self.submissions = SubmitService(loop, clock, limits, specs, signs_callbacks=signs_callbacks)
+        self.records = RecordService(loop, reads, read, clock)
+        self.blobs = BlobService(reads, read, self.records.write, clock, limits.bytes_for(MODEL))
+        self.submissions = SubmitService(loop, clock, limits, specs, self.blobs.store, signs_callbacks=signs_callbacks)
         self.waits = WaitService(loop, reads, read, self.inspector)
         self.workflows = WorkflowService(
             loop, reads, read, clock, expressions, signs_callbacks=signs_callbacks, prepare=importers.for_workflow
@@ -89,7 +92,6 @@ class Service:
         self.settings = SettingsService(loop)
         self.component_calls = ComponentCallService(loop, reads, read)
         self.workers = WorkerService()
-        self.records = RecordService(loop, reads, read, clock)
         self.batch_runs = BatchRunService(
             loop, self.batch_by_key, self.inspector, self.waits, self.control, self.records
         )

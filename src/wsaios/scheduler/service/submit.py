@@ -17,6 +17,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from wsaios.kernel.batch_definition import CHANGEABLE, DIGEST, definition_of, pauses, stop_of
+from wsaios.kernel.blobs import MODEL_BYTES, Blob
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import (
     IdempotencyConflict,
@@ -44,13 +45,14 @@ from wsaios.kernel.ports.events import (
     Submit,
     Token,
 )
-from wsaios.kernel.task import Batch, Codec, HandlerSpec, NewTask
+from wsaios.kernel.task import MODEL, Batch, Codec, HandlerSpec, NewTask
 from wsaios.scheduler.planning.batch_options import identity_of, split_options, with_definition
 from wsaios.scheduler.planning.callbacks import move_callback_to_batch, refuse_unsigned
 from wsaios.scheduler.planning.calls import TaskBuilder, with_defaults
 from wsaios.scheduler.planning.lanes import check_kind
 from wsaios.scheduler.planning.row_checks import RowCheck
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.large_calls import LargeCalls
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.row_buffer import KeyedRowBuffer, RowBuffer, Rows
 from wsaios.scheduler.service.workflows import FROM_HERE, ClientToken
@@ -63,11 +65,19 @@ _LOST: Final = (*_GIVEN_UP, Unacknowledged)
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """Bounds on the work that is accepted but not yet committed, and on the size of a task's arguments."""
+    """Bounds on the work that is accepted but not yet committed, and on the size of a task's arguments.
+
+    `model_bytes` takes the place of a smaller `payload_bytes` for a model's request, and also limits its answer.
+    """
 
     pending_rows: int = 50_000
     pending_bytes: int = 64 << 20
     payload_bytes: int = 1 << 20
+    model_bytes: int = MODEL_BYTES
+
+    def bytes_for(self, handler: str) -> int:
+        """Return the limit on the arguments of a handler."""
+        return max(self.payload_bytes, self.model_bytes) if handler.startswith(MODEL) else self.payload_bytes
 
 
 class SubmitService:
@@ -79,13 +89,21 @@ class SubmitService:
     """
 
     def __init__(
-        self, loop: Loop, clock: Clock, limits: Limits, specs: Mapping[str, HandlerSpec], *, signs_callbacks: bool
+        self,
+        loop: Loop,
+        clock: Clock,
+        limits: Limits,
+        specs: Mapping[str, HandlerSpec],
+        store_blob: Callable[[str, Blob], Awaitable[None]],
+        *,
+        signs_callbacks: bool,
     ) -> None:
         self._loop = loop
         self._post = partial(post, loop)
         self._clock = clock
         self._limits = limits
         self._calls = TaskBuilder(limits.payload_bytes)
+        self._large = LargeCalls(store_blob, limits.payload_bytes, limits.bytes_for(MODEL))
         # Not the core's specs: it learns of a new handler only at its next step, and has none during a rebuild.
         self._spec = specs.get
         self._signs = signs_callbacks
@@ -117,13 +135,29 @@ class SubmitService:
         sent: ClientToken = FROM_HERE,
     ) -> "asyncio.Future[list[int]]":
         """Accept one task without a coroutine. Validation errors are raised here, later ones by the future."""
-        new = self._calls.build(handler, arguments, options, self._spec(handler), self._clock.now_us())
+        is_model = isinstance(handler, str) and handler.startswith(MODEL)
+        calls = self._large.builder if is_model else self._calls
+        new = calls.build(handler, arguments, options, self._spec(handler), self._clock.now_us())
         if new.lane:
             self._check_lane(new)
         refuse_unsigned(new.callback, signs=self._signs)
+        if is_model:
+            self._large.check(new.payload)
+            # The arguments of an online call are erased when it ends, so they must not be left behind in a blob.
+            if len(new.payload) > self._limits.payload_bytes and not new.transient:
+                return asyncio.ensure_future(self._accept_large(new, sent))
+        return self._accept(new, sent)
+
+    async def _accept_large(self, new: NewTask, sent: ClientToken) -> list[int]:
+        new.payload = await self._large.stored(new.tenant, new.payload)
+        return await self._accept(new, sent)
+
+    def _accept(self, new: NewTask, sent: ClientToken) -> "asyncio.Future[list[int]]":
         loop, size = self._loop, len(new.payload)
         rows, held = loop.pending_rows + self._keyed_rows, loop.pending_bytes + self._keyed_bytes
-        if rows >= self._limits.pending_rows or held + size > self._limits.pending_bytes:
+        if rows >= self._limits.pending_rows or (
+            held + size > self._limits.pending_bytes and (held or not new.transient)
+        ):
             raise QueueFull(rows, held, 0.1)
         if new.idempotency_key and self.keyed is not None:
             return self._track_intake(self.keyed(new), size)
@@ -208,14 +242,15 @@ class SubmitService:
         definition, check = definition_of(kept), None
         if (definition.renders or template.then) and not checked:
             handlers = [template.handler, *(stage.handler for stage in template.then)]
-            check = RowCheck(definition, handlers, self._spec, self._limits.payload_bytes)
+            check = RowCheck(definition, handlers, self._spec, self._limits.bytes_for(template.handler))
         if definition.renders:
             template.codec, spec = Codec.RAW.value, None
+        calls = self._large.builder if template.handler.startswith(MODEL) else self._calls
         if template.idempotency_key:
-            gathered = KeyedRowBuffer(self._calls, spec, check, template.digest + identity_of(own))
+            gathered = KeyedRowBuffer(calls, spec, check, template.digest + identity_of(own))
             running = {name: value for name, value in own.items() if name in CHANGEABLE}
             return await self._submit_once(batch, template, rows, gathered, running)
-        sealed: Batch = await self._upload(batch, template, rows, RowBuffer(self._calls, spec, check), SealBatch)
+        sealed: Batch = await self._upload(batch, template, rows, RowBuffer(calls, spec, check), SealBatch)
         return sealed
 
     async def _submit_once(
@@ -256,7 +291,12 @@ class SubmitService:
         try:
             async with aclosing(gathered.chunks(rows)) as chunks:
                 async for chunk, size in chunks:
-                    await self._send(number, template, gathered.count, chunk, size, sent)
+                    if template.handler.startswith(MODEL):
+                        storing = self._large.stored_rows(template.tenant, chunk, gathered.count - len(chunk) + 1)
+                        small = await self._staged(storing, gathered.count)
+                        await self._send(number, template, gathered.count, small, sum(map(len, small)), sent)
+                    else:
+                        await self._send(number, template, gathered.count, chunk, size, sent)
             for each in sent:
                 await self._staged(each, gathered.count)
             return await self._staged(self._post(lambda token: seal(token, number)), gathered.count, _GIVEN_UP)

@@ -6,6 +6,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from wsaios.bootstrap.interpreter import TUNING
+from wsaios.bootstrap.limits import configured_limits
 from wsaios.bootstrap.settings import Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.lanes import local_lanes
@@ -33,6 +34,7 @@ class OwnScheduler(Host):
         self._url = url
         settings = Settings(lanes_from(plan.folder), grace_s=grace_s, serves=False)
         settings = replace(settings, lanes=local_lanes(plan.models.config.lanes, settings.lanes))
+        settings = replace(settings, limits=configured_limits(settings.limits, plan.models.config))
         self.wiring = Wiring(url, settings, plan.registry.handlers, plan.registry.specs, plan.remote)
         self._dispatcher = Dispatcher(self.wiring.service)
         self.wiring.follow_workers(plan.registry.take_offer)

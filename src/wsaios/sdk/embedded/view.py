@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.task import MODEL
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.scheduler.api.requests import A, Request
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
@@ -68,8 +69,8 @@ class SchedulerView:
 
     @property
     def max_payload_bytes(self) -> int:
-        """The size of a task's largest arguments."""
-        return self._wiring.settings.limits.payload_bytes
+        """The size of the largest request to a model."""
+        return self._wiring.settings.limits.bytes_for(MODEL)
 
     def change_feed(self) -> ChangeFeed | None:
         """Return the feed of committed changes. It is not thread-safe, so only the owner's event loop gets it."""

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.bootstrap.limits import configured_limits
 from wsaios.bootstrap.settings import Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.changes import Document, changed_keys, digest, split
@@ -40,6 +41,7 @@ def configured_settings(given: Settings, config: Config) -> Settings:
     return msgspec.structs.replace(
         given,
         bounds=tuple({limit.on: limit for limit in (*bounds.values(), *limits_of(given.bounds))}.values()),
+        limits=configured_limits(given.limits, config),
         quotas=config.access.caps(),
         policy=config.policy.policy if given.policy is None else given.policy,
         fair_share=config.policy.fair_share if given.fair_share is None else given.fair_share,

@@ -470,7 +470,7 @@ class PostgresClient:
         """
         link = SharedConnection(self._url)
         try:
-            reader = IntakeReader(link, wiring.loop, wiring.settings.limits.payload_bytes)
+            reader = IntakeReader(link, wiring.loop, wiring.settings.limits)
             while await reader.admit_round():
                 pass
         finally:

@@ -16,6 +16,7 @@ from wsaios.ledger.postgres.intake import batch_of, records_of, tasks_of, templa
 from wsaios.scheduler.planning.intake import task_from_intake
 from wsaios.scheduler.planning.lanes import check_kind
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.submit import Limits
 
 _ROWS: Final = 512
 _TASKS: Final = 5000
@@ -36,10 +37,10 @@ class IntakeReader:
             version that can.
     """
 
-    def __init__(self, link: SharedConnection, loop: Loop, max_payload_bytes: int) -> None:
+    def __init__(self, link: SharedConnection, loop: Loop, limits: Limits) -> None:
         self._link = link
         self._loop = loop
-        self._max_payload_bytes = max_payload_bytes
+        self._limits = limits
         self.unread: dict[int, str] = {}
         self._awaited: list[tuple[int, asyncio.Future[None]]] = []
         # The first and last id of each undecodable row.
@@ -259,7 +260,7 @@ class IntakeReader:
             new = left.task
             try:
                 spec = handlers.get(new.handler)
-                new = task_from_intake(left, spec, self._max_payload_bytes, record.at_us)
+                new = task_from_intake(left, spec, self._limits.bytes_for(left.task.handler), record.at_us)
                 if core is not None and new.lane not in core.executor.remote:
                     check_kind(new.lane, spec, lanes)
             except InvalidInput as error:

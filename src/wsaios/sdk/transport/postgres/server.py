@@ -52,7 +52,7 @@ class IntakeServer:
         self._wakeup = Wakeup()
         self._link = SharedConnection(url, heard=self._wakeup.wake, channel="in")
         self._notifier = Notifier(lambda: self._link.ring("out"))
-        self._reader = IntakeReader(self._link, wiring.loop, wiring.settings.limits.payload_bytes)
+        self._reader = IntakeReader(self._link, wiring.loop, wiring.settings.limits)
         # A second connection, because admission must never wait for the owner's own writes to the intake.
         self._write_link = SharedConnection(url)
         self._writer = IntakeWriter(self._write_link, RETRY_S, self._wakeup.wake)
