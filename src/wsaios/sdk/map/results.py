@@ -12,6 +12,7 @@ from wsaios.scheduler.api.requests import BatchResults
 from wsaios.sdk.batch.driver import CHUNK_ROWS, BatchListener, Host
 from wsaios.sdk.map.frames import Columns
 from wsaios.tables.output.layout import error_text, free_name, free_names
+from wsaios.tables.output.table import field_values
 
 _PREFIX: Final = "result_"
 _SUCCEEDED: Final = State.SUCCEEDED.word
@@ -19,12 +20,13 @@ _decode: Final = msgspec.json.Decoder().decode
 
 
 class Results:
-    """The result and the error of each row that has been read, and the positions of truncated results."""
+    """The result and the error of each row that has been read, the positions of truncated results, and any thinking."""
 
     def __init__(self) -> None:
         self.values: list[Any] = []
         self.errors: list[str | None] = []
         self.truncated: set[int] = set()
+        self.thinking: dict[int, str] = {}
 
     async def read(self, host: Host, batch: Batch, listener: BatchListener) -> None:
         """Read all rows of a batch, finished or not."""
@@ -33,16 +35,22 @@ class Results:
             self.values += [_decode(row.result) if row.result else None for row in page]
             self.errors += [None if row.state == _SUCCEEDED else _error(row) for row in page]
             self.truncated.update(row.row - 1 for row in page if row.truncated)
+            self.thinking.update((row.row - 1, row.thinking) for row in page if row.thinking)
             listener.advance(len(self.values))
 
     def columns(self, taken: Collection[str], fields: Sequence[str]) -> Columns:
-        """Return ``result``, the `fields`, ``truncated`` if any result is, and ``error``.
+        """Return ``result``, the `fields`, ``truncated`` and ``thinking`` if any row has them, and ``error``.
 
         A name that is in `taken`, or that a field shares with one of the others, gets the prefix ``result_``.
         """
         result, truncated, error = (free_name(name, taken, _PREFIX) for name in ("result", "truncated", "error"))
-        marker = {truncated: [at in self.truncated for at in range(len(self.values))]} if self.truncated else {}
-        objects = [each if isinstance(each, dict) else {} for each in self.values] if fields else []
+        marker: Columns = (
+            {truncated: [at in self.truncated for at in range(len(self.values))]} if self.truncated else {}
+        )
+        if self.thinking:
+            thinking = [self.thinking.get(at) for at in range(len(self.values))]
+            marker = {**marker, free_name("thinking", taken, _PREFIX): thinking}
+        objects = list(map(field_values, self.values)) if fields else []
         names = free_names(fields, {*taken, result, *marker, error}, _PREFIX)
         values = {name: [each.get(field) for each in objects] for field, name in names.items()}
         return {result: self.values, **values, **marker, error: self.errors}

@@ -8,6 +8,7 @@ from typing import IO, Any, Final
 import msgspec
 
 _CHUNK_BYTES: Final = 1 << 18
+_WITH_LOGPROBS: Final = frozenset({"role", "content", "logprobs"})
 _decode: Final = msgspec.json.Decoder(dict[str, Any]).decode
 _encode: Final = msgspec.json.Encoder().encode
 
@@ -60,9 +61,15 @@ class Table:
                 yield list(map(row.get, self.columns))
 
     def _with_fields(self, row: dict[str, Any]) -> dict[str, Any]:
-        result = row.get("result")
-        found = result if isinstance(result, dict) else {}
+        found = field_values(row.get("result"))
         return row | {column: found.get(key) for column, key in self.fields.items()}
+
+
+def field_values(result: object) -> Mapping[str, Any]:
+    """Return the object that has a schema's fields. In a result with logprobs, that is its ``content``."""
+    if isinstance(result, dict) and result.keys() == _WITH_LOGPROBS and isinstance(result["content"], dict):
+        result = result["content"]
+    return result if isinstance(result, dict) else {}
 
 
 def json_text(value: object) -> str:
