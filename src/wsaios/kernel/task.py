@@ -108,10 +108,14 @@ LaneKind = Literal["async", "thread", "process"]
 
 
 class ModelSpec(msgspec.Struct, frozen=True):
-    """Whether a model computes vectors rather than texts, and the JSON Schema in its settings."""
+    """Whether a model computes vectors rather than texts, and the JSON Schema in its settings.
+
+    `unsupported` has the parameters that its API lacks, each with the value that asks for nothing and so is allowed.
+    """
 
     embeds: bool
     schema: dict[str, Any] | None = None
+    unsupported: dict[str, Any] = {}
 
 
 class HandlerSpec(msgspec.Struct, frozen=True):

@@ -13,6 +13,8 @@ from wsaios.config.lanes import remote_lanes, routes_of
 from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
+from wsaios.inference.anthropic.model import AnthropicModel
+from wsaios.inference.anthropic.requests import unsupported_params
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.handler import ServedModel
@@ -280,7 +282,9 @@ class Registry:
 
 def _model_spec(handler: Handler) -> ModelSpec | None:
     if isinstance(model := handler.function, ServedModel):
-        return ModelSpec(model.embeds, model.config.schema if isinstance(model.config.schema, dict) else None)
+        schema = model.config.schema if isinstance(model.config.schema, dict) else None
+        unsupported = unsupported_params() if isinstance(model.backend, AnthropicModel) else {}
+        return ModelSpec(model.embeds, schema, unsupported)
     return ModelSpec(embeds=True) if handler.name == MODEL + MINILM else None
 
 

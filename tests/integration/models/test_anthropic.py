@@ -3,13 +3,14 @@
 import json
 import os
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from tests.integration.models.backend import question, refusing_url
 from tests.integration.models.test_batch import run
-from tests.servers.anthropic_service import KEY, THINKING, anthropic_service, error, events_of, stream
+from tests.servers.anthropic_service import KEY, PRICES, THINKING, anthropic_service, error, events_of, stream
 from wsaios import ModelInput, Scheduler
 from wsaios.config.models import model_config
 from wsaios.engines.provider.classify import cause_of
@@ -149,6 +150,16 @@ async def test_a_model_with_an_unsupported_parameter_cannot_be_declared():
         await ask(question(), params={"seed": 1})
 
 
+async def test_a_batch_with_an_unsupported_parameter_is_refused_at_submission(claude):
+    async with Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("anthropic:claude")
+        submit = partial(scheduler.submit_many, "model/anthropic:claude", [{"prompt": "tea"}])
+        with pytest.raises(InvalidInput, match="no parameter 'seed'"):
+            await submit(params={"seed": 0})
+        batch = await submit(params={"n": 1, "logprobs": False, "seed": None})
+        assert ((await batch.wait()).ended, len(claude.requests)) == ({"succeeded": 1}, 1)
+
+
 async def test_a_schema_is_reduced_for_the_api_and_still_enforced_in_full(claude):
     assert (await result({"prompt": "Where?", "schema": CITY}))[0] == {"city": "Lima"}
     assert claude.requests[0].body["output_config"]["format"]["schema"]["additionalProperties"] is False
@@ -274,3 +285,16 @@ async def test_the_token_counts_equal_the_bill(claude, streamed):
     assert sum(each.cache_write_tokens for each in used) == billed["cache_write"] > 0
     assert sum(each.output_tokens for each in used) == billed["output"]
     assert sum(each.input_tokens + each.output_tokens for each in used) == billed.total()
+
+
+@both_ways
+async def test_the_recorded_cost_equals_the_bill(claude, streamed):
+    params = {"stream": streamed, "thinking": {"type": "adaptive"}}
+    async with Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("anthropic:claude", price=PRICES, system=RULES, params=params)
+        batch = await scheduler.submit_many("model/anthropic:claude", [{"prompt": f"row {n}"} for n in range(4)])
+        await batch.wait()
+        (usage,) = await scheduler.usage(batch=batch.id)
+    assert usage.cached_input_tokens == claude.tokens["cached_input"] > 0
+    assert usage.cache_write_tokens == claude.tokens["cache_write"] > 0
+    assert usage.cost == pytest.approx(claude.cost)

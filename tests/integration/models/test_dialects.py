@@ -11,8 +11,7 @@ from wsaios import Scheduler
 from wsaios.kernel.errors import TaskFailed
 
 PRICE = {"input": 1000, "output": 4000}
-TOTALS = ("input_tokens", "output_tokens")
-KINDS = (*TOTALS, "cached_input_tokens", "cache_write_tokens", "reasoning_tokens")
+KINDS = ("input_tokens", "output_tokens", "cached_input_tokens", "cache_write_tokens", "reasoning_tokens")
 DOSE = {"type": "object", "properties": {"mg": {"type": "integer"}}, "required": ["mg"]}
 
 
@@ -35,7 +34,7 @@ async def ask(request, service):
         except TaskFailed as failure:
             result = failure
         status, billed = await scheduler.status(task), service.billed
-        assert [getattr(status.usage, kind, 0) for kind in TOTALS] == [billed[kind] for kind in TOTALS]
+        assert [getattr(status.usage, kind, 0) for kind in KINDS] == [billed[kind] for kind in KINDS]
         cost = (billed["input_tokens"] * PRICE["input"] + billed["output_tokens"] * PRICE["output"]) / 1e6
         assert getattr(status.usage, "cost", 0) == pytest.approx(cost)
         return result, status
@@ -106,6 +105,7 @@ async def test_tool_calls_are_returned_as_a_message_also_from_the_cache(ask, ser
 async def test_logprobs_are_returned_only_when_asked_for(ask):
     dialect = Dialect(choice={"logprobs": LOGPROBS})
     assert (await ask(dialect))[0] == WHOLE
+    assert (await ask(dialect, params={"logprobs": False}))[0] == WHOLE
     result, _ = await ask(dialect, params={"logprobs": True})
     assert result == {"role": "assistant", "content": WHOLE, "logprobs": LOGPROBS}
 

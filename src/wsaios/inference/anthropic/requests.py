@@ -7,7 +7,7 @@ from typing import Any, Final
 from wsaios.inference.anthropic.messages import conversation_of
 from wsaios.inference.anthropic.schemas import enforceable
 from wsaios.inference.errors import InvalidRequest
-from wsaios.inference.formats.neutral_params import effective_params
+from wsaios.inference.formats.neutral_params import effective_params, neutral_value
 
 MAX_TOKENS: Final = 8192
 """The limit on an answer if the request has none, since the API requires one. A thinking budget is added to it."""
@@ -19,6 +19,11 @@ _UNSUPPORTED: Final = frozenset(
     }
 )
 _TOOL_CHOICES: Final = {"auto": "auto", "required": "any", "none": "none"}
+
+
+def unsupported_params() -> dict[str, Any]:
+    """Return the parameters that the Messages API lacks, each with the value that asks for nothing."""
+    return {name: neutral_value(name) for name in sorted(_UNSUPPORTED)}
 
 
 def messages_request(body: Mapping[str, Any]) -> dict[str, Any]:

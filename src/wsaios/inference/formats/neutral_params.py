@@ -30,6 +30,11 @@ _NEUTRAL_VALUES: Final[Mapping[str, object]] = {
 _TOOL_CHOICES: Final = ("tool_choice", "function_call")
 
 
+def neutral_value(name: str) -> object:
+    """Return the value with which a parameter asks for nothing; None if only a null does."""
+    return False if name == "logprobs" else _NEUTRAL_VALUES.get(name)
+
+
 def effective_params(params: Mapping[str, Any]) -> dict[str, Any]:
     """Return the parameters that ask for something. A null counts as absent."""
     given = {

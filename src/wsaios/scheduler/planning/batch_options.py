@@ -147,6 +147,10 @@ def new_definition(options: Mapping[str, Any], handlers: Sequence[str], specs: S
             raise InvalidInput(name, f"applies only to a model, and {handlers[0]} is not one")
         if name in fields and embeds and name in {"system", "schema"}:
             raise InvalidInput(name, f"does not apply to {handlers[0]}, which is an embedding model")
+    unsupported = {} if first is None or first.model is None else first.model.unsupported
+    for name, value in fields.get("params", {}).items():
+        if name in unsupported and value not in (None, unsupported[name]):
+            raise InvalidInput("params", f"the API of {handlers[0]} has no parameter {name!r}")
     if fields.get("reuse") and not handlers[0].startswith(MODEL):
         raise InvalidInput("reuse", f"applies only to a model, and {handlers[0]} is not one")
     if fields.get("reuse") and first is not None and not first.fingerprints:
