@@ -61,6 +61,7 @@ def batch_fields(view: BatchView) -> Iterator[str]:
             ("created", f"{view.created_at:%Y-%m-%d %H:%M:%S} UTC"),
             ("rows", view.rows),
             *((word, count) for word, count in view.ended.items()),
+            ("reused", view.reused or None),
             ("to go", view.rows - view.done),
             *((f"then {queue.handler}", _stage_counts(queue)) for queue in view.then),
             ("max cost", view.definition.max_cost),

@@ -215,7 +215,9 @@ def run(
         ),
     ] = 10.0,
     resume: Annotated[bool, typer.Option("--resume", help="Resume a stopped batch. This is the default.")] = False,
-    fresh: Annotated[bool, typer.Option("--fresh", help="Start over and overwrite the --out file.")] = False,
+    fresh: Annotated[
+        bool, typer.Option("--fresh", help="Start over, reuse no answers, and overwrite the --out file.")
+    ] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Print no progress and no summary.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print only the summary, as one JSON object.")] = False,
 ) -> None:
@@ -284,7 +286,7 @@ def run(
     if dry_run:
         from wsaios.cli.batch.dry_run import print_preview
 
-        print_preview(request, as_json=as_json)
+        print_preview(request, ledger=ledger, as_json=as_json)
     else:
         run_batch(request, ledger=ledger, grace_s=grace_s, quiet=quiet, as_json=as_json)
 

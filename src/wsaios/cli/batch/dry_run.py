@@ -13,17 +13,18 @@ from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.sdk.batch.plan import BatchRequest, prepare
 from wsaios.sdk.batch.prompts import Preview, preview
+from wsaios.sdk.batch.reusable_rows import answered_rows
 
 
-def print_preview(request: BatchRequest, *, as_json: bool) -> None:
-    """Validate the request and its input, and print the first prompts and the estimates. Opens no ledger."""
+def print_preview(request: BatchRequest, *, ledger: str | None = None, as_json: bool) -> None:
+    """Validate the request and its input, and print the first prompts and the estimates. Changes no ledger."""
     with reporting_errors(as_json=as_json):
         if request.handler is not None:
             raise InvalidInput("--dry-run", "applies only to --model; to try a handler, use --limit")
         with only_json() if as_json else nullcontext():
             plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr)
         model = str(plan.request.model)
-        found = preview(plan.arguments(), plan.models.served.get(model))
+        found = preview(plan.arguments(), plan.models.served.get(model), answered_rows(plan, ledger))
         if as_json:
             print_json(plain(found))
         else:
@@ -43,6 +44,8 @@ def _lines(found: Preview, model: str) -> Iterator[str]:
     if params := found.first[0]["params"]:
         yield f"parameters: {json.dumps(params, ensure_ascii=False)}"
     yield f"dry run: {amount(found.rows, 'row')} for {model}; nothing was sent"
+    if found.reused:
+        yield f"reused: {amount(found.reused, 'row')} from earlier batches, which the estimates leave out"
     yield f"input: about {amount(found.estimated_input_tokens, 'token')} (a rough estimate from the character count)"
     if found.max_output_tokens is not None:
         yield f"output: at most {amount(found.max_output_tokens, 'token')}"

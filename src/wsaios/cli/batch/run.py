@@ -177,6 +177,8 @@ def _usage_lines(summary: Summary) -> Iterator[str]:
         yield f"usage: {format_usage(summary.usage)}"
         if summary.ran:
             yield from (printable(f"price of {model}: {price}") for model, price in summary.prices.items())
+    if summary.reused:
+        yield f"reused: {amount(summary.reused, 'row')} from earlier batches, at no cost (use --fresh to ask again)"
     if summary.cache_hits is not None and summary.ran:
         yield f"cache: {amount(summary.cache_hits, 'hit')}"
     if summary.truncated:

@@ -9,13 +9,16 @@ from typing import Final
 from wsaios.inference.serving.identity import changes
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.ids import encode
+from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState
+from wsaios.kernel.task import MODEL, Batch, BatchState
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import files_of
+from wsaios.scheduler.service.records import RecordService
+from wsaios.sdk.batch.input_file import STANDARD_INPUT
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
+from wsaios.sdk.batch.written_files import has_written, is_unedited
 
 _SEALED: Final = "sealed"
 _META_LABELS: Final = (
@@ -36,6 +39,33 @@ _META_LABELS: Final = (
     ("schema", "--schema"),
     ("models", "the model's settings"),
 )
+
+
+async def updates_out(plan: BatchPlan, batches: Iterable[BatchView], records: RecordService) -> bool:
+    """Return whether the plan updates the output files of an earlier version of its input.
+
+    `batches` are those of the ledger, newest first.
+
+    Raises:
+        InvalidInput: it would, but the files are no longer as they were written.
+    """
+    out = str(plan.paths.results)
+    writers = [batch for batch in batches if batch.state == _SEALED and batch.meta.get("out") == out]
+    if not plan.reuses or not writers:
+        return False
+    earlier = writers[0]
+    if earlier.meta.get("key") == plan.key:
+        # The update has begun, but the files may have been edited since.
+        if not (writers[1:] and earlier.definition.reuse) or await has_written(records, decode(earlier.id, "batch")):
+            return False
+        earlier = writers[1]
+    elif not _differs_only_in_rows(earlier, plan):
+        return False
+    for path in plan.paths.existing():
+        if not await is_unedited(records, path):
+            reason = f"{path} may have been edited since {earlier.id} wrote it, so it is not updated"
+            raise InvalidInput("--out", f"{reason}; move it away, or {_hint(plan)}")
+    return True
 
 
 def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
@@ -123,6 +153,15 @@ def _is_false_start(plan: BatchPlan, batch: BatchView, files: Iterable[str]) -> 
     """Return whether a model's batch has produced nothing, as after a misspelt name, so that nothing can be lost."""
     idle = not batch.ended.get(State.SUCCEEDED.word) and not any(Path(file).exists() for file in files)
     return idle and bool(plan.models.served) and "models" in batch.meta
+
+
+def _differs_only_in_rows(batch: BatchView, plan: BatchPlan) -> bool:
+    """Return whether a batch read the same path with the same options, and asked the same servers."""
+    mine, theirs = plan.meta(), batch.meta
+    names = ["input", *(name for name, _ in _META_LABELS if name != "digest")]
+    models = {name: revision for name, revision in plan.revisions.items() if name.startswith(MODEL)}
+    same = all(theirs.get(name) == mine.get(name) for name in names)
+    return same and mine["input"] != STANDARD_INPUT and not changes(theirs.get("revisions", {}), models)
 
 
 def _files(batch: BatchView) -> set[str]:

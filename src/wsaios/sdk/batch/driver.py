@@ -12,6 +12,7 @@ from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
 from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler
 from wsaios.kernel.ids import encode
+from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.usage import NOTHING, Usage
@@ -147,6 +148,7 @@ class BatchDriver:
         self._listener.phase("accept", plan.checked.rows)
         rows = self._counted(plan.rows())
         options = {"then": plan.request.way, **plan.definition(), **self._batch_options()}
+        options |= {"reuse": True} if plan.reuses else {}
         try:
             accepted = await self._host.submit(plan.request.callee, rows, options, plan.key, plan.meta())
         except (Unacknowledged, Interrupted) as error:
@@ -197,7 +199,8 @@ class BatchDriver:
 
     def _report(self, batch: Batch, progress: BatchProgress) -> None:
         view, self.spent = progress.view, progress.spent
-        self.batch = replace(batch, ended={state: view.ended.get(state.word, 0) for state in ENDED})
+        ended = {state: view.ended.get(state.word, 0) for state in ENDED}
+        self.batch = replace(batch, ended=ended, meta=batch.meta | {REUSED: view.reused})
         if self.spent.tokens or self.spent.nanocost:
             self._listener.used(self.spent.view())
         self._listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))

@@ -141,6 +141,12 @@ class BatchPlan(msgspec.Struct, frozen=True):
         return self.registry.models
 
     @property
+    def reuses(self) -> bool:
+        """Whether rows take earlier answers. A model that only a scheduler's workers know has an empty revision."""
+        is_known = not self.revisions.get(self.request.callee, "").endswith(":")
+        return self.request.model is not None and not self.request.fresh and is_known
+
+    @property
     def openai_format(self) -> bool:
         """Whether the input, and therefore the output, is in the OpenAI Batch format."""
         return self.intake.prompts is not None and self.intake.prompts.lines is not None

@@ -1,7 +1,7 @@
 """The prompt options of a ``batch run``, and the preview that ``--dry-run`` prints."""
 
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -51,6 +51,7 @@ class Preview(msgspec.Struct, frozen=True):
         max_output_tokens: The sum of the rows' token limits; None if there is no limit.
         estimated_input_cost, max_output_cost: What those tokens cost; None without a price, or without a limit.
         price: That price, and where it came from.
+        reused: The rows that the ledger has answers for. The tokens and costs leave them out.
     """
 
     rows: int
@@ -60,6 +61,7 @@ class Preview(msgspec.Struct, frozen=True):
     estimated_input_cost: float | None = None
     max_output_cost: float | None = None
     price: str | None = None
+    reused: int = 0
 
 
 def prompts_of(
@@ -100,16 +102,24 @@ def then_prompts_of(texts: Sequence[str], stages: Sequence[str]) -> dict[str, st
     return stage_prompts("--then-prompt", texts, stages)
 
 
-def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None) -> Preview:
-    """Render every row's arguments for `model` (None for a built-in one), without calling it."""
+def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None, reused: Container[int] = ()) -> Preview:
+    """Render every row's arguments for `model` (None for a built-in one), without calling it.
+
+    `reused` has the 0-based numbers of the rows that would make no call.
+    """
     first: list[dict[str, Any]] = []
-    count = tokens = 0
+    count = tokens = skipped = 0
     limits: int | None = 0
     price, now_us = None if model is None else model.price, time.time_ns() // 1000
     input_cost = output_cost = 0.0
     for row in rows:
         given = model_input(row, embeds=True, system=None, params={}) if model is None else model.input_of(row)
         count += 1
+        if count <= _SHOWN_ROWS:
+            first.append({"messages": given.messages, "params": given.params})
+        if count - 1 in reused:
+            skipped += 1
+            continue
         tokens += (read := estimate_tokens(given))
         limit = given.params.get("max_completion_tokens", given.params.get("max_tokens"))
         outputs = 1 if given.request is None else outputs_of(given.request)
@@ -118,12 +128,10 @@ def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None) -> 
             rates = price.rates(now_us, read, str(given.params.get("service_tier") or ""))
             input_cost += read * rates.input + rates.requests
             output_cost += limit * outputs * rates.output if isinstance(limit, int) else 0
-        if count <= _SHOWN_ROWS:
-            first.append({"messages": given.messages, "params": given.params})
     if price is None:
-        return Preview(count, first, tokens, limits)
+        return Preview(count, first, tokens, limits, reused=skipped)
     most = None if limits is None else round(output_cost / 1e6, 9)
-    return Preview(count, first, tokens, limits, round(input_cost / 1e6, 9), most, format_price(price, now_us))
+    return Preview(count, first, tokens, limits, round(input_cost / 1e6, 9), most, format_price(price, now_us), skipped)
 
 
 def _shared(options: PromptOptions, folder: Path) -> dict[str, Any]:

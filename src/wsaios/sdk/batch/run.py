@@ -15,13 +15,14 @@ from wsaios.kernel.task import Batch
 from wsaios.ledger.location import locate
 from wsaios.scheduler.service.batch_runs import MAX_BATCHES
 from wsaios.sdk.batch.committed import read_committed, read_spend
-from wsaios.sdk.batch.conflicts import owns_out, refuse_foreign, refuse_ledger, refuse_unknown
+from wsaios.sdk.batch.conflicts import owns_out, refuse_foreign, refuse_ledger, refuse_unknown, updates_out
 from wsaios.sdk.batch.driver import CHUNK_ROWS, BatchDriver, BatchListener, is_finished
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.batch.result_files import result_files
+from wsaios.sdk.batch.result_files import ResultFiles, result_files
 from wsaios.sdk.batch.summary import Summary, summary_of
+from wsaios.sdk.batch.written_files import remember
 from wsaios.sdk.working_dir import ledger_from
 
 
@@ -37,6 +38,7 @@ class BatchRun:
         self._began_s = time.monotonic()
         self._work: asyncio.Task[None] | None = None
         self._stopping = False
+        self._updates = False
         self._errors: tuple[ErrorCount, ...] = ()
         self._truncated: int | None = None
         self._scheduler = OwnScheduler(plan, self._url, grace_s)
@@ -97,7 +99,11 @@ class BatchRun:
     async def _find_and_check_files(self) -> FoundBatch | None:
         """Return the batch to resume, if any. Refuse to run rows whose results would replace another's files."""
         plan = self._plan
-        refuse_foreign(plan, await self._wiring.service.inspector.batches(MAX_BATCHES))
+        batches = await self._wiring.service.inspector.batches(MAX_BATCHES)
+        self._updates = await updates_out(plan, batches, self._wiring.service.records)
+        if self._updates:
+            return await self._driver.find()
+        refuse_foreign(plan, batches)
         found = await self._driver.find()
         if found is None or (found.has_work and not owns_out(plan, found.batch)):
             refuse_unknown(plan, plan.paths.existing())
@@ -126,10 +132,20 @@ class BatchRun:
             self._truncated = files.truncated
             for warning in await files.finish():
                 self._listener.note(warning)
-            if files.differ():
-                if not (owns_out(plan, batch) or await files.only_add_columns()):
-                    refuse_unknown(plan, plan.paths.existing())
-                files.install(wiring.failpoint)
+            await self._install(files, batch)
+
+    async def _install(self, files: ResultFiles, batch: Batch) -> None:
+        plan, service = self._plan, self._wiring.service
+        differ = files.differ()
+        if differ and self._updates:
+            # The files may have been edited while the rows ran.
+            await updates_out(plan, await service.inspector.batches(MAX_BATCHES), service.records)
+        elif differ and not (owns_out(plan, batch) or await files.only_add_columns()):
+            refuse_unknown(plan, plan.paths.existing())
+        if plan.request.model is not None:
+            await remember(service.records, plan.paths, batch.id)
+        if differ:
+            files.install(self._wiring.failpoint)
 
     async def _read_committed(self) -> None:
         driver, batch = self._driver, self._driver.batch

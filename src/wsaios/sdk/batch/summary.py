@@ -6,6 +6,7 @@ import msgspec
 
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.ids import encode
+from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.usage import Usage
@@ -27,6 +28,7 @@ class Summary(msgspec.Struct, frozen=True):
         usage: the tokens and cost of the batch, including its earlier runs; None if it has used none.
         truncated: the results that the token limit cut off.
         cache_hits: the answers that came from the cache in this run; None if no model has a cache.
+        reused: the rows that took the answer of another batch.
         prices: by model, the price in this run and where it came from.
     """
 
@@ -49,6 +51,7 @@ class Summary(msgspec.Struct, frozen=True):
     usage: Usage | None = None
     truncated: int = 0
     cache_hits: int | None = None
+    reused: int = 0
     prices: dict[str, str] = {}
 
     @property
@@ -87,5 +90,6 @@ def summary_of(
         ledger=ledger,
         cache_hits=plan.models.cache_hits,
         prices=plan.models.describe_prices(),
+        reused=0 if batch is None else batch.meta.get(REUSED, 0),
         **counts,
     )

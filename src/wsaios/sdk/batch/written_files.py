@@ -3,7 +3,6 @@
 import asyncio
 import hashlib
 import os
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -13,27 +12,32 @@ from wsaios.scheduler.service.records import RecordService
 from wsaios.sdk.batch.result_files import Paths, temp_path
 
 WRITTEN: Final = "written_files"
-"""The collection of records whose keys are digests of a file's path and content."""
+"""The collection of records whose keys are digests of a file's path and content, and the ids of the writers."""
 
 
 async def remember(records: RecordService, paths: Paths, batch: int) -> None:
     """Record the temporary files of a batch as written. Call this before they are moved into place."""
     files = [(path, temp_path(path)) for path in (paths.results, paths.errors) if temp_path(path).exists()]
     keys = [await asyncio.to_thread(_key, *each) for each in files]
-    await records.write([RecordChange(WRITTEN, key, str(batch).encode()) for key in keys])
+    await records.write([RecordChange(WRITTEN, key, b"1") for key in (*keys, str(batch))])
 
 
-async def unedited(records: RecordService, files: Iterable[Path]) -> bool:
-    """Return whether each of these files is exactly as a batch run with this ledger wrote it.
+async def has_written(records: RecordService, batch: int) -> bool:
+    """Return whether a batch has written its output files at least once."""
+    return bool(await records.get(WRITTEN, [str(batch)]))
+
+
+async def is_unedited(records: RecordService, path: Path) -> bool:
+    """Return whether a file is exactly as a batch run with this ledger wrote it.
 
     Raises:
-        InvalidInput: a file cannot be read.
+        InvalidInput: the file cannot be read.
     """
     try:
-        keys = [await asyncio.to_thread(_key, path, path) for path in files]
+        key = await asyncio.to_thread(_key, path, path)
     except OSError as error:
-        raise InvalidInput("--out", f"{error.filename} cannot be read: {error.strerror or error}") from error
-    return len(await records.get(WRITTEN, keys)) == len(keys)
+        raise InvalidInput("--out", f"{path} cannot be read: {error.strerror or error}") from error
+    return bool(await records.get(WRITTEN, [key]))
 
 
 def _key(path: Path, content: Path) -> str:

@@ -11,6 +11,7 @@ from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, LedgerOwned
 from wsaios.ledger.location import is_service
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
+from wsaios.sdk.batch.reusable_rows import answered_rows
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.remote.client import Client
@@ -50,7 +51,9 @@ def map(data: Any, /, **options: Any) -> Any:  # noqa: A001  # used as wsaios.ma
         if plan.remote and plan.request.callee in job.call.functions:
             raise InvalidInput("handler", "workers must import it, so give it as 'MODULE:FUNCTION'")
         if job.call.run.dry_run:
-            return job.preview(plan.models.served.get(str(plan.request.model)))
+            return job.preview(
+                plan.models.served.get(str(plan.request.model)), answered_rows(plan, job.call.run.ledger)
+            )
         if plan.checked.rows:
             _in_background(_run(job), lambda: job.note(_stopping(job)))
         return job.rows()

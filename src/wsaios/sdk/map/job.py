@@ -1,7 +1,7 @@
 """One call of `map`: plan the batch, run it on a scheduler, and return the rows."""
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from pathlib import Path
 from typing import Any, Final
@@ -12,6 +12,7 @@ from wsaios.kernel.batch_progress import FoundBatch
 from wsaios.kernel.errors import BatchStopped, InvalidInput, LedgerUnavailable, UnknownHandler
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.usage import Usage, format_usage
 from wsaios.kernel.views import amount
 from wsaios.scheduler.api.requests import ActOn
@@ -101,11 +102,11 @@ class MapJob:
             self._frame = DictRows(row.values for row in plan.table.verified_rows(plan.checked.rows))
         return plan
 
-    def preview(self, model: ServedModel | None) -> Preview:
-        """Return what the batch would send to its model."""
+    def preview(self, model: ServedModel | None, reused: Container[int] = ()) -> Preview:
+        """Return what the batch would send to its model. The rows with the 0-based numbers `reused` send nothing."""
         if self.call.request.model is None:
             raise InvalidInput("dry_run", "applies only to a model; to try a handler, use limit")
-        return preview(self.plan.arguments(), model)
+        return preview(self.plan.arguments(), model, reused)
 
     async def run(self, host: Host, alone: AbstractAsyncContextManager[Any] | None = None) -> None:
         """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""
@@ -152,6 +153,8 @@ class MapJob:
         yield f"{name}: {amount(rows, 'row')}, {succeeded:,} succeeded, {rows - succeeded:,} failed"
         if driver.spent.tokens or driver.spent.nanocost:
             yield f"usage: {format_usage(driver.spent.view())}"
+        if reused := driver.batch and driver.batch.meta.get(REUSED):
+            yield f"reused: {amount(reused, 'row')} from earlier batches, at no cost (fresh=True asks again)"
         if results.truncated:
             yield f"truncated: the token limit cut off {amount(len(results.truncated), 'result')}"
         if succeeded < rows:
