@@ -47,7 +47,8 @@ def describe(registry: Registry, name: str) -> HandlerInfo:
         "params": {_LIMIT: config.params[_LIMIT]} if _LIMIT in config.params else {},
         "price": None if spec.unpriced else {"input": 0.0},
     }
-    revision = "" if served is None else fingerprint([model_identity(served), model_revision(served)])
+    announced = next(iter(spec.fingerprints), "")
+    revision = announced if served is None else fingerprint([model_identity(served), model_revision(served)])
     return msgspec.structs.replace(info, revision=revision, model=settings)
 
 

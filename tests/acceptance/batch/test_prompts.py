@@ -36,6 +36,8 @@ def test_a_dry_run_calls_nothing_and_creates_nothing(folder, service):
         "max_output_tokens": 5,
         "estimated_input_cost": None,
         "max_output_cost": None,
+        "price": None,
+        "reused": 0,
     }
     assert (service.requests, folder.names()) == ([], before)
 

@@ -8,8 +8,8 @@ import sys
 from contextlib import suppress
 from importlib.machinery import PathFinder
 from pathlib import Path
-from types import CodeType
 
+from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.serving.handler import ServedModel
@@ -33,24 +33,13 @@ def fingerprints_of(model: ServedModel, folder: Path) -> tuple[str, ...]:
 
 
 def _code_digest(backend: CustomModel, name: str, folder: Path) -> str | None:
-    """Return a digest of the file that defines a class or, in a notebook, of its methods. None if it is not here."""
+    """Return a digest of the file that defines a class or, in a notebook, of its code. None if it is not here."""
     module = name.partition(":")[0]
     file = getattr(sys.modules[module], "__file__", None) if module in sys.modules else _file_of(module, folder)
     if file is not None:
         with suppress(OSError):
             return hashlib.sha256(Path(file).read_bytes()).hexdigest()
-    if module != "__main__":
-        return None
-    kind = backend.source if isinstance(backend.source, type) else type(backend.source)
-    codes = [each.__code__ for each in vars(kind).values() if hasattr(each, "__code__")]
-    return fingerprint([_instructions(code) for code in codes])
-
-
-def _instructions(code: object) -> object:
-    """Return what a function's code does, without the name of its notebook cell."""
-    if not isinstance(code, CodeType):
-        return sorted(map(repr, code)) if isinstance(code, frozenset) else repr(code)
-    return [code.co_code.hex(), code.co_names, [_instructions(each) for each in code.co_consts]]
+    return code_digest(backend.source) if module == "__main__" else None
 
 
 def _file_of(module: str, folder: Path) -> str | None:

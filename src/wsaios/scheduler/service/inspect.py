@@ -403,7 +403,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         then=tuple(msgspec.structs.replace(queue) for queue in queues(batch.meta)),
         paused=f"batch:{batch.id}" in paused and not over(batch),
         # Viewers may not read what a batch asks, just as they may not read a task's arguments.
-        definition=definition.split()[0],
+        definition=msgspec.structs.replace(definition.split()[0], reuse=definition.reuse),
         stopped=stop_of(batch.meta),
         reused=batch.meta.get(REUSED, 0),
         stores_columns=definition.renders,

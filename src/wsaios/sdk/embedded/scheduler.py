@@ -457,6 +457,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
                 template that each row fills in, and `system`, `schema` and `params` apply to all rows. `then_prompt`
                 has a template for each model in `then`, which also sees the previous ``{result}``. `id_column` names
                 the column that identifies each row. With any of these, or `store_columns`, exports have all columns.
+                With `reuse`, a model's row takes the answer that another batch has for the same request.
 
         Raises:
             InvalidInput: names the invalid row (counted from 1).
