@@ -66,7 +66,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         system, params: Defaults for every task.
         running: Maximum concurrent calls.
         batch_size: Maximum rows per call.
-        timeout_s: Time limit for one request.
+        timeout_s: Time limit for a whole response. A stream has none, and times out after this much silence.
         options: Keyword arguments for the constructor of a class, or for loading a transformers model.
         batch_tokens: Maximum tokens per batch of a local model, or per embeddings request.
         pool_size, memory_mib: The number of instances, and the memory that each needs.

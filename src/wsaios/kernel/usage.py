@@ -36,7 +36,7 @@ class Usage(msgspec.Struct, frozen=True):
         tokens: Input and output tokens together.
         cost: In the currency of the prices. Calls without a price add nothing.
         unpriced: How many of the calls have no known cost, because the price or the token counts were missing.
-        truncated: How many results the token limit cut off.
+        truncated: How many results were cut off, or have an unknown finish reason.
         cached_input_tokens: The input tokens that were read from the provider's prompt cache.
         cache_write_tokens: The input tokens that were written to that cache.
         reasoning_tokens: The output tokens that the model spent on thinking.

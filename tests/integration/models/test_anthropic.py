@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.models.backend import question, refusing_url
-from tests.integration.models.test_batch import run
+from tests.integration.models.test_batch import plan, run
 from tests.servers.anthropic_service import KEY, PRICES, THINKING, anthropic_service, error, events_of, stream
 from wsaios import ModelInput, Scheduler
 from wsaios.config.models import model_config
@@ -158,6 +158,12 @@ async def test_a_batch_with_an_unsupported_parameter_is_refused_at_submission(cl
             await submit(params={"seed": 0})
         batch = await submit(params={"n": 1, "logprobs": False, "seed": None})
         assert ((await batch.wait()).ended, len(claude.requests)) == ({"succeeded": 1}, 1)
+
+
+def test_an_unsupported_parameter_is_refused_when_a_batch_is_planned():
+    Path("in.csv").write_text("prompt\ntea\n")
+    with pytest.raises(InvalidInput, match=r"--param.*'seed'"):
+        plan(model="anthropic:claude", params=("seed=1",))
 
 
 async def test_a_schema_is_reduced_for_the_api_and_still_enforced_in_full(claude):

@@ -83,7 +83,7 @@ async def test_a_result_that_was_cut_off_is_marked_in_the_files_and_the_summary(
     Path("in.csv").write_text("prompt,truncated\nlong,a\nshort,b\n")
     service.script = lambda request: chat("L", "length") if "long" in str(request.body) else None
     summary = await run()
-    assert "the token limit cut off 1 result" in "".join(summary_lines(summary, plan().request))
+    assert "truncated: 1 result may be incomplete" in "".join(summary_lines(summary, plan().request))
     assert [json.loads(line) for line in Path("out.jsonl").read_text().splitlines()] == [
         {"id": 1, "result": "L", "truncated": True},
         {"id": 2, "result": "SHORT"},

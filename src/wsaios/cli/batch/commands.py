@@ -199,6 +199,14 @@ def run(
     max_tokens: Annotated[
         int | None, typer.Option("--max-tokens", metavar="NUMBER", help="Another name for --token-budget.")
     ] = None,
+    request_timeout_s: Annotated[
+        float | None,
+        typer.Option(
+            "--request-timeout",
+            metavar="SECONDS",
+            help="How long a model's server may take to answer, or stay silent in a stream. Default: 600.",
+        ),
+    ] = None,
     outage_timeout_s: Annotated[
         float,
         typer.Option(
@@ -263,6 +271,7 @@ def run(
         fresh=fresh,
         keep_columns=keep_columns,
         keep_failed=keep_failed,
+        request_timeout_s=request_timeout_s,
         outage_timeout_s=outage_timeout_s,
         keep_going=keep_going,
         cache=cache,

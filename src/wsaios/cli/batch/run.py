@@ -182,7 +182,8 @@ def _usage_lines(summary: Summary) -> Iterator[str]:
     if summary.cache_hits is not None and summary.ran:
         yield f"cache: {amount(summary.cache_hits, 'hit')}"
     if summary.truncated:
-        yield f"truncated: the token limit cut off {amount(summary.truncated, 'result')}"
+        count = amount(summary.truncated, "result")
+        yield f"truncated: {count} may be incomplete (token limit or unknown finish reason)"
 
 
 def _error_lines(summary: Summary) -> Iterator[str]:

@@ -25,7 +25,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
-from wsaios.scheduler.planning.calls import check_integer, check_name, stages_of
+from wsaios.scheduler.planning.calls import check_integer, check_name, seconds, stages_of
 from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.scheduler.service.batch_results import FIELDS
@@ -78,6 +78,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     keep_failed: bool = False
     outage_timeout_s: float = 600.0
     keep_going: bool = False
+    request_timeout_s: float | None = None
     reading: TableOptions = TableOptions()
     budget: Budget = Budget()
     cache: bool = False
@@ -263,6 +264,7 @@ def prepare(
     if models.config.limits:
         on_note("the file's [limits] apply only once a scheduler has stored them; for this run use --running or --rate")
     request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
+    _check_request_timeout(request, models)
     handler, required, accepted = _add_callee(request, registry, folder, given, whole_requests=lines is not None)
     prompts = _prompts(request, models, folder, lines)
     if request.overflow not in OVERFLOWS:
@@ -353,13 +355,15 @@ def _registry_with_models(request: BatchRequest, folder: Path, config: Config | 
     registry = Registry(config, lanes_of(Settings(local_lanes(config.lanes))), StderrLog(), routes={})
     models = registry.models
     base_url = None if request.base_url is None else check_base_url("--base-url", request.base_url)
-    cache: dict[str, Any] = {"cache": True} if request.cache else {}
+    settings: dict[str, Any] = {"cache": True} if request.cache else {}
+    if request.request_timeout_s is not None:
+        settings["timeout_s"] = seconds("--request-timeout", request.request_timeout_s, 0.001, 86_400)
     for name in names:
-        models.find(name, base_url, **cache)
+        models.find(name, base_url, **settings)
     if request.model is not None:
         check_name("--model", request.callee)
         _limit_options(request, models)  # rejects an invalid --running before the model gets it
-        models.find(request.model, base_url, request.running, **request.budget.model_settings(), **cache)
+        models.find(request.model, base_url, request.running, **request.budget.model_settings(), **settings)
     if request.cache and not models.served:
         raise InvalidInput("--cache", "applies only to a model, and not to the built-in one")
     if base_url is not None and models.served.keys() <= models.config.models.keys():
@@ -367,6 +371,17 @@ def _registry_with_models(request: BatchRequest, folder: Path, config: Config | 
             "--base-url", "applies only to a model that is not declared or built in, such as openai:NAME"
         )
     return registry
+
+
+def _check_request_timeout(request: BatchRequest, models: Models) -> None:
+    """Refuse ``--request-timeout`` where it would have no effect."""
+    if request.request_timeout_s is None:
+        return
+    on_server = {name for name, model in models.served.items() if isinstance(model.backend, OpenAiModel)}
+    if not on_server:
+        raise InvalidInput("--request-timeout", "applies only to a model on a server")
+    if request.model in on_server and _remote_lane(request, models):
+        raise InvalidInput("--request-timeout", "does not reach workers; set the model's timeout_s in their settings")
 
 
 def _prompts(request: BatchRequest, models: Models, folder: Path, lines: RequestLines | None) -> Prompts | None:

@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.config.documents import read_document
 from wsaios.config.schema_file import read_schema
+from wsaios.inference.anthropic.model import AnthropicModel
 from wsaios.inference.formats.requests import outputs_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -88,9 +89,12 @@ def prompts_of(
         if options.params:
             raise InvalidInput("--param", "the built-in model takes no parameters")
         return None if template is None else Prompts(embeds=True, template=template)
+    shared = _shared(options, folder)
+    if isinstance(model.backend, AnthropicModel):
+        model.backend.check_params("--param", shared.get("params", {}))
     # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
     limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"
-    return Prompts(embeds, template, _shared(options, folder), lines, limit)
+    return Prompts(embeds, template, shared, lines, limit)
 
 
 def then_prompts_of(texts: Sequence[str], stages: Sequence[str]) -> dict[str, str]:

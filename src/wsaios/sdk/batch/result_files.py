@@ -78,7 +78,7 @@ class ResultFiles:
 
     `stages` are the handlers that a row passes through. If there are several, an error names the one that failed.
     `results` and `errors` collect JSON lines, which `finish` converts if the output has another format.
-    `truncated` counts the results that the token limit cut off.
+    `truncated` counts the results that may be incomplete.
     """
 
     def __init__(

@@ -26,7 +26,7 @@ class Summary(msgspec.Struct, frozen=True):
         top_errors: the most frequent errors of the rows that finished without a result.
         stopped: why the run stopped by itself, or None.
         usage: the tokens and cost of the batch, including its earlier runs; None if it has used none.
-        truncated: the results that the token limit cut off.
+        truncated: the results that may be incomplete.
         cache_hits: the answers that came from the cache in this run; None if no model has a cache.
         reused: the rows that took the answer of another batch.
         prices: by model, the price in this run and where it came from.

@@ -156,7 +156,8 @@ class MapJob:
         if reused := driver.batch and driver.batch.meta.get(REUSED):
             yield f"reused: {amount(reused, 'row')} from earlier batches, at no cost (fresh=True asks again)"
         if results.truncated:
-            yield f"truncated: the token limit cut off {amount(len(results.truncated), 'result')}"
+            count = amount(len(results.truncated), "result")
+            yield f"truncated: {count} may be incomplete (token limit or unknown finish reason)"
         if succeeded < rows:
             yield f"first error: {one_line(next(filter(None, results.errors)))}"
             yield "to run the failed rows again, add retry_failed=True"

@@ -19,7 +19,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
 
     Attributes:
         own: The columns that the file always has, among them ``result``.
-        truncated: The column that marks results which the token limit cut off. It exists only if there are any.
+        truncated: The column that marks results which may be incomplete. It exists only if there are any.
         thinking: The column with what a model wrote before its answer. It exists only if a row has any.
         inputs: The columns that are copied from the input.
         fields: The keys of a result that get a column each, except in JSON Lines.
