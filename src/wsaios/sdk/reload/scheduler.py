@@ -175,6 +175,7 @@ class SchedulerConfig:
         if sent is None:
             raise self._wiring.loop.not_running()
         self._wiring.loop.post(SetQuotas(wanted.quotas))
+        self._wiring.report_unpriced(wanted.quotas)
         old, new = ({limit.on: limit for limit in each.bounds} for each in (sent, wanted))
         if limits := [new.get(on, Limit(on)) for on in old | new if old.get(on) != new.get(on)]:
             await service.limit(limits)
