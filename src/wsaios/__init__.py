@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from wsaios.sdk.embedded.scheduler import Scheduler
     from wsaios.sdk.embedded.standalone import TaskExecutor
     from wsaios.sdk.handles import Batch, Run, Task
-    from wsaios.sdk.map.function import map as map  # noqa: A004  # not in __all__; see below
+    from wsaios.sdk.map_function import map as map  # noqa: A004  # not in __all__; see below
     from wsaios.sdk.remote.client import AsyncClient, Client
     from wsaios.sdk.remote.transaction import submit_in
     from wsaios.sdk.triggers import Triggers
@@ -124,7 +124,7 @@ _EXPORTS = {
     "UsageRow": "wsaios.kernel.usage",
     "Why": "wsaios.kernel.views",
     "Workflow": "wsaios.sdk.workflows",
-    "map": "wsaios.sdk.map.function",
+    "map": "wsaios.sdk.map_function",
     "submit_in": "wsaios.sdk.remote.transaction",
     "use_json_logs": "wsaios.monitoring.json_log",
 }

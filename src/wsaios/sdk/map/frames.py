@@ -4,12 +4,11 @@ import sys
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, Final
+from typing import Any
 
-from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.errors import InputError
 
 Columns = dict[str, list[Any]]
-_KINDS: Final = "a pandas or Polars DataFrame, an Arrow table, a list of dicts, or the path of a file"
 
 
 class Frame(ABC):
@@ -113,27 +112,6 @@ class PandasFrame(ColumnFrame):
             # An array is assigned by position, so the index may have repeated labels.
             frame[label] = pandas.Series(values, dtype=_pandas_type(values)).array
         return frame
-
-
-def frame_of(data: object) -> Frame:
-    """Return the frame for what the user gave.
-
-    Raises:
-        InvalidInput: it is of another kind.
-    """
-    pandas = sys.modules.get("pandas")
-    if pandas is not None and isinstance(data, pandas.DataFrame):
-        return PandasFrame(data)
-    if not isinstance(data, list | tuple):
-        from wsaios.sdk.map.arrow_frames import arrow_frame  # noqa: PLC0415  # imports narwhals
-
-        if (frame := arrow_frame(data)) is not None:
-            return frame
-    if hasattr(data, "to_frame"):
-        raise InvalidInput("data", f"must be {_KINDS}; for a Series, call to_frame() first")
-    if isinstance(data, Mapping | bytes) or not isinstance(data, Iterable):
-        raise InvalidInput("data", f"must be {_KINDS}, not {type(data).__name__}")
-    return DictRows(data)
 
 
 def column_name(label: object) -> str:

@@ -21,7 +21,8 @@ from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.plan import BatchPlan, prepare
 from wsaios.sdk.batch.prompts import Preview, preview
 from wsaios.sdk.batch.supplied import InputRows, Supplied
-from wsaios.sdk.map.frames import DictRows, Frame, frame_of
+from wsaios.sdk.map.frames import DictRows, Frame
+from wsaios.sdk.map.inputs import frame_of
 from wsaios.sdk.map.options import OPTIONS, in_python, parse
 from wsaios.sdk.map.results import Results
 from wsaios.sdk.progress.displays import SilentProgress, progress_for

@@ -16,10 +16,9 @@ from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, WsaiosErr
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.task import MODEL, Batch
-from wsaios.scheduler.api.requests import A, ActOn, BatchEnd, BatchStatusOf, HandlerOf, Request
+from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Request
 from wsaios.sdk.batch.driver import BatchListener, Host
 from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.embedded.responder import SchedulerResponder
 from wsaios.sdk.handler_info import function_stand_in, model_stand_in
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.options import OPTIONS, MapCall
@@ -42,7 +41,6 @@ class SharedScheduler(Host):
 
     def __init__(self, operations: Operations) -> None:
         self._operations = operations
-        self._responder = SchedulerResponder(operations)
         self._row_options: dict[str, Any] = {}
 
     async def map(self, data: object, options: Mapping[str, Any]) -> Any:
@@ -63,7 +61,7 @@ class SharedScheduler(Host):
 
     async def ask(self, request: Request[A], /) -> A:
         """Return the answer to a request."""
-        return await self._responder.ask(request)
+        return await self._operations._send(request)  # noqa: SLF001  # not part of the public API
 
     async def submit(
         self,
@@ -88,7 +86,7 @@ class SharedScheduler(Host):
 
     async def wait(self, batch: Batch) -> None:
         """Wait until every row of the batch has finished."""
-        await self._responder.wait(BatchEnd(batch.id))
+        await self._operations.wait(encode(batch.id, "batch"))
 
     @abstractmethod
     async def _upload(

@@ -184,7 +184,7 @@ class AsyncClient(Operations):
             BatchStopped, InvalidInput: see `wsaios.map`.
             UnknownHandler, NoOwner: the scheduler does not offer the handler or model, or none is running.
         """
-        from wsaios.sdk.map.through_client import RemoteScheduler  # noqa: PLC0415  # most programs never need it
+        from wsaios.sdk.remote.map import RemoteScheduler  # noqa: PLC0415  # most programs never need it
 
         async def upload(opening: requests.BatchOpen, rows: Rows) -> object:
             return await self._add_rows(await open_upload(self._transport, opening), rows)
