@@ -38,7 +38,8 @@ async def test_the_scheduler_prices_and_limits_a_model_on_a_worker(cluster, serv
         assert registry.specs["model/chat"].reserved_share == 0.25
 
         async def announced():
-            return [each.rates["requests"].amount for each in await scheduler.limits() if "requests" in each.rates]
+            limits = [view.limit for view in await scheduler.limit()]
+            return [each.rates["requests"].amount for each in limits if "requests" in each.rates]
 
         assert await until(announced) == [60_000 * 0.98]
 

@@ -181,7 +181,10 @@ def run(
     price: Annotated[
         str | None,
         typer.Option(
-            "--price", metavar="INPUT,OUTPUT", help="The model's price per million tokens, such as 0.15,0.60."
+            "--price",
+            metavar="INPUT,OUTPUT",
+            help="The model's price per million tokens, such as 0.15,0.60. Cached input, cache writes and a currency "
+            "may follow. Default: the provider's published price.",
         ),
     ] = None,
     max_cost: Annotated[

@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from tests.unit.scheduler.core.dispatch.test_breakers import MODEL, Job
+from wsaios.config.prices import Price
 from wsaios.kernel.ports.engine import Ended, SlotReleased, Verdict
 from wsaios.kernel.ports.events import DefineBatch, HandlerRegistered, Reported, SetQuotas
 from wsaios.kernel.task import HandlerSpec, NewTask
@@ -142,3 +143,11 @@ def test_a_call_that_waits_for_a_subtask_reserves_none_of_the_quota():
     assert not job.works
     job.step(Reported(None, [SlotReleased(parent.task, parent.fence)]))
     assert [work.handler for work in job.works] == [MODEL]
+
+
+@pytest.mark.parametrize("price, rows", [(None, 10), (Price(2000).price_list(), 5)])
+def test_the_cost_from_an_older_worker_counts_only_if_the_scheduler_has_no_price(price, rows):
+    job = Paying(100, max_cost=1)
+    job.step(HandlerRegistered(HandlerSpec(MODEL, "default", price=price)))
+    job.pay()
+    assert (job.stop.reason, job.ended) == ("cap", {"succeeded": rows})
