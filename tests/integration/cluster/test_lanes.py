@@ -129,6 +129,10 @@ def test_batch_run_uses_a_handler_or_a_model_that_only_workers_have(cluster):
     # A second ledger's task ids are the same as the first one's.
     answers = results("b.jsonl", "--model", "echo", "--prompt", "{text}", "--ledger", "other.db")
     assert answers == [f"worker: row {n}" for n in range(50)]
+    (cluster.folder / "rows.csv").write_text("text\n" + "".join(f"row {n}\n" for n in range(51)))
+    options = ("--model", "echo", "--prompt", "{text}", "--ledger", "other.db", "--json")
+    summary = json.loads(wsaios_command(cluster, "batch", "run", "rows.csv", "--out", "b.jsonl", *options).stdout)
+    assert (summary["succeeded"], summary["reused"]) == (51, 50)
 
 
 async def test_the_server_offers_workers_handlers_and_lists_and_drains_workers(cluster):

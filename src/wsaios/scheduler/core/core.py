@@ -35,6 +35,7 @@ from wsaios.scheduler.core.tasks.callbacks import Callbacks
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.tasks.dependencies import Dependencies
 from wsaios.scheduler.core.tasks.reports import Reports
+from wsaios.scheduler.core.tasks.reuse import Reuse
 from wsaios.scheduler.core.triggers.launch import Launcher
 from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.triggers.triggers import TriggerManager
@@ -89,6 +90,8 @@ class Core:
         self.limit_settings.recover(opening.facts)
         self._reports = Reports(table, rng, self.cycle.breakers, self.cycle.first_rows, self.cycle.caps)
         self.spending = self._reports.spending
+        self._reuse = Reuse(table, self.cycle.stops, self.cycle.wake)
+        self.cycle.awaits_answers = self._reuse.holds
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
         self._shard_cleanup = ShardCleanup(table)
@@ -130,8 +133,8 @@ class Core:
             ev.AbortBatch: self._batches.abort,
             ev.ReleaseBatch: self._batches.release,
             ev.DefineBatch: self._batches.define,
-            ev.ReuseAnswers: self.cycle.reuse.take,
-            ev.EndSearch: self.cycle.reuse.end,
+            ev.ReuseAnswers: self._reuse.take,
+            ev.EndSearch: self._reuse.end,
             ev.Act: self._act,
             ev.StartRun: self.runs.start,
             ev.Publish: self._catalog.publish,
@@ -340,7 +343,7 @@ class Core:
                 self._batches.discard(batch)
         self._dependencies.recover(opening.releases)
         self.reordering.recover(opening.facts)
-        self.cycle.reuse.recover(opening.facts)
+        self._reuse.recover(opening.facts)
         # A stored pause may never have reached the engine.
         table.effects.recalls |= bool(table.paused)
         self._control.recover()
@@ -410,7 +413,7 @@ class Core:
 
     def _handler_registered(self, event: ev.HandlerRegistered) -> None:
         self.executor.handler(event.spec)
-        self.cycle.reuse.registered(event.spec)
+        self._reuse.registered(event.spec)
         if self._goal_loop is not None:
             self._goal_loop.replan()
 

@@ -1,7 +1,7 @@
 """The dispatch cycle: picks the first eligible task, forms its micro-batch, and reserves a slot and its limits."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from collections.abc import Set as AbstractSet
 from typing import Final
 
@@ -17,12 +17,13 @@ from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_oversized
-from wsaios.scheduler.core.dispatch.reuse import SEARCHING, Reuse
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.stage_counts import Key
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _STARTED: Final = Flag.STARTED
+SEARCHING: Final = "reuse"
+"""Why a window is parked while answers to its rows are being looked for."""
 GAVE_WAY: Final = "gave its slot to work of a higher class"
 """History reason of a preempted task. Preemptions are counted by it: do not reword."""
 MAX_PREEMPTIONS: Final = 3
@@ -41,6 +42,7 @@ class Cycle:
     and limits are checked before rows are chosen. `Slots.leave` releases whatever is reserved here.
 
     Attributes:
+        awaits_answers: Whether the rows of a batch's shard wait for a search for answers to reuse.
         bulk_held: Why degraded mode holds tasks of the bulk class; empty if it does not.
         first: The quarantined task that all other tasks wait for, or 0.
         promised: By concurrency key, the attempts being preempted and the shard that gets their capacity.
@@ -67,7 +69,7 @@ class Cycle:
         self.breakers = Breakers(table, self.stops, self._is_paused)
         self.first_rows = FirstRows(table, self.stops)
         self.caps = Caps(table, self.stops)
-        self.reuse = Reuse(table, self.stops, self.wake)
+        self.awaits_answers: Callable[[Shard], bool] = lambda _: False
         self._halted = self._waits = False
         self._inheritance = PriorityInheritance(table)
         self._limiters, self._arbiter = self._executor.slots.limiters, self._executor.arbiter
@@ -410,7 +412,7 @@ class Cycle:
             window.parked = "only"
         elif self.bulk_held and not shard.grade:
             window.parked = "degraded"
-        elif shard.batch and self.reuse.holds(shard):
+        elif shard.batch and self.awaits_answers(shard):
             window.parked = SEARCHING
         elif not self._stage_room:
             window.parked = "queue"

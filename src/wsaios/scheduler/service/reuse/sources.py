@@ -62,7 +62,9 @@ class Source:
                 for outcome, result, _ in ended
                 if outcome.state == _SUCCEEDED and self._is_reusable(outcome, result)
             }
-        rows = {task.id: (task.body, None) for task in reads.asked(ById(tuple(ids))).tasks} | {
+        live = reads.asked(ById(tuple(ids))).tasks
+        rows: dict[int, tuple[Body, bytes | None]] = {task.id: (task.body, None) for task in live}
+        rows |= {
             outcome.id: (outcome.body, result if outcome.state == _SUCCEEDED else None) for outcome, result, _ in ended
         }
         return {

@@ -13,12 +13,11 @@ from wsaios.kernel.reuse import MODEL_HISTORY, REUSED, FoundAnswer, History, Sea
 from wsaios.kernel.stage import queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, HandlerSpec, Shard, Task
+from wsaios.scheduler.core.dispatch.cycle import SEARCHING
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.stages import Stages
 
-SEARCHING: Final = "reuse"
-"""Why a window is parked while answers to its rows are being looked for."""
 _MAX_HISTORY: Final = 1000
 
 
