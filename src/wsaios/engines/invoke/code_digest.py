@@ -4,6 +4,7 @@ import dis
 import functools
 import hashlib
 import inspect
+from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import date, time, timedelta
@@ -12,17 +13,35 @@ from enum import Enum
 from itertools import pairwise
 from pathlib import PurePath
 from re import Pattern
-from types import CodeType, FunctionType
+from types import BuiltinMethodType, CodeType, FunctionType, SimpleNamespace
 from typing import Any, Final
+from uuid import UUID
 
-_SCALARS: Final = (str, bytes, int, float, complex, Decimal, date, time, timedelta, PurePath, Pattern, Enum)
+from wsaios.engines.invoke.data_content import MAX_ITEMS, content_of, is_data
+
+_SCALARS: Final = (
+    str,
+    bytes,
+    int,
+    float,
+    complex,
+    Decimal,
+    date,
+    time,
+    timedelta,
+    PurePath,
+    Pattern,
+    Enum,
+    UUID,
+    range,
+)
 _CONTAINERS: Final = (list, dict, set)
 _REBINDS: Final = frozenset({"STORE_GLOBAL", "STORE_DEREF", "STORE_ATTR"})
 _ITEM_WRITES: Final = frozenset({"STORE_SUBSCR", "DELETE_SUBSCR"})
 _MUTATORS: Final = frozenset(
     {"add", "append", "clear", "discard", "extend", "insert", "pop", "popitem", "remove", "setdefault", "update"}
+    | {"appendleft", "popleft"}
 )
-_MAX_ITEMS: Final = 100_000
 _MAX_DEPTH: Final = 20
 
 
@@ -31,7 +50,8 @@ def code_digest(function: object) -> str:
 
     That covers defaults, the arguments of a partial, closures, globals, the attributes of a bound method's object, and
     the functions and classes of the same module that it names. Values that this code changes, such as counters and
-    caches, are left out. Of any other object, only the type counts. Comments and line numbers have no effect.
+    caches, are left out. Arrays, data frames and namespaces count by their content. Of any other object, only the type
+    counts. Comments and line numbers have no effect.
     """
     walk = _Walk(_module_of(function))
     walk.visit(function)
@@ -46,12 +66,14 @@ class _Walk:
         self._module = module
         self._rebound: set[str] = set()
         self._mutated: set[str] = set()
+        # Keeping these also prevents other objects from getting an id that is in `seen`.
+        self._contents: dict[int, tuple[object, object]] = {}
         self.parts: list[object] = []
         self.seen: set[int] = set()
 
     def visit(self, value: Any, depth: int = 0) -> None:
         if value is None or isinstance(value, _SCALARS):
-            self.parts.append(value.pattern if isinstance(value, Pattern) else value)
+            self.parts.append((value.pattern, value.flags) if isinstance(value, Pattern) else value)
         elif isinstance(value, (tuple, frozenset, *_CONTAINERS)):
             self._container(value, depth)
         elif isinstance(value, CodeType):
@@ -63,11 +85,7 @@ class _Walk:
 
     def _container(self, value: Any, depth: int) -> None:
         self.parts.append((type(value).__name__, len(value)))
-        if (
-            len(value) > _MAX_ITEMS
-            or depth >= _MAX_DEPTH
-            or (isinstance(value, _CONTAINERS) and id(value) in self.seen)
-        ):
+        if len(value) > MAX_ITEMS or depth >= _MAX_DEPTH or (isinstance(value, _CONTAINERS) and id(value) in self.seen):
             return
         self.seen.add(id(value))
         items = [each for pair in list(value.items()) for each in pair] if isinstance(value, dict) else list(value)
@@ -86,15 +104,25 @@ class _Walk:
             self.visit(value.__self__, deeper)
         elif isinstance(value, FunctionType) and value.__globals__.get("__name__") == self._module:
             self._function(value, deeper)
+        elif isinstance(value, BuiltinMethodType) and value.__name__ not in _MUTATORS:
+            self.parts.append((value.__module__, value.__qualname__))
+            self.visit(value.__self__, deeper)
         elif isinstance(value, type) or inspect.isroutine(value):
             self.parts.append((getattr(value, "__module__", None), getattr(value, "__qualname__", None)))
             if isinstance(value, type) and value.__module__ == self._module:
                 own = {name: each for name, each in vars(value).items() if name[0] != "_" or inspect.isfunction(each)}
                 self._named(own, deeper)
         else:
-            self.visit(type(value), deeper)
-            if type(value).__module__ == self._module:
-                self._named(getattr(value, "__dict__", {}), deeper)
+            self._instance(value, deeper)
+
+    def _instance(self, value: Any, depth: int) -> None:
+        self.visit(type(value), depth)
+        if is_data(value):
+            if id(value) not in self._contents:
+                self._contents[id(value)] = value, content_of(value)
+            self.visit(self._contents[id(value)][1], depth)
+        elif type(value).__module__ == self._module or isinstance(value, Namespace | SimpleNamespace):
+            self._named(getattr(value, "__dict__", {}), depth)
 
     def _function(self, function: FunctionType, depth: int) -> None:
         code = function.__code__
@@ -124,7 +152,8 @@ class _Walk:
 
     def _named(self, values: dict[str, Any], depth: int) -> None:
         for name, value in list(values.items()):
-            if name not in self._rebound and not (name in self._mutated and isinstance(value, _CONTAINERS)):
+            is_written = name in self._mutated and (isinstance(value, _CONTAINERS) or is_data(value))
+            if name not in self._rebound and not is_written:
                 self.parts.append(name)
                 self.visit(value, depth)
 

@@ -60,3 +60,54 @@ def test_running_the_cell_or_the_function_again_changes_nothing():
 )
 def test_an_edit_changes_the_digest(old, new):
     assert code_digest(handler_of(CELL.replace(old, new))) != code_digest(handler_of(CELL))
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "numpy.int64({})",
+        "numpy.array([[0.5, {}]])",
+        "numpy.full(300_000, {})",
+        "pandas.Series(dict(name={}))",
+        "pandas.Series([0], index=[{}])",
+        "pandas.Index([{}])",
+        "pandas.DataFrame(dict(tags=[[{}]], other=[object()]))",
+        "pandas.DataFrame(dict(column{}=[0]))",
+        "polars.Series([{}])",
+        "polars.DataFrame(dict(a=[{}]))",
+        "pyarrow.array([{}])",
+        "pyarrow.table(dict(a=[{}]))",
+        "argparse.Namespace(limit={})",
+        "types.SimpleNamespace(limit={})",
+        "collections.deque([{}])",
+        "string.Template('{}')",
+        "uuid.UUID(int={})",
+        "range({})",
+        "re.compile('a', 2 * {})",
+        "re.compile('{}').findall",
+        "dict(a={}).get",
+    ],
+)
+def test_data_that_the_function_reads_counts_by_its_content(value):
+    module = value.partition("(")[0].partition(".")[0]
+    start = "" if module in {"range", "dict"} else f"import {module}\n"
+
+    def digest(number):
+        return code_digest(handler_of(f"{start}value = {value.format(number)}\nhandler = lambda: value"))
+
+    assert digest(1) == digest(1) != digest(4)
+
+
+def test_data_that_the_function_writes_to_does_not_count():
+    handler = handler_of(
+        "import collections, numpy, pandas, types\n"
+        "seen, log = numpy.zeros(2), pandas.DataFrame(dict(n=[0]))\n"
+        "recent, counts = collections.deque(), types.SimpleNamespace(calls=0)\n"
+        "def handler(n):\n"
+        "    seen[0] = log.loc[0, 'n'] = n\n"
+        "    recent.appendleft(n)\n"
+        "    counts.calls += 1\n"
+    )
+    before = code_digest(handler)
+    handler(3)
+    assert code_digest(handler) == before
