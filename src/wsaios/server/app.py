@@ -69,6 +69,7 @@ class Server:
             price_of=lambda name: registry.specs[name].price if name in registry.specs else None,
             model_api=partial(model_api, registry.models),
             online=OnlineCalls(view.chunk_queues, responder),
+            model_bytes=view.max_payload_bytes,
             online_wait_s=partial(online_wait_s, registry.models),
             openai=BatchRunner(responder, access, view.log, view.max_payload_bytes),
         )

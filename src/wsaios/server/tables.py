@@ -12,6 +12,7 @@ from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.inference.formats.batch_lines import ID_FIELD
 from wsaios.inference.serving.handler import ServedModel
+from wsaios.kernel.blobs import MAX_MODEL_BYTES
 from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.planning.batch_options import split_options, stage_prompts
@@ -86,6 +87,7 @@ class UploadedRows:
             prompts=prompts,
             decimal_comma=self._table.decimal_comma,
             then_prompts=then_prompts,
+            model_bytes=None if model is None else MAX_MODEL_BYTES,  # the scheduler applies the configured limit
         )
         taken = arguments_taken(found.function, found.context, batched=found.batched)
         row = row_type(found.function) if found.batched else Any

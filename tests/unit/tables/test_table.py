@@ -241,7 +241,7 @@ def test_deep_nesting_is_refused(name, form, depth):
     "name, form", [("in.csv", "a\n%s\n"), ("in.txt", "%s"), ("in.jsonl", '{"a": "%s"}'), ("in.json", '[{"a": "%s"}]')]
 )
 def test_an_oversized_row_is_refused(name, form, times):
-    with pytest.raises(InputError, match="longer than 16 MiB"):
+    with pytest.raises(InputError, match="longer than 32 MiB"):
         values(opened(form % ("x" * int(times * MAX_ROW_BYTES)), name))
 
 

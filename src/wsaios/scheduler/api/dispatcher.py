@@ -65,6 +65,7 @@ from wsaios.scheduler.api.requests import (
     OverviewOf,
     PublishedOf,
     PublishOn,
+    PutBlob,
     PutRecords,
     Ranges,
     Request,
@@ -192,6 +193,9 @@ class Dispatcher:
             GoalCycles: lambda request: service.goals.cycles(request.goal, request.before, request.limit),
             LockAct: lambda request: service.locks.act(
                 request.verb, request.tenant or DEFAULT_TENANT, request.name, request.holder, request.lease_s
+            ),
+            PutBlob: lambda request: service.blobs.store_part(
+                request.tenant or DEFAULT_TENANT, request.name, request.offset, request.data
             ),
             PutRecords: lambda request: service.records.write(request.edits),
             GetRecords: lambda request: service.records.get(request.collection, request.keys),

@@ -685,6 +685,19 @@ class PutRecords(Write[None], frozen=True, tag="records_put"):
     edits: list[RecordChange]
 
 
+class PutBlob(Write[bool], frozen=True, tag="blob_put"):
+    """Store the part of a blob that starts at `offset`, and return whether the tenant now has the whole blob.
+
+    Without `data`, it only asks. An empty `tenant` is the caller's.
+    """
+
+    creates_ledger: ClassVar[bool] = True
+    tenant: str
+    name: str
+    offset: int = 0
+    data: bytes = b""
+
+
 class GetRecords(Read[list[Record]], frozen=True, tag="records_get"):
     """Return the records of a collection that have these keys."""
 

@@ -35,11 +35,11 @@ class Template(msgspec.Struct, frozen=True):
     columns: tuple[str, ...]
 
     @classmethod
-    def parse(cls, text: str, option: str) -> "Template":
+    def parse(cls, text: str, option: str, *, allow_constant: bool = False) -> "Template":
         """Parse a template. Between a pair of braces is a column name or a path; there are no format options.
 
         Raises:
-            InvalidInput: a brace is unmatched, or there is no placeholder. The error names `option`.
+            InvalidInput: a brace is unmatched, or there is no placeholder without `allow_constant`. It names `option`.
         """
         literals, columns, offset = [""], [], 0
         for token in _TOKEN.split(text):
@@ -54,7 +54,7 @@ class Template(msgspec.Struct, frozen=True):
             else:
                 literals[-1] += token
             offset += len(token)
-        if not columns:
+        if not columns and not allow_constant:
             raise InvalidInput(option, "it has no {column} placeholder, so every row would get the same prompt")
         return cls(text, tuple(literals), tuple(columns))
 

@@ -17,7 +17,7 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.planning.calls import set_option
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.identity import Role
-from wsaios.server.access.options import call_options
+from wsaios.server.access.options import call_options, run_options
 
 _MAX_CHECKED: Final = 10_000
 _SHARED_CAUSES: Final = {
@@ -132,6 +132,12 @@ async def resume_batch(caller: Caller, request: requests.BatchResume) -> Batch:
     if found.ended.get(State.CANCELLED):  # such rows may run again, which counts like a replay
         return replace(await caller.quotas.charge(found.tenant, 1, 0, caller.forward, scoped), key=request.key)
     return replace(await caller.forward(scoped), key=request.key)
+
+
+async def put_blob(caller: Caller, request: requests.PutBlob) -> bool:
+    """Store a part of a blob for the caller's tenant. The answer says nothing about the blobs of other tenants."""
+    tenant = run_options(caller, {"tenant": request.tenant or None})["tenant"]
+    return await caller.quotas.charge(tenant, 0, len(request.data), caller.forward, replace(request, tenant=tenant))
 
 
 async def describe_handler(caller: Caller, request: requests.HandlerOf) -> HandlerInfo:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import IO, Any, Protocol
 
 from wsaios.config.mqtt import MqttConfig
+from wsaios.kernel.blobs import MODEL_BYTES
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.views import BatchView
@@ -130,6 +131,7 @@ class Gateway:
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
         price_of: Returns the price of a model's handler, if it has one.
         model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
+        model_bytes: The limit on a request to a model.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
 
@@ -147,5 +149,6 @@ class Gateway:
     price_of: Callable[[str], PriceList | None]
     input_ids: InputIds
     model_api: Callable[[str], str]
+    model_bytes: int = MODEL_BYTES
     waits: Waits = field(default_factory=Waits)
     protocols: Protocols = field(default_factory=Protocols)

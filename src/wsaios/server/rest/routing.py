@@ -61,6 +61,7 @@ class Operation:
 
     Attributes:
         role: The least role that may call it.
+        model_request: Its body is a request to a model, and has that limit in place of `body_bytes`.
         idempotent: It honours the header Idempotency-Key.
         consumes: For a function that reads the body itself: the JSON Schema for each media type.
         produces: For a function that returns a `Response`: the type of its items or content for each media type.
@@ -72,6 +73,7 @@ class Operation:
     role: Role
     status: int = HTTPStatus.OK
     body_bytes: int = bodies.BODY_BYTES
+    model_request: bool = False
     idempotent: bool = False
     consumes: Mapping[str, Any] = field(default_factory=dict)
     produces: Mapping[str, Any] = field(default_factory=dict)
@@ -195,7 +197,8 @@ class Endpoint:
         guard.require(operation.role)
         arguments = operation.arguments(request)
         if operation.body is not None:
-            arguments["body"] = operation.body.decode(await bodies.read(request, operation.body_bytes))
+            limit_bytes = self._gateway.model_bytes if operation.model_request else operation.body_bytes
+            arguments["body"] = operation.body.decode(await bodies.read(request, limit_bytes))
         call = Call(request, self._gateway, identity, guard, {})
         answer = await operation.function(call, **arguments)
         if isinstance(answer, Response):

@@ -6,7 +6,7 @@ import msgspec
 
 Kind = Literal["csv", "text", "json", "jsonl", "xlsx", "parquet"]
 
-MAX_ROW_BYTES: Final = 16 << 20
+MAX_ROW_BYTES: Final = 32 << 20
 """The maximum size of a line, CSV field or JSON row. It bounds what a reader holds in memory at once."""
 
 ROW_TOO_LONG: Final = f"the row is longer than {MAX_ROW_BYTES >> 20} MiB"

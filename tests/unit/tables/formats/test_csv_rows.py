@@ -120,7 +120,7 @@ def test_a_line_without_an_end_is_refused_before_it_fills_the_memory() -> None:
             drawn.append(1)
             yield b"x" * (1 << 20)
 
-    with pytest.raises(Exception, match=r"input, line 1: the line is longer than 16 MiB"):
+    with pytest.raises(Exception, match=r"input, line 1: the line is longer than 32 MiB"):
         list(read_rows(endless(), source="input", kind="csv"))
 
     assert len(drawn) <= (MAX_ROW_BYTES >> 20) + 2

@@ -155,7 +155,7 @@ def test_a_row_that_never_ends_is_refused_before_it_fills_the_memory() -> None:
             drawn.append(1)
             yield b"1," * (1 << 19)
 
-    with pytest.raises(InputError, match=r"input, row 1, line 2: the row is longer than 16 MiB"):
+    with pytest.raises(InputError, match=r"input, row 1, line 2: the row is longer than 32 MiB"):
         list(read_rows(endless(), source="input", kind="json"))
 
     assert len(drawn) <= 2 * (MAX_ROW_BYTES >> 20) + 1

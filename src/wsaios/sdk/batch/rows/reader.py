@@ -6,11 +6,13 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.blobs import resolved_size, too_large
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
 from wsaios.scheduler.planning.rendering import RESULT, stage_columns
 from wsaios.scheduler.planning.template import path_from, template_of, value_of
+from wsaios.sdk.batch.rows.attachments import Attachments
 from wsaios.sdk.batch.rows.prompts import Prompts, template_error
 from wsaios.sdk.batch.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
@@ -36,6 +38,8 @@ class RowSelection(msgspec.Struct, frozen=True):
         decimal_comma: whether text such as ``1,300`` has a decimal comma; see `plain_number`.
         cells: converts cells to the types of the handler's arguments; None to pass them as they are.
         then_prompts: the templates of later stages, by handler. Each row must have their columns.
+        attachments: adds images and PDFs to a model's arguments; None if no column has any.
+        model_bytes: the limit on a model's request; None if the limit on a task's arguments applies.
     """
 
     source: str
@@ -49,6 +53,8 @@ class RowSelection(msgspec.Struct, frozen=True):
     decimal_comma: bool = False
     cells: TypedCells | None = None
     then_prompts: dict[str, str] = {}
+    attachments: Attachments | None = None
+    model_bytes: int | None = None
 
     def __post_init__(self) -> None:
         if self.limit is not None and not 1 <= self.limit <= MAX_ROWS:
@@ -109,7 +115,7 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
     notes say which columns are sent.
 
     Raises:
-        InputError: a column or id is missing, the arguments do not match the handler, or they exceed 1 MiB of JSON.
+        InputError: a column or id is missing, the arguments do not match the handler, or they are too large.
     """
     source, id_column, mapping = selection.source, selection.id_column, selection.mapping
     required, accepted, cells = selection.required, selection.accepted, selection.cells
@@ -137,11 +143,13 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
         _check_placeholders(placeholders, row, source)
         if cells is not None:
             arguments = _typed(arguments, cells, row, selection)
+        columns = row.values
+        if selection.attachments is not None:
+            arguments = selection.attachments.attach(row, arguments, findings)
+            columns = selection.attachments.without_content(columns)
         encode(arguments, payload)
-        if len(payload) > MAX_PAYLOAD_BYTES:
-            reason = f"the arguments are {len(payload):,} bytes as JSON; the limit is {MAX_PAYLOAD_BYTES:,}"
-            raise InputError(source, row.place, reason)
-        yield InputEntry(row.number, row.line, identity, arguments, row.values)
+        _check_size(payload, row, selection)
+        yield InputEntry(row.number, row.line, identity, arguments, columns)
 
 
 def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findings: Findings | None = None) -> int:
@@ -167,6 +175,16 @@ def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findi
     if not count:
         raise InputError(selection.source, "", "the file has no data rows")
     return count
+
+
+def _check_size(payload: bytearray, row: Row, selection: RowSelection) -> None:
+    if selection.model_bytes is not None:
+        size_bytes = len(payload) if selection.attachments is None else resolved_size(bytes(payload))
+        if size_bytes > selection.model_bytes:
+            raise InputError(selection.source, row.place, too_large(size_bytes, selection.model_bytes))
+    elif len(payload) > MAX_PAYLOAD_BYTES:
+        reason = f"the arguments are {len(payload):,} bytes as JSON; the limit is {MAX_PAYLOAD_BYTES:,}"
+        raise InputError(selection.source, row.place, reason)
 
 
 def _check_placeholders(placeholders: list[str], row: Row, source: str) -> None:

@@ -19,7 +19,9 @@ def definition_options(selection: RowSelection, stages: Sequence[str] = ()) -> d
     options: dict[str, Any] = {} if selection.id_column is None else {"id_column": selection.id_column}
     if (prompts := selection.prompts) is not None and prompts.lines is None:
         options |= prompts.shared
-        if prompts.template is not None:
+        if selection.attachments is not None:
+            options["store_columns"] = True  # each row has its own messages, which no template can give
+        elif prompts.template is not None:
             options["prompt"] = prompts.template.text
     if selection.then_prompts:
         options["then_prompt"] = [selection.then_prompts.get(name, "") for name in stages if name.startswith(MODEL)]
@@ -33,7 +35,7 @@ def stored_rows(found: Iterable[InputEntry], selection: RowSelection) -> Iterato
     """
     prompts = selection.prompts
     shared = {} if prompts is None or prompts.lines is not None else prompts.shared
-    template = None if prompts is None else prompts.template
+    template = None if prompts is None or selection.attachments is not None else prompts.template
     needed = {
         selection.id_column,
         *(name for text in selection.then_prompts.values() for name in template_of(text).wanted),

@@ -33,25 +33,25 @@ T = TypeVar("T")
 Chunks = AsyncGenerator[list[bytes], None]
 
 
-@routes.add("POST", "/chat/completions", Role.SUBMITTER, produces=_PRODUCES | event_stream.PRODUCES)
+@routes.add("POST", "/chat/completions", Role.SUBMITTER, model_request=True, produces=_PRODUCES | event_stream.PRODUCES)
 async def openai_create_chat_completion(call: Call, body: dict[str, Any]) -> Response:
     """Answer a conversation, whole or as Server-Sent Events."""
     return await _answer(call, CHAT, body)
 
 
-@routes.add("POST", "/responses", Role.SUBMITTER, produces=_PRODUCES | event_stream.PRODUCES)
+@routes.add("POST", "/responses", Role.SUBMITTER, model_request=True, produces=_PRODUCES | event_stream.PRODUCES)
 async def openai_create_response(call: Call, body: dict[str, Any]) -> Response:
     """Answer a request to the Responses API, whole or as Server-Sent Events."""
     return await _answer(call, RESPONSES, body)
 
 
-@routes.add("POST", "/completions", Role.SUBMITTER, produces=_PRODUCES | event_stream.PRODUCES)
+@routes.add("POST", "/completions", Role.SUBMITTER, model_request=True, produces=_PRODUCES | event_stream.PRODUCES)
 async def openai_create_completion(call: Call, body: dict[str, Any]) -> Response:
     """Continue one or more prompts, whole or as Server-Sent Events."""
     return await _answer(call, COMPLETIONS, body)
 
 
-@routes.add("POST", "/embeddings", Role.SUBMITTER, produces=_PRODUCES)
+@routes.add("POST", "/embeddings", Role.SUBMITTER, model_request=True, produces=_PRODUCES)
 async def openai_create_embeddings(call: Call, body: dict[str, Any]) -> Response:
     """Compute the vectors of one or more texts."""
     return await _answer(call, EMBEDDINGS, body)

@@ -1,0 +1,41 @@
+"""Show a conversation without the content of its attachments."""
+
+import re
+from typing import Any, Final
+
+from wsaios.kernel.blobs import MEDIA_TYPE, NAME, size_of
+
+_REFERENCE: Final = re.compile(rf"wsaios-blob:({NAME}):({MEDIA_TYPE})")
+_DATA_URL: Final = re.compile(r"data:([^,;]{0,200})[^,]{0,200};base64,")
+_ENCODED_FIELDS: Final = frozenset({"data", "file_data"})
+_SHOWN_CHARS: Final = 200
+_ATTACHMENTS: Final = frozenset({"image_url", "file", "input_audio", "video_url", "input_image", "input_file"})
+
+
+def abbreviated(value: Any, field: str = "") -> Any:
+    """Return a JSON value in which each attachment is replaced by its media type and its size."""
+    if isinstance(value, dict):
+        return {name: abbreviated(each, name) for name, each in value.items()}
+    if isinstance(value, list):
+        return [abbreviated(each) for each in value]
+    return _abbreviated_text(value, field) if isinstance(value, str) else value
+
+
+def _abbreviated_text(value: str, field: str) -> str:
+    if found := _REFERENCE.fullmatch(value):
+        return f"<{found[2]}, {size_of(found[1]):,} bytes>"
+    if found := _DATA_URL.match(value):
+        return f"<{found[1]}, {_decoded_size(value[found.end() :]):,} bytes>"
+    if field in _ENCODED_FIELDS and len(value) > _SHOWN_CHARS and "://" not in value:
+        return f"<{_decoded_size(value):,} bytes>"
+    return value
+
+
+def count_attachments(messages: list[dict[str, Any]]) -> int:
+    """Return how many parts of the messages are images, documents or recordings."""
+    parts = (part for each in messages if isinstance(each.get("content"), list) for part in each["content"])
+    return sum(isinstance(part, dict) and str(part.get("type")) in _ATTACHMENTS for part in parts)
+
+
+def _decoded_size(encoded: str) -> int:
+    return len(encoded.rstrip("=")) * 3 // 4

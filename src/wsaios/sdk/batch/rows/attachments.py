@@ -1,0 +1,242 @@
+"""Attach the images and PDFs in columns of paths, URLs or bytes to a model's requests.
+
+Only the process that reads the input opens files. Its rows refer to their content by hash, and never by path.
+"""
+
+import binascii
+import hashlib
+import os
+import re
+import stat
+from base64 import b64decode
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+from urllib.parse import unquote, urlsplit
+
+from wsaios.kernel.blobs import RAISE_LIMIT, Blob, reference
+from wsaios.kernel.codec.json_errors import json_type_name
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.scheduler.planning.template import decoded
+from wsaios.tables.formats.mapping import missing_column
+from wsaios.tables.formats.rows import Findings, Row
+
+_PDF: Final = "application/pdf"
+_SIGNATURES: Final = {
+    "image/jpeg": re.compile(rb"\xff\xd8\xff"),
+    "image/png": re.compile(rb"\x89PNG\r\n\x1a\n"),
+    "image/gif": re.compile(rb"GIF8[79]a"),
+    "image/webp": re.compile(rb"RIFF....WEBP", re.DOTALL),
+    _PDF: re.compile(rb"\s*%PDF-"),
+}
+_URL: Final = re.compile(r"(?!file:)[a-z][a-z0-9+.-]+://", re.IGNORECASE)
+_DATA_URL: Final = re.compile(r"data:[^,]{0,200};base64,")
+_BASE64: Final = re.compile(r"[A-Za-z0-9+/]{16,}={0,2}")
+_MAX_PATH_CHARS: Final = 4096
+
+
+class _Content(NamedTuple):
+    """A checked attachment: the name of its blob, and its media type."""
+
+    name: str
+    kind: str
+
+
+Source = Path | bytes | str
+"""A file, content, or a URL."""
+
+
+class Attachments:
+    """The attachments of one input. Each file is read once to check it, and once more if it has to be stored.
+
+    Args:
+        columns: The columns that hold them.
+        source: The input's name in errors.
+        folders: Where relative paths start. A path must not name different files in two of them.
+        limit_bytes: The limit on a request.
+    """
+
+    def __init__(self, columns: Sequence[str], source: str, folders: Sequence[Path], limit_bytes: int) -> None:
+        self.columns = tuple(dict.fromkeys(columns))
+        self._source = source
+        self._folders = folders
+        self._limit_bytes = limit_bytes
+        self._files: dict[Path, _Content] = {}
+
+    def fingerprint(self) -> list[str]:
+        """Return the columns, and a digest of the content of all files that have been checked."""
+        names = "".join(each.name for each in self._files.values())
+        return [*self.columns, hashlib.sha256(names.encode()).hexdigest()]
+
+    def attach(self, row: Row, arguments: dict[str, Any], findings: Findings | None) -> dict[str, Any]:
+        """Return a model's arguments with the row's attachments at the end of the last message of the user.
+
+        Raises:
+            InputError: a cell names no readable image or PDF, or one that is too large.
+        """
+        parts = []
+        for column in self.columns:
+            try:
+                parts += map(self._part, self._sources(row, column))
+            except InvalidInput as error:
+                raise self._error(row, column, error) from None
+        if not parts:
+            if findings is not None and "unattached" not in findings.notes:
+                findings.add("unattached", f"a row without an attachment is sent as text alone, first in {row.place}")
+            return arguments
+        messages = [*(arguments.get("messages") or [{"role": "user", "content": arguments.get("prompt")}])]
+        last = max((at for at, each in enumerate(messages) if each["role"] == "user"), default=None)
+        if last is None:
+            raise InputError(self._source, row.place, "the conversation has no message of the user to attach to")
+        content = messages[last].get("content") or []
+        before = content if isinstance(content, list) else [{"type": "text", "text": content}]
+        messages[last] = messages[last] | {"content": [*before, *parts]}
+        return {name: value for name, value in arguments.items() if name != "prompt"} | {"messages": messages}
+
+    def without_content(self, values: dict[str, Any]) -> dict[str, Any]:
+        """Return a row's values to store, in which the attached columns keep only their paths and URLs."""
+        return values | {column: _without_content(values[column]) for column in self.columns}
+
+    def blobs(self, rows: Iterable[Row]) -> Iterator[Blob]:
+        """Yield the content of the rows' attachments, which `attach` has checked. Each comes once.
+
+        Raises:
+            InputError: a file has changed since.
+        """
+        seen: set[str] = set()
+        for row in rows:
+            for column in self.columns:
+                try:
+                    for source in self._sources(row, column):
+                        if (blob := self._unseen(source, seen)) is not None:
+                            seen.add(blob.name)
+                            yield blob
+                except InvalidInput as error:
+                    raise self._error(row, column, error) from None
+
+    def _unseen(self, source: Source, seen: set[str]) -> Blob | None:
+        if isinstance(source, str):
+            return None
+        if isinstance(source, bytes):
+            blob = Blob.of(source)
+            return None if blob.name in seen else blob
+        checked = self._files.get(source)
+        if checked is not None and checked.name in seen:
+            return None
+        blob = Blob.of(self._read(source))
+        if checked is None or blob.name != checked.name:
+            raise InvalidInput(str(source), "was changed after it was checked; run again")
+        return blob
+
+    def _error(self, row: Row, column: str, error: InvalidInput) -> InputError:
+        return InputError(self._source, f"{row.place}, column {column!r}", f"{error.field} {error.reason}")
+
+    def _sources(self, row: Row, column: str) -> list[Source]:
+        if column not in row.values:
+            raise missing_column(row, column, self._source)
+        cell = row.values[column]
+        if isinstance(cell, str) and cell.startswith("["):
+            cell = decoded(cell)
+        found = (self._source_of(each) for each in (cell if isinstance(cell, list | tuple) else [cell]))
+        return [each for each in found if each is not None]
+
+    def _source_of(self, value: object) -> Source | None:
+        if isinstance(value, dict) and value.keys() == {"bytes", "path"}:
+            value = value["bytes"] or value["path"]  # an image of a Hugging Face data set
+        if isinstance(value, bytes | bytearray | memoryview):
+            return bytes(value)
+        if isinstance(value, os.PathLike):
+            return self._path(os.fsdecode(value))
+        if value is None or (isinstance(value, str) and not value.strip()):
+            return None
+        if not isinstance(value, str):
+            raise InvalidInput("the value", f"must be a path, a URL or bytes, not {json_type_name(value)}")
+        if _URL.match(value):
+            return value
+        if (content := _inline_content(value)) is not None:
+            return content
+        return self._path(unquote(value[len("file://") :]) if value.startswith("file:///") else value)
+
+    def _path(self, text: str) -> Path:
+        given = Path(os.path.expanduser(text))  # noqa: PTH111  # `Path.expanduser` raises for an unknown user
+        places = list(dict.fromkeys(folder / given for folder in self._folders))
+        found = [each for each in places if os.path.exists(each)]  # noqa: PTH110  # `Path.exists` raises for a long name
+        if not found:
+            folders = "" if given.is_absolute() else f" in {' or in '.join(dict.fromkeys(map(str, self._folders)))}"
+            raise InvalidInput(f"{text!r:.200}", f"does not exist{folders}")
+        if not found[0].samefile(found[-1]):
+            raise InvalidInput(repr(text), f"could be {found[0]} or {found[-1]}; give its full path")
+        return found[0]
+
+    def _part(self, source: Source) -> dict[str, Any]:
+        if isinstance(source, str):
+            try:
+                name = urlsplit(source).path.rpartition("/")[2]
+            except ValueError as error:
+                raise InvalidInput("the URL", f"is malformed: {error}") from None
+            return _content_part(source, unquote(name) if name.lower().endswith(".pdf") else None)
+        if isinstance(source, bytes):
+            content, name = self._checked("the content", source), "document.pdf"
+        else:
+            if source not in self._files:
+                self._files[source] = self._checked(str(source), self._read(source))
+            content, name = self._files[source], source.name.encode(errors="replace").decode()
+        return _content_part(reference(*content), name if content.kind == _PDF else None)
+
+    def _read(self, path: Path) -> bytes:
+        try:
+            found = path.stat()
+            if not stat.S_ISREG(found.st_mode):
+                what = "a folder; give each file a row" if stat.S_ISDIR(found.st_mode) else "not a regular file"
+                raise InvalidInput(str(path), f"is {what}")
+            self._check_size(str(path), found.st_size)
+            return path.read_bytes()
+        except OSError as error:
+            raise InvalidInput(str(path), f"cannot be read: {error.strerror or error}") from None
+
+    def _checked(self, what: str, data: bytes) -> _Content:
+        self._check_size(what, len(data))
+        kind = _media_type(data)
+        if kind is None:
+            raise InvalidInput(what, "is not a JPEG, PNG, GIF, WebP or PDF file; convert it" if data else "is empty")
+        return _Content(Blob.of(data).name, kind)
+
+    def _check_size(self, what: str, size_bytes: int) -> None:
+        if (encoded := size_bytes * 4 // 3) > self._limit_bytes:
+            sizes = f"{encoded:,} bytes in base64, and a request may have {self._limit_bytes:,}"
+            raise InvalidInput(what, f"has {sizes}; {RAISE_LIMIT}")
+
+
+def _content_part(url: str, pdf_name: str | None) -> dict[str, Any]:
+    if pdf_name is None:
+        return {"type": "image_url", "image_url": {"url": url}}
+    return {"type": "file", "file": {"filename": pdf_name, "file_data": url}}
+
+
+def _media_type(data: bytes) -> str | None:
+    return next((kind for kind, signature in _SIGNATURES.items() if signature.match(data)), None)
+
+
+def _inline_content(text: str) -> bytes | None:
+    """Decode a data URL, or the base64 in which readers give bytes. Return None for text that can be a path."""
+    head = _DATA_URL.match(text)
+    if head is None and not _BASE64.fullmatch(text):
+        return None
+    try:
+        data = b64decode(text if head is None else "".join(text[head.end() :].split()), validate=True)
+    except (binascii.Error, ValueError):
+        if head is None:
+            return None
+        raise InvalidInput("the data URL", "is not valid base64") from None
+    return data if head is not None or len(text) > _MAX_PATH_CHARS or _media_type(data) else None
+
+
+def _without_content(cell: object) -> object:
+    if isinstance(cell, list | tuple):
+        return [_without_content(each) for each in cell]
+    if isinstance(cell, dict):
+        return cell | {"bytes": None}
+    is_content = (
+        len(cell) > _MAX_PATH_CHARS if isinstance(cell, str) else isinstance(cell, bytes | bytearray | memoryview)
+    )
+    return None if is_content else cell
