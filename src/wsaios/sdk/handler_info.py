@@ -14,6 +14,7 @@ from wsaios.engines.invoke.annotations import arguments_taken
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.handlers import Handler
+from wsaios.inference.custom import CustomModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.codec.typed import members
@@ -47,8 +48,11 @@ def describe(registry: Registry, name: str) -> HandlerInfo:
         "params": {_LIMIT: config.params[_LIMIT]} if _LIMIT in config.params else {},
         "price": None if spec.unpriced else {"input": 0.0},
     }
-    announced = next(iter(spec.fingerprints), "")
-    revision = announced if served is None else fingerprint([model_identity(served), model_revision(served)])
+    # The revision of a user's class covers only its file, and neither a notebook's cell nor an instance's attributes.
+    if served is None or isinstance(served.backend, CustomModel):
+        revision = next(iter(spec.fingerprints), "")
+    else:
+        revision = fingerprint([model_identity(served), model_revision(served)])
     return msgspec.structs.replace(info, revision=revision, model=settings)
 
 

@@ -4,6 +4,7 @@ They are computed when a model is registered, so nothing here imports a model or
 """
 
 import hashlib
+import inspect
 import sys
 from contextlib import suppress
 from importlib.machinery import PathFinder
@@ -27,7 +28,8 @@ def fingerprints_of(model: ServedModel, folder: Path) -> tuple[str, ...]:
         return (fingerprint([settings, backend.model, backend.version() if known else None]),)
     if isinstance(backend, CustomModel):
         # Two instances of a class may differ in ways that only their names show.
-        return (fingerprint([settings, model.name, _code_digest(backend, config.backend, folder)]),)
+        code = _code_digest(backend, config.backend, folder)
+        return (fingerprint([settings, model.name, code, _instance_digest(backend, config.backend)]),)
     identity, revision = model_identity(model), model_revision(model)
     return fingerprint([identity, revision]), f"{fingerprint({model.name: identity})}/{revision}"
 
@@ -40,6 +42,12 @@ def _code_digest(backend: CustomModel, name: str, folder: Path) -> str | None:
         with suppress(OSError):
             return hashlib.sha256(Path(file).read_bytes()).hexdigest()
     return code_digest(backend.source) if module == "__main__" else None
+
+
+def _instance_digest(backend: CustomModel, name: str) -> str | None:
+    """Return a digest of an instance with its plain attributes. None for a class, or if it is not here."""
+    is_imported = name.partition(":")[0] in sys.modules
+    return code_digest(backend.source) if is_imported and not inspect.isclass(backend.source) else None
 
 
 def _file_of(module: str, folder: Path) -> str | None:

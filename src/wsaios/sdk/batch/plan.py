@@ -108,7 +108,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         specs: the handlers that each row passes through, in order.
         key: identifies the batch; equal for the same input, mapping, handlers, prompt, model and options.
         folder: the working directory of the command.
-        revisions: a fingerprint of each handler's source or server address, by handler name.
+        revisions: fingerprints of each handler's source or server address, by its name, and of the schema's order.
         kept: the input columns to copy into the results, or None without ``--keep-columns``.
         layout: the columns of the results.
         warn: shows a note on how the input is used, also with ``--quiet``.
@@ -313,7 +313,7 @@ def prepare(
         checked,
         {"reading": table.reading(), "returned": paths is None or None, **_model_fingerprints(intake, models)},
     )
-    revisions = _revisions(handlers) | dict(given.revisions)
+    revisions = _revisions(handlers) | _schema_order(prompts) | dict(given.revisions)
     return BatchPlan(
         request, file, table, intake, checked, paths, registry, specs, key, folder, revisions, kept, layout, on_note
     )
@@ -473,6 +473,14 @@ def _revisions(handlers: Handlers) -> dict[str, str]:
         elif not handler.name.startswith(MODEL):
             found[handler.name] = source_revision(handler.name, handler.function)
     return {name: revision for name, revision in found.items() if revision is not None}
+
+
+def _schema_order(prompts: Prompts | None) -> dict[str, str]:
+    """Return a revision for the order in which a model writes the schema's fields, which the batch's key ignores."""
+    schema = None if prompts is None else prompts.shared.get("schema")
+    return (
+        {} if schema is None else {"the schema's fields": f"order:{fingerprint(msgspec.json.encode(schema).decode())}"}
+    )
 
 
 def _model_fingerprints(selection: RowSelection, models: Models) -> dict[str, str]:

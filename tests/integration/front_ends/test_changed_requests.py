@@ -1,0 +1,62 @@
+"""A repeated call gets new answers after a change that affects them, and pays for no answer that exists."""
+
+import pytest
+
+import wsaios
+from tests.acceptance.model_service import chat
+from tests.integration.front_ends.ways import rows_of
+from wsaios import Scheduler
+
+CELL = """
+class Labeller:
+    def __init__(self, label):
+        self.label = label
+
+    def generate(self, inputs):
+        return [self.label + "%s" for _ in inputs]
+"""
+
+
+class Labeller:
+    def __init__(self, label):
+        self.label = label
+
+    def generate(self, inputs):
+        return [self.label for _ in inputs]
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def from_notebook(suffix):
+    names = {"__name__": "__main__"}
+    exec(CELL % suffix, names)  # noqa: S102  # as a notebook runs a cell
+    return names["Labeller"]
+
+
+async def label_with(instance):
+    async with Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("own", instance)
+        (row,) = await scheduler.map(rows_of(1), model="own", quiet=True)
+        return row["result"], len(await scheduler.batches())
+
+
+async def test_an_instance_with_other_attributes_is_another_model():
+    found = [await label_with(Labeller(label)) for label in "aab"]
+    assert found == [("a", 1), ("a", 1), ("b", 2)]
+
+
+async def test_an_edited_class_in_a_notebook_is_another_model(monkeypatch):
+    monkeypatch.delattr("__main__.__file__", raising=False)
+    found = [await label_with(from_notebook(suffix)("a")) for suffix in "112"]
+    assert found == [("a1", 1), ("a1", 1), ("a2", 2)]
+
+
+def test_a_schema_with_its_fields_in_another_order_is_asked_again(provider):
+    provider.script = lambda _: chat('{"verdict": "yes", "reason": "because"}')
+    for fields in (["verdict", "reason"], ["reason", "verdict"], ["reason", "verdict"]):
+        schema = {"type": "object", "properties": {name: {"type": "string"} for name in fields}}
+        wsaios.map(rows_of(1), model="chat", schema=schema, quiet=True)
+    assert len(provider.requests) == 2
