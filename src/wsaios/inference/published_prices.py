@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 
 _PUBLIC_HOST: Final = re.compile(r".+\.(?!(?:local|localhost|internal|svc|test)$)[a-z]+")
 _EPOCH: Final = date(1970, 1, 1)
-_SERVICE_TIER: Final = "service_tier"
+_TIER_NAMES: Final = ({"service_tier"}, {"speed"})
+"""The conditions of the price variants that count as service tiers. Anthropic calls its tier ``fast`` a speed."""
 
 
 def installed() -> bool:
@@ -71,15 +72,17 @@ def _periods(info: "ModelInfo", *, own: bool) -> tuple[PricePeriod, ...]:
     days = sorted({today, *(max(today, each.start_date) for each in constraints if hasattr(each, "start_date"))})
     windows = [(each.start_time, each.end_time) for each in constraints if hasattr(each, "start_time")]
     times = sorted({time(), *(_utc(each, today) for window in windows for each in window)})
-    tiers = sorted({"", *(each.when[_SERVICE_TIER] for each in variants if each.when.keys() == {_SERVICE_TIER})})
+    tiers = {"": None} | {
+        str(tier): each.when for each in variants if each.when.keys() in _TIER_NAMES for tier in each.when.values()
+    }
     return tuple(
         PricePeriod(
-            _rates(info.get_prices(datetime.combine(day, at, UTC), {_SERVICE_TIER: tier} if tier else None)),
+            _rates(info.get_prices(datetime.combine(day, at, UTC), tiers[tier])),
             0 if day == today else (day - _EPOCH).days,
             ((at.hour * 60 + at.minute) * 60 + at.second) * 1_000_000,
             tier,
         )
-        for day, at, tier in product(days, times, tiers)
+        for day, at, tier in product(days, times, sorted(tiers))
     )
 
 
@@ -106,6 +109,7 @@ def _rates(prices: "ModelPrice") -> tuple[Rates, ...]:
                 reasoning=rate.get("output_reasoning_mtok", written),
                 requests=rate.get("requests_kcount", 0.0) * 1000,
                 above_tokens=start,
+                long_cache_write=rate.get("cache_write_1h_mtok"),
             )
         )
     return tuple(found)

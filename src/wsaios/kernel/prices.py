@@ -16,6 +16,7 @@ class Rates(msgspec.Struct, frozen=True, array_like=True):
 
     Attributes:
         above_tokens: The rates apply to all tokens of a request whose input is longer than this.
+        long_cache_write: For a cache entry that is kept for an hour; None if that costs no more than `cache_write`.
     """
 
     input: float
@@ -25,14 +26,17 @@ class Rates(msgspec.Struct, frozen=True, array_like=True):
     reasoning: float
     requests: float = 0.0
     above_tokens: int = 0
+    long_cache_write: float | None = None
 
     def nanocost(self, charge: Charge) -> int:
         """Return the cost of a request in billionths. Each token is priced once."""
         plain_input = charge.input_tokens - charge.cached_input_tokens - charge.cache_write_tokens
+        long_rate = self.cache_write if self.long_cache_write is None else self.long_cache_write
         per_million = (
             plain_input * self.input
             + charge.cached_input_tokens * self.cached_input
-            + charge.cache_write_tokens * self.cache_write
+            + (charge.cache_write_tokens - charge.long_cache_write_tokens) * self.cache_write
+            + charge.long_cache_write_tokens * long_rate
             + (charge.output_tokens - charge.reasoning_tokens) * self.output
             + charge.reasoning_tokens * self.reasoning
             + self.requests

@@ -136,6 +136,7 @@ class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
         handler: That of the model which got the request. It is not the task's handler if a fallback answered.
         counted: False if the tokens are unknown.
         service_tier: Selects other prices than the standard ones, if the model has any under this name.
+        long_cache_write_tokens: How many of the cache writes are kept for an hour.
     """
 
     handler: str
@@ -147,6 +148,7 @@ class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
     estimated: bool = False
     counted: bool = True
     service_tier: str = ""
+    long_cache_write_tokens: int = 0
 
     def spend(self) -> Spend:
         """Return the usage of the request, without a cost."""

@@ -17,6 +17,7 @@ _FINISH_REASONS: Final = {
 }
 """Any other reason is passed on, so that it is not taken for a whole answer."""
 _THINKING: Final = ("thinking", "redacted_thinking")
+_OF_INPUT: Final = ("prompt_tokens", "prompt_tokens_details", "cache_creation")
 
 
 class _OutputDetails(msgspec.Struct):
@@ -29,6 +30,8 @@ class _Usage(msgspec.Struct):
     cache_read_input_tokens: int | None = None
     cache_creation_input_tokens: int | None = None
     output_tokens_details: _OutputDetails | None = None
+    cache_creation: dict[str, Any] | None = None
+    speed: str | None = None
 
 
 class _Block(msgspec.Struct, omit_defaults=True):
@@ -190,26 +193,28 @@ def _finish_reason(stop_reason: str | None) -> str:
 
 
 def _usage(usage: _Usage | None) -> dict[str, Any]:
-    """Return the field ``usage``. Anthropic's input count leaves out what was read from or written to its cache."""
+    """Return ``usage`` and the tier. Anthropic's input count leaves out what was read from or written to its cache."""
     if usage is None or usage.input_tokens is None:
         return {}
     cached, written = usage.cache_read_input_tokens or 0, usage.cache_creation_input_tokens or 0
     read, generated = usage.input_tokens + cached + written, usage.output_tokens or 0
     thinking = usage.output_tokens_details and usage.output_tokens_details.thinking_tokens
-    counts = {
+    counts: dict[str, Any] = {
         "prompt_tokens": read,
         "completion_tokens": generated,
         "total_tokens": read + generated,
         "prompt_tokens_details": {"cached_tokens": cached, "cache_write_tokens": written},
         "completion_tokens_details": {"reasoning_tokens": thinking or 0},
     }
-    return {"usage": counts}
+    if usage.cache_creation:
+        counts["cache_creation"] = usage.cache_creation
+    return {"usage": counts} | ({"service_tier": "fast" if usage.speed == "fast" else "default"} if usage.speed else {})
 
 
 def _input_usage(usage: _Usage | None) -> dict[str, Any]:
     """Return the field ``usage`` with only the input, which is paid for even if the stream breaks off."""
-    counts = _usage(usage).get("usage")
-    return {"usage": {name: counts[name] for name in ("prompt_tokens", "prompt_tokens_details")}} if counts else {}
+    fields = _usage(usage)
+    return fields and fields | {"usage": {name: each for name, each in fields["usage"].items() if name in _OF_INPUT}}
 
 
 def _convert(document: object, kind: type[T]) -> T:

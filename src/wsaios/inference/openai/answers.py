@@ -45,6 +45,7 @@ class _Choice(msgspec.Struct):
 class _Completion(msgspec.Struct):
     choices: list[_Choice] | None = None
     usage: Any = None
+    service_tier: Any = None
 
 
 class _Vector(msgspec.Struct):
@@ -71,7 +72,7 @@ def piece_of(document: object) -> ModelOutput:
         thinking += "".join(_text(part.get("thinking")) for part in message.content)
     older = [{"type": "function", "function": message.function_call}] if message.function_call else []
     return replace(
-        counted(_text(message.content), choice.reason, completion.usage or choice.usage),
+        counted(_text(message.content), choice.reason, completion.usage or choice.usage, completion.service_tier),
         thinking=thinking,
         tool_calls=message.tool_calls or older,
         logprobs=choice.logprobs,
@@ -96,7 +97,8 @@ def summary_of(document: dict[str, Any]) -> ModelOutput:
     """Return a response or a chunk as an output, with its finish reason and token counts. Raises `UnusableAnswer`."""
     completion = _convert(document, _Completion)
     choices = completion.choices or [_Choice()]
-    return counted(document, worst_reason(each.reason for each in choices), completion.usage or choices[0].usage)
+    reason = worst_reason(each.reason for each in choices)
+    return counted(document, reason, completion.usage or choices[0].usage, completion.service_tier)
 
 
 def vectors_of(document: object, texts: Sequence[str], *, packed: bool = False) -> list[ModelOutput]:

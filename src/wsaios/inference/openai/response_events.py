@@ -29,7 +29,7 @@ def output_of(response: Any) -> ModelOutput:
         reason = "tool_calls" if any(each.get("type") == "function_call" for each in items) else "stop"
     elif reason == "incomplete" and isinstance(details, dict):
         reason = str(details.get("reason") or reason)
-    return counted(response, _REASONS.get(reason, reason), response.get("usage"))
+    return counted(response, _REASONS.get(reason, reason), response.get("usage"), response.get("service_tier"))
 
 
 async def relay_events(events: AsyncGenerator[Any, None], server: Server, on_event: OnChunk) -> ModelOutput:

@@ -9,6 +9,7 @@ _DETAILS: Final = (
     "completion_tokens_details",
     "input_tokens_details",
     "output_tokens_details",
+    "cache_creation",
 )
 _INPUT: Final = ("prompt_tokens", "input_tokens")
 _OUTPUT: Final = ("completion_tokens", "output_tokens")
@@ -17,17 +18,18 @@ _WRITTEN: Final = ("cache_write_tokens", "cache_creation_input_tokens", "cache_c
 """Each of these lists the names that providers give to one count. Some send it under several."""
 
 
-def counted(value: Any, finish_reason: str | None, usage: object) -> ModelOutput:
+def counted(value: Any, finish_reason: str | None, usage: object, service_tier: object = None) -> ModelOutput:
     """Return an output with the counts in a ``usage`` object of the chat, embeddings or Responses API.
 
-    A count that is missing or malformed is unknown, and does not spoil the answer.
+    A count that is missing or malformed is unknown, and does not spoil the answer. `service_tier` is the response's.
     """
+    tier = service_tier if isinstance(service_tier, str) and service_tier != "auto" else ""
     if not isinstance(usage, dict):
-        return ModelOutput(value, finish_reason)
+        return ModelOutput(value, finish_reason, service_tier=tier)
     parts = [usage, *(part for name in _DETAILS if isinstance(part := usage.get(name), dict))]
     read, written, total = _count([usage], _INPUT), _count([usage], _OUTPUT), _count([usage], ("total_tokens",))
     if not (read or written or total):
-        return ModelOutput(value, finish_reason)
+        return ModelOutput(value, finish_reason, service_tier=tier)
     cached, stored = _count(parts, _CACHED) or 0, _count(parts, _WRITTEN) or 0
     reasoning = _count(parts, ("reasoning_tokens",)) or 0
     if read is None and total is not None:
@@ -41,7 +43,9 @@ def counted(value: Any, finish_reason: str | None, usage: object) -> ModelOutput
     if unlisted:
         # xAI and Gemini bill reasoning as output, but leave it out of the output count.
         written, reasoning = (written or 0) + unlisted, reasoning or unlisted
-    return ModelOutput(value, finish_reason, read, written, cached, stored, reasoning)
+    for_an_hour = _count(parts, ("ephemeral_1h_input_tokens",)) or 0
+    counts = read, written, cached, stored, reasoning
+    return ModelOutput(value, finish_reason, *counts, service_tier=tier, long_cache_write_tokens=for_an_hour)
 
 
 def _count(parts: list[dict[str, Any]], names: tuple[str, ...]) -> int | None:

@@ -92,16 +92,20 @@ class Meter:
         """Return a request's counts, with no kind exceeding the total that includes it."""
         read, written = safe_count(answer.input_tokens), safe_count(answer.output_tokens)
         cached = min(safe_count(answer.cached_input_tokens), read)
+        stored = min(safe_count(answer.cache_write_tokens), read - cached)
         return Charge(
             self._handler,
             input_tokens=read,
             output_tokens=written,
             cached_input_tokens=cached,
-            cache_write_tokens=min(safe_count(answer.cache_write_tokens), read - cached),
+            cache_write_tokens=stored,
             reasoning_tokens=min(safe_count(answer.reasoning_tokens), written),
             estimated=bool(answer.estimated),
             counted=answer.input_tokens is not None or answer.output_tokens is not None,
-            service_tier=safe_name(given.params.get("service_tier") or ""),
+            service_tier=safe_name(
+                answer.service_tier or given.params.get("speed") or given.params.get("service_tier") or ""
+            ),
+            long_cache_write_tokens=min(safe_count(answer.long_cache_write_tokens), stored),
         )
 
 

@@ -62,6 +62,8 @@ class ModelOutput(msgspec.Struct, frozen=True):
         tool_calls: The tools that it wants called, in the OpenAI chat format.
         logprobs: The log probabilities in the OpenAI format, if they were asked for.
         refusal: The model's own words, if it declined to answer.
+        service_tier: The tier that served the request, if the provider says.
+        long_cache_write_tokens: How many of the cache writes are kept for an hour, which costs more.
     """
 
     value: Any
@@ -76,6 +78,8 @@ class ModelOutput(msgspec.Struct, frozen=True):
     tool_calls: list[dict[str, Any]] = []
     logprobs: Any = None
     refusal: str = ""
+    service_tier: str = ""
+    long_cache_write_tokens: int = 0
 
 
 class UnusableAnswer(Exception):
