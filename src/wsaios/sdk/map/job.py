@@ -137,7 +137,8 @@ class MapJob:
             return rows
         name, done = encode(driver.batch.id, "batch"), self._results.errors.count(None)
         if (stop := driver.stopped) is not None:
-            how = f"{_BEFORE_RESUMING.get(stop.reason, '')}call map again to resume"
+            without = " without fresh=True" if self.plan.request.fresh else ""
+            how = f"{_BEFORE_RESUMING.get(stop.reason, '')}call map again{without} to resume"
             so_far = f"{done:,} of {amount(self.plan.checked.rows, 'row')} have a result"
             raise BatchStopped(name, stop.reason, f"{in_python(str(stop))}; {so_far}; {how}", rows)
         for line in self._summary(driver, name, done):
