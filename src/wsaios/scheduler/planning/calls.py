@@ -19,6 +19,7 @@ from wsaios.kernel.signature import check_names
 from wsaios.kernel.stage import MAX_BUFFER, OVERFLOWS, Stage
 from wsaios.kernel.task import (
     IDEMPOTENCY_WINDOW_S,
+    MODEL,
     NAME_LENGTH,
     PRIORITY_INPUT_MAX,
     Delivery,
@@ -301,7 +302,8 @@ def stages_of(handler: str, given: object, field: str = "then") -> tuple[Stage, 
         raise InvalidInput(field, f"a result can pass through at most {MAX_STAGES} handlers, not {len(names)}")
     twice = next((each for position, each in enumerate(names) if each in names[:position]), None)
     if twice is not None:
-        raise InvalidInput(field, f"{twice} appears twice; register the function under a second name to use it again")
+        how = "declare the model" if twice.startswith(MODEL) else "register the function"
+        raise InvalidInput(field, f"{twice} appears twice; {how} under a second name to use it again")
     return found
 
 
