@@ -29,7 +29,8 @@ def map(data: Any, /, **options: Any) -> Any:  # noqa: A001  # used as wsaios.ma
         **options: those of ``wsaios batch run`` with underscores, such as `model`, `base_url`, `prompt`, `running`,
             `max_cost`, `token_budget`, `ledger`, `fresh` and `quiet`. `handler` and `then` also take functions.
             `schema` also takes a pydantic class, a dataclass or a dict. `params` and `map` take dicts, and `price` a
-            pair. `retry_failed` runs the failed rows of an earlier call again.
+            pair. `retry_failed` runs the failed rows of an earlier call again. `attach` names a column, or several, of
+            images or PDFs: paths, URLs or bytes.
 
     Returns:
         The same kind of object, or a list for a path, in the same order and with the same index. It also has the

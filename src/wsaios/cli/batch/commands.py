@@ -72,6 +72,14 @@ def run(
     prompt_file: Annotated[
         str | None, typer.Option("--prompt-file", metavar="FILE", help="Read the --prompt template from a file.")
     ] = None,
+    attach: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--attach",
+            metavar="COLUMN",
+            help="Send the images or PDFs in this column of paths, URLs or bytes; repeatable.",
+        ),
+    ] = None,
     system: Annotated[
         str | None, typer.Option("--system", metavar="TEXT", help="System message for every row.")
     ] = None,
@@ -255,7 +263,12 @@ def run(
         base_url=base_url,
         config=config,
         prompt=PromptOptions(
-            template=prompt, file=prompt_file, system=system, params=tuple(param or ()), schema=schema
+            template=prompt,
+            file=prompt_file,
+            system=system,
+            params=tuple(param or ()),
+            schema=schema,
+            attach=tuple(attach or ()),
         ),
         mapping=tuple(mapping or ()),
         id_column=id_column,

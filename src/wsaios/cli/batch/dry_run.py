@@ -47,6 +47,8 @@ def _lines(found: Preview, model: str) -> Iterator[str]:
     if found.reused:
         yield f"reused: {amount(found.reused, 'row')} from earlier batches, which the estimates leave out"
     yield f"input: about {amount(found.estimated_input_tokens, 'token')} (a rough estimate from the character count)"
+    if found.attachments:
+        yield f"the estimates leave out {amount(found.attachments, 'attachment')}; to measure them, run with --limit 3"
     if found.max_output_tokens is not None:
         yield f"output: at most {amount(found.max_output_tokens, 'token')}"
     if found.estimated_input_cost is not None:

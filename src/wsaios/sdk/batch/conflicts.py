@@ -34,6 +34,7 @@ _META_LABELS: Final = (
     ("way", "--then, --buffer or --overflow"),
     ("template", "the prompt template"),
     ("then_prompts", "--then-prompt"),
+    ("attachments", "the attached files"),
     ("system", "--system"),
     ("params", "--param"),
     ("schema", "--schema"),

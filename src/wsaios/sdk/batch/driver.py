@@ -16,6 +16,7 @@ from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.usage import NOTHING, Usage
+from wsaios.scheduler.api.blob_upload import upload_blob
 from wsaios.scheduler.api.requests import A, BatchLookUp, BatchProgressOf, BatchResume, Request, WhyOf
 from wsaios.scheduler.service.explain import NO_WORKER
 from wsaios.sdk.batch.conflicts import unless_outdated
@@ -150,6 +151,7 @@ class BatchDriver:
         options = {"then": plan.request.way, **plan.definition(), **self._batch_options()}
         options |= {"reuse": True} if plan.reuses else {}
         try:
+            await self._store_attachments()
             accepted = await self._host.submit(plan.request.callee, rows, options, plan.key, plan.meta())
         except (Unacknowledged, Interrupted) as error:
             # Whether or not the batch was accepted, the next run finds out by its key.
@@ -157,6 +159,14 @@ class BatchDriver:
             raise LedgerUnavailable("--ledger", reason) from error
         # The core counts outcomes in its own record before they are committed.
         return replace(accepted, ended=dict(accepted.ended))
+
+    async def _store_attachments(self) -> None:
+        """Store one attachment at a time, so that memory does not grow with their number."""
+        if self._plan.intake.attachments is None:
+            return
+        blobs = self._plan.blobs()
+        while (blob := await asyncio.to_thread(next, blobs, None)) is not None:
+            await upload_blob(self._host.ask, "", blob)
 
     def _batch_options(self) -> dict[str, Any]:
         request = self._plan.request

@@ -21,6 +21,7 @@ from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.inference.serving.registry import Models
+from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
@@ -36,6 +37,7 @@ from wsaios.sdk.batch.on_workers import allow_missing_class, function_or_stand_i
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of, then_prompts_of
 from wsaios.sdk.batch.result_files import Paths, RowId
+from wsaios.sdk.batch.rows.attachments import Attachments
 from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
@@ -214,6 +216,15 @@ class BatchPlan(msgspec.Struct, frozen=True):
         yield from stored_rows(entries(self.table.rows(), self.intake), self.intake)
         self.table.verify(self.checked.digest)
 
+    def blobs(self) -> Iterator[Blob]:
+        """Yield the content of the attachments, which must be stored before `rows`.
+
+        Raises:
+            InputError: a file has changed since it was validated.
+        """
+        if self.intake.attachments is not None:
+            yield from self.intake.attachments.blobs(self.table.verified_rows(self.checked.rows))
+
     def row_ids(self) -> Iterator[RowId]:
         """Yield the id of every row, in order.
 
@@ -280,6 +291,8 @@ def prepare(
     specs = tuple(registry.specs.values())
     request.budget.check(request.model, models, handlers)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
+    attachments = _attachments(request, file, folder, models, from_file=given.rows is None)
+    wanted = tuple(dict.fromkeys((*wanted, *request.prompt.attach)))
     on_size(file.size_bytes)
     only_wanted = bool(columns.pairs) or (accepted is not None if prompts is None else prompts.template is not None)
     table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
@@ -296,6 +309,8 @@ def prepare(
             table.decimal_comma,
             _cells(handler, spreadsheet=table.kind == "xlsx") if request.model is None else None,
             then_prompts,
+            attachments,
+            None if request.model is None else models.config.payloads.model_bytes,
         )
         rows = check(lambda: table.rows(on_bytes), intake, table.findings) if file.size_bytes else 0
         checked = CheckedInput(rows, table.digest)
@@ -341,6 +356,7 @@ def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRe
         return request, None
     options = {"--system": prompt.system, "--schema": prompt.schema, "--id": request.id_column not in {None, ID_FIELD}}
     options["--keep-failed"] = request.keep_failed
+    options["--attach"] = prompt.attach
     refuse_options(request.out, options | {"--then": request.then, "--keep-columns": request.keep_columns})
     return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines
 
@@ -391,6 +407,15 @@ def _prompts(request: BatchRequest, models: Models, folder: Path, lines: Request
     if request.prompt.given:
         raise InvalidInput(min(request.prompt.given), "applies only to --model, not to --handler")
     return None
+
+
+def _attachments(
+    request: BatchRequest, file: InputFile, folder: Path, models: Models, *, from_file: bool
+) -> Attachments | None:
+    if not request.prompt.attach:
+        return None
+    folders = [folder, file.path.parent] if from_file else [folder]
+    return Attachments(request.prompt.attach, file.source, folders, models.config.payloads.model_bytes)
 
 
 def _cells(handler: Handler, *, spreadsheet: bool) -> TypedCells | None:
@@ -489,6 +514,8 @@ def _model_fingerprints(selection: RowSelection, models: Models) -> dict[str, st
     values: dict[str, object] = {} if prompts is None else dict(prompts.shared)
     if prompts is not None and prompts.template is not None:
         values["template"] = prompts.template.text
+    if selection.attachments is not None:
+        values["attachments"] = selection.attachments.fingerprint()
     if selection.then_prompts:
         values["then_prompts"] = selection.then_prompts
     if models.served:

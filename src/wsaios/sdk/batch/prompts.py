@@ -17,6 +17,7 @@ from wsaios.kernel.prices import format_price
 from wsaios.scheduler.planning.batch_options import stage_prompts
 from wsaios.scheduler.planning.model_inputs import estimate_tokens, model_input, parse_params
 from wsaios.scheduler.planning.template import Template
+from wsaios.sdk.batch.abbreviation import abbreviated, count_attachments
 from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines
 
@@ -24,7 +25,7 @@ _SHOWN_ROWS: Final = 3
 
 
 class PromptOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The values of ``--prompt``, ``--prompt-file``, ``--system``, ``--param`` and ``--schema``.
+    """The values of ``--prompt``, ``--prompt-file``, ``--system``, ``--param``, ``--schema`` and ``--attach``.
 
     `schema` is the name of a file, or a checked schema.
     """
@@ -34,12 +35,14 @@ class PromptOptions(msgspec.Struct, frozen=True, kw_only=True):
     system: str | None = None
     params: tuple[str, ...] = ()
     schema: str | dict[str, Any] | None = None
+    attach: tuple[str, ...] = ()
 
     @property
     def given(self) -> dict[str, str]:
         """The text of each option that is set, by flag."""
         params = " ".join(self.params) if self.params else None
         every = {"--prompt": self.template, "--prompt-file": self.file, "--system": self.system, "--param": params}
+        every["--attach"] = " ".join(self.attach) if self.attach else None
         return {flag: str(text) for flag, text in (every | {"--schema": self.schema}).items() if text is not None}
 
 
@@ -53,6 +56,7 @@ class Preview(msgspec.Struct, frozen=True):
         estimated_input_cost, max_output_cost: What those tokens cost; None without a price, or without a limit.
         price: That price, and where it came from.
         reused: The rows that the ledger has answers for. The tokens and costs leave them out.
+        attachments: The number of images and documents, whose tokens and cost the estimates leave out.
     """
 
     rows: int
@@ -63,6 +67,7 @@ class Preview(msgspec.Struct, frozen=True):
     max_output_cost: float | None = None
     price: str | None = None
     reused: int = 0
+    attachments: int = 0
 
 
 def prompts_of(
@@ -80,7 +85,7 @@ def prompts_of(
     if template is not None and mapped:
         raise InvalidInput("--map", "cannot be combined with a template, whose placeholders name the columns")
     embeds = model is None or model.embeds
-    for flag, what in (("--system", "system text"), ("--schema", "schema")):
+    for flag, what in (("--system", "system text"), ("--schema", "schema"), ("--attach", "attachments")):
         if embeds and flag in options.given:
             raise InvalidInput(flag, f"an embedding model takes no {what}")
     if model is None:
@@ -112,7 +117,7 @@ def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None, reu
     `reused` has the 0-based numbers of the rows that would make no call.
     """
     first: list[dict[str, Any]] = []
-    count = tokens = skipped = 0
+    count = tokens = skipped = attached = 0
     limits: int | None = 0
     price, now_us = None if model is None else model.price, time.time_ns() // 1000
     input_cost = output_cost = 0.0
@@ -120,10 +125,11 @@ def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None, reu
         given = model_input(row, embeds=True, system=None, params={}) if model is None else model.input_of(row)
         count += 1
         if count <= _SHOWN_ROWS:
-            first.append({"messages": given.messages, "params": given.params})
+            first.append(abbreviated({"messages": given.messages, "params": given.params}))
         if count - 1 in reused:
             skipped += 1
             continue
+        attached += count_attachments(given.messages)
         tokens += (read := estimate_tokens(given))
         limit = given.params.get("max_completion_tokens", given.params.get("max_tokens"))
         outputs = 1 if given.request is None else outputs_of(given.request)
@@ -133,9 +139,11 @@ def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None, reu
             input_cost += read * rates.input + rates.requests
             output_cost += limit * outputs * rates.output if isinstance(limit, int) else 0
     if price is None:
-        return Preview(count, first, tokens, limits, reused=skipped)
+        return Preview(count, first, tokens, limits, reused=skipped, attachments=attached)
     most = None if limits is None else round(output_cost / 1e6, 9)
-    return Preview(count, first, tokens, limits, round(input_cost / 1e6, 9), most, format_price(price, now_us), skipped)
+    return Preview(
+        count, first, tokens, limits, round(input_cost / 1e6, 9), most, format_price(price, now_us), skipped, attached
+    )
 
 
 def _shared(options: PromptOptions, folder: Path) -> dict[str, Any]:
@@ -148,8 +156,11 @@ def _shared(options: PromptOptions, folder: Path) -> dict[str, Any]:
 
 
 def _template(options: PromptOptions, folder: Path) -> Template | None:
+    constant = bool(options.attach)  # the rows then differ in their attachments
     if options.file is None:
-        return None if options.template is None else Template.parse(options.template, "--prompt")
+        return (
+            None if options.template is None else Template.parse(options.template, "--prompt", allow_constant=constant)
+        )
     if options.template is not None:
         raise InvalidInput("--prompt-file", "give either --prompt or --prompt-file")
     try:
@@ -157,4 +168,4 @@ def _template(options: PromptOptions, folder: Path) -> Template | None:
     except OSError as error:
         raise InputError(options.file, "", f"cannot be read: {error.strerror or error}") from None
     # Editors end a file with a line break that is not meant as part of the prompt.
-    return Template.parse(text.removesuffix("\n"), "--prompt-file")
+    return Template.parse(text.removesuffix("\n"), "--prompt-file", allow_constant=constant)
