@@ -4,6 +4,7 @@ WsaiosError
 ├── CallerError            the call was invalid; nothing changed
 │   ├── InvalidInput       an invalid field, line or row
 │   │   ├── InputError     an error in an input file
+│   │   ├── MissingColumn  a row lacks a column that a template names
 │   │   ├── InvalidValues  all values that do not match a JSON Schema
 │   │   ├── InvalidLine    an error in a line of an OpenAI batch file
 │   │   ├── InvalidExpression   an error in an expression
@@ -80,6 +81,15 @@ class InputError(InvalidInput):
         super().__init__(location, reason)
         self.source = source
         self.where = where
+
+
+class MissingColumn(InvalidInput):
+    """A row lacks the `column` of a template's placeholder. `hint` is the advice with which the message ends."""
+
+    def __init__(self, field: str, column: str, available: str, hint: str) -> None:
+        super().__init__(field, f"no column {column!r}; available columns: {available}{hint}")
+        self.column = column
+        self.hint = hint
 
 
 class InvalidValues(InvalidInput):

@@ -15,6 +15,7 @@ from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.anthropic.model import AnthropicModel
 from wsaios.inference.anthropic.requests import unsupported_params
+from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.handler import ServedModel
@@ -282,6 +283,9 @@ class Registry:
 
 def _model_spec(handler: Handler) -> ModelSpec | None:
     if isinstance(model := handler.function, ServedModel):
+        if isinstance(model.backend, TransformersBackend) and not model.backend.found:
+            # Looking the model up may wait for the network, or fail. That must not happen as a scheduler starts.
+            return None
         schema = model.config.schema if isinstance(model.config.schema, dict) else None
         unsupported = unsupported_params() if isinstance(model.backend, AnthropicModel) else {}
         return ModelSpec(model.embeds, schema, unsupported)

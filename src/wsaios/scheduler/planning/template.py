@@ -10,21 +10,12 @@ import msgspec
 
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.codec.text import listed
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, MissingColumn
 
 _TOKEN: Final = re.compile(r"(\{\{|\}\}|\{[^{}]+\}|[{}])")
 _STEP: Final = re.compile(r"""\.([^.\[\]]+)|\["([^"]*)"\]|\['([^']*)'\]|\[([^\[\]]+)\]""")
 _INDEX: Final = re.compile(r"-?[0-9]{1,9}")
 _BRACES: Final = "write {{ and }} for literal braces"
-
-
-class MissingColumn(InvalidInput):
-    """A row lacks the column of a placeholder. `hint` is the advice with which the message ends."""
-
-    def __init__(self, field: str, column: str, values: Mapping[str, Any], hint: str) -> None:
-        super().__init__(field, f"no column {column!r}; available columns: {listed(values)}{hint}")
-        self.column = column
-        self.hint = hint
 
 
 class Template(msgspec.Struct, frozen=True):
@@ -131,7 +122,8 @@ def _follow(placeholder: str, values: Mapping[str, Any], field: str) -> object:
     start = max((at for at, step in enumerate(steps) if step.before in values), default=None)
     if start is None:
         hint = f"; a path needs the column {steps[0].before!r}" if steps else ""
-        raise MissingColumn(field, placeholder, values, f"{hint}; check the placeholder in the prompt, or {_BRACES}")
+        hint += f"; check the placeholder in the prompt, or {_BRACES}"
+        raise MissingColumn(field, placeholder, listed(values), hint)
     value = values[steps[start].before]
     for step in steps[start:]:
         value = decoded(value)

@@ -9,7 +9,7 @@ import msgspec
 
 from wsaios.inference.formats.batch_lines import parse_line
 from wsaios.inference.formats.requests import CHAT, is_request
-from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.errors import InputError, InvalidInput, MissingColumn
 from wsaios.scheduler.planning.model_inputs import (
     TOKEN_LIMITS,
     check_text,
@@ -17,7 +17,7 @@ from wsaios.scheduler.planning.model_inputs import (
     merge_params,
     starts_with_system,
 )
-from wsaios.scheduler.planning.template import MissingColumn, Template, decoded
+from wsaios.scheduler.planning.template import Template, decoded
 from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.formats.mapping import missing_column
 from wsaios.tables.formats.numbers import plain_number

@@ -8,13 +8,14 @@ import msgspec
 from starlette.datastructures import FormData, UploadFile
 from starlette.responses import Response, StreamingResponse
 
+from wsaios.kernel.chunks import CHUNK_BYTES
 from wsaios.kernel.errors import InvalidInput
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.openai.errors import Refusal, missing
 from wsaios.server.rest.openai.lists import ListPage, check_after, list_page
 from wsaios.server.rest.openai.routing import openai_routes
-from wsaios.server.rest.openai_jobs.file_store import CHUNK_BYTES, KEPT_S, FileObject
+from wsaios.server.rest.openai_jobs.file_store import KEPT_S, FileObject
 from wsaios.server.rest.openai_jobs.ids import FILE, new_id
 from wsaios.server.rest.routing import Call
 
