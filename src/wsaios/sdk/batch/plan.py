@@ -16,6 +16,7 @@ from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.formats.batch_lines import ID_FIELD
+from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.models import resolve
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.serving.handler import ServedModel
@@ -386,6 +387,10 @@ def _registry_with_models(request: BatchRequest, folder: Path, config: Config | 
         raise InvalidInput(
             "--base-url", "applies only to a model that is not declared or built in, such as openai:NAME"
         )
+    for model in models.served.values():
+        if isinstance(model.backend, TransformersBackend):
+            # The checks of the rows need its kind, and the reuse of answers needs the version of its weights.
+            model.backend.find()
     return registry
 
 
