@@ -4,7 +4,7 @@ import pytest
 
 from tests.integration.models.test_anthropic import TOOLS
 from tests.integration.openai_api.batch_helpers import client_of
-from tests.servers.anthropic_service import THINKING, anthropic_service
+from tests.servers.anthropic_service import THINKING, anthropic_service, events_of, stream
 from tests.servers.wsaios_serve import Served
 
 ASKED = {"role": "user", "content": "green tea"}
@@ -17,13 +17,19 @@ def claude():
 
 
 @pytest.fixture(scope="module")
-def client(tmp_path_factory, claude):
+def server(tmp_path_factory, claude):
     folder = tmp_path_factory.mktemp("anthropic")
     (folder / "wsaios.toml").write_text('[models.claude]\nbackend = "anthropic"\n')
     environment = claude.environment | {"NO_PROXY": "127.0.0.1"}
-    with Served(folder, env=environment) as served, client_of(served, max_retries=0) as official:
-        yield official
+    with Served(folder, env=environment) as served:
+        yield served
     assert "Traceback" not in served.output, served.output
+
+
+@pytest.fixture(scope="module")
+def client(server):
+    with client_of(server, max_retries=0) as official:
+        yield official
 
 
 @pytest.mark.parametrize("streamed", [False, True])
@@ -61,3 +67,17 @@ def test_a_parameter_without_a_translation_gets_status_400(client, streamed):
 
     with pytest.raises(openai.BadRequestError, match="'logprobs'"):
         client.chat.completions.create(model="claude", messages=[ASKED], logprobs=True, stream=streamed)
+
+
+def test_a_stream_that_breaks_off_is_charged_the_input_that_the_provider_counted(server, claude, monkeypatch):
+    import openai  # noqa: PLC0415  # slow to import
+
+    message = claude.message({"model": "claude", "messages": [{"content": [{"type": "text", "text": "a photo"}]}]})
+    message["usage"] |= {"input_tokens": 40_000, "cache_read_input_tokens": 10_000}
+    monkeypatch.setattr(claude, "script", lambda _: stream(*events_of(message)[:6]))
+    key = server.new_key("broken", "submitter")
+    with client_of(server, key, max_retries=0) as official, pytest.raises(openai.APIError, match="ended before"):
+        list(official.chat.completions.create(model="claude", messages=[ASKED], stream=True))
+    (used,) = server.client(key).get("/usage").json()["items"]
+    assert (used["input_tokens"], used["cached_input_tokens"], used["estimated"]) == (50_000, 10_000, 1)
+    assert used["output_tokens"] > 0

@@ -11,6 +11,7 @@ from wsaios.engines.invoke.usage import Metered
 from wsaios.inference.formats.endings import may_be_incomplete
 from wsaios.inference.openai.errors import ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.failover import on_unanswered
+from wsaios.inference.openai.token_counts import counted
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.estimates import estimate_input, estimate_output
 from wsaios.kernel.codec.text import storable
@@ -81,11 +82,15 @@ class Meter:
             )
             if answer is None and not unanswered:
                 continue
-            answer = answer or ModelOutput(None)
+            if answer is None:
+                answer = _counts_in(pieces)
+                known = answer.input_tokens is not None
+            else:
+                known = reported
             if answer.finish_reason is not None:
                 self._reasons[given.row] = answer.finish_reason
             if unanswered or self._remote:
-                answer = _completed(answer, given, pieces, reported=reported, broken=unanswered)
+                answer = _completed(answer, given, pieces, reported=known, broken=unanswered)
             self._context._charge(given.row, self._charge_of(given, answer))  # noqa: SLF001  # not public
 
     def _charge_of(self, given: ModelInput, answer: ModelOutput) -> Charge:
@@ -118,6 +123,13 @@ def _answer_in(output: ModelOutput | BaseException) -> ModelOutput | None:
     """Return an output, or what an error says was paid for."""
     answer = getattr(output, "paid", None) if isinstance(output, BaseException) else output
     return answer if isinstance(answer, ModelOutput) else None
+
+
+def _counts_in(pieces: Sequence[object]) -> ModelOutput:
+    """Return the last token counts in the chunks of an unfinished stream. Anthropic counts the input in the first."""
+    last = next((each for each in reversed(pieces) if isinstance(each, dict) and each.get("usage")), {})
+    counts = counted(None, None, last.get("usage"), last.get("service_tier"))
+    return replace(counts, output_tokens=counts.output_tokens or None)
 
 
 def _completed(
