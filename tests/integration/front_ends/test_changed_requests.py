@@ -6,6 +6,9 @@ import wsaios
 from tests.acceptance.model_service import chat
 from tests.integration.front_ends.ways import rows_of
 from wsaios import Scheduler
+from wsaios.config.models import ModelConfig
+from wsaios.inference.custom import CustomModel
+from wsaios.inference.huggingface.backend import TransformersBackend
 
 CELL = """
 class Labeller:
@@ -60,3 +63,28 @@ def test_a_schema_with_its_fields_in_another_order_is_asked_again(provider):
         schema = {"type": "object", "properties": {name: {"type": "string"} for name in fields}}
         wsaios.map(rows_of(1), model="chat", schema=schema, quiet=True)
     assert len(provider.requests) == 2
+
+
+async def test_new_weights_in_the_same_folder_are_loaded_and_asked(tmp_path, monkeypatch):
+    weights = tmp_path / "tuned" / "model.safetensors"
+    weights.parent.mkdir()
+
+    async def create(_backend, _index):
+        return CustomModel("tuned", ModelConfig(), lambda: Labeller(weights.read_text()), 1)
+
+    monkeypatch.setattr(TransformersBackend, "_kind", "generator")
+    monkeypatch.setattr(TransformersBackend, "create", create)
+    async with Scheduler("sqlite:///work.db") as scheduler:
+        for text in ("first", "the second"):
+            weights.write_text(text)
+            (row,) = await scheduler.map(rows_of(1), model="hf:./tuned", quiet=True)
+            assert row["result"] == text
+
+
+@pytest.mark.usefixtures("provider")
+def test_a_later_stage_is_asked_again_if_a_column_named_like_a_path_has_changed():
+    schema = {"type": "object", "properties": {"label": {"type": "string"}}, "required": ["label"]}
+    judge = {"then": "model/judge", "then_prompt": "{result.label}"}
+    for label in "ab":
+        (row,) = wsaios.map([{"prompt": "x", "result.label": label}], model="chat", schema=schema, quiet=True, **judge)
+        assert row["result"] == label.upper()

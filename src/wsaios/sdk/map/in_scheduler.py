@@ -110,7 +110,9 @@ class LocalScheduler(SharedScheduler):
         size = plan.registry.specs[name].batch_size
         lane = self._row_options.get("lane") if name == plan.request.callee else None
         function, options = handler.function, handler_options(plan, name)
-        settings = (function.config if isinstance(function, ServedModel) else function, options, size, lane)
+        # A local model's revision changes with its weights.
+        source = (function.config, plan.revisions.get(name)) if isinstance(function, ServedModel) else function
+        settings = (source, options, size, lane)
         if self._is_added(name) and self._added.handlers[name][1] == settings:
             return
         if self._added.users[name] > 0:

@@ -99,5 +99,5 @@ def _fitting(reads: Reads, batch: Batch, stages: list[Stage], offers: _Offers) -
 def _values(templates: list[str], stored: bytes) -> str:
     """Return the values that templates take from a stored row, as text, in which 1, 1.0 and true differ."""
     row = decode_row(split_stored(stored)[0])
-    columns = (column for text in templates for column in template_of(text).columns)
-    return repr([value_of(column, row) for column in columns if path_from(RESULT, column) is None])
+    columns = (column for text in templates for column in template_of(text).columns if column != RESULT)
+    return repr([value_of(column, row) for column in columns if column in row or path_from(RESULT, column) is None])
