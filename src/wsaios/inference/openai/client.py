@@ -21,6 +21,7 @@ from wsaios.inference.openai.errors import (
     ResponseTimeout,
 )
 from wsaios.inference.openai.server import Server
+from wsaios.kernel.codec.http_body import http_body
 from wsaios.kernel.ports.trace_context import current_trace
 from wsaios.kernel.version import __version__
 
@@ -85,7 +86,7 @@ class HttpClient:
         span = current_trace()
         response = await self._session.post(
             server.url(path),
-            data=msgspec.json.encode({"model": server.model, **body}),
+            data=http_body(msgspec.json.encode({"model": server.model, **body})),
             headers=server.key.headers if span is None else {**server.key.headers, "traceparent": span.traceparent},
             proxy=server.proxy,
             ssl=server.tls or True,

@@ -74,7 +74,7 @@ class Attachments:
         Raises:
             InputError: a cell names no readable image or PDF, or one that is too large.
         """
-        parts = []
+        parts: list[dict[str, Any]] = []
         for column in self.columns:
             try:
                 parts += map(self._part, self._sources(row, column))

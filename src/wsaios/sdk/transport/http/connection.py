@@ -15,6 +15,7 @@ from weakref import WeakSet, finalize
 import aiohttp
 import msgspec
 
+from wsaios.kernel.codec.http_body import http_body
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NoOwner, Unauthenticated
 from wsaios.scheduler.api import http_frames
 from wsaios.scheduler.api.errors import decode_error
@@ -66,8 +67,9 @@ class Connection:
             ConnectionLost: the outcome is unknown.
             WsaiosError: the service refused the request, or the URL is not that of a service.
         """
+        data = http_body(body) if isinstance(body, bytes) else body
         try:
-            async with self._open().post(self.name + http_frames.PATH, data=body, allow_redirects=False) as response:
+            async with self._open().post(self.name + http_frames.PATH, data=data, allow_redirects=False) as response:
                 self._check(response)
                 self.answered = True
                 self._responses.add(response)
