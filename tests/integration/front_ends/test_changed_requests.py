@@ -4,7 +4,7 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_service import chat
-from tests.integration.front_ends.ways import rows_of
+from tests.integration.front_ends.ways import HANDLER, finished, in_python, rows_of, until
 from wsaios import Scheduler
 from wsaios.config.models import ModelConfig
 from wsaios.inference.custom import CustomModel
@@ -88,3 +88,16 @@ def test_a_later_stage_is_asked_again_if_a_column_named_like_a_path_has_changed(
     for label in "ab":
         (row,) = wsaios.map([{"prompt": "x", "result.label": label}], model="chat", schema=schema, quiet=True, **judge)
         assert row["result"] == label.upper()
+
+
+async def test_a_resumed_batch_reuses_the_answers_that_arrived_while_it_was_stopped(provider):
+    async with Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("chat", running=1)
+        way = in_python(scheduler)
+        stopped = await scheduler.submit_many(HANDLER, rows_of(10), reuse=True, token_budget=20, on_stop="pause")
+        await until(way, stopped.id, lambda view: view.stopped)
+        await finished(way, (await scheduler.submit_many(HANDLER, rows_of(11), reuse=True)).id)
+        await scheduler.update_batch(stopped.id, token_budget=1000)
+        await scheduler.resume(stopped.id)
+        assert (await finished(way, stopped.id)).ended == {"succeeded": 10}
+    assert len(provider.requests) == 11

@@ -405,6 +405,7 @@ class Core:
         executor.offer(task, shard)
 
     def _act(self, event: ev.Act) -> None:
+        self._reuse.acted(event)
         (self.runs if event.scope.kind == "run" else self._control).act(event)
 
     def _reported(self, event: ev.Reported) -> None:

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from wsaios.kernel.batch_definition import Stop, definition_of, handlers_of
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.events import EndSearch, ReuseAnswers
+from wsaios.kernel.ports.events import Act, EndSearch, ReuseAnswers
 from wsaios.kernel.ports.ledger import Answer, ById
 from wsaios.kernel.reuse import MODEL_HISTORY, REUSED, FoundAnswer, History, Search
 from wsaios.kernel.stage import queues
@@ -53,6 +53,11 @@ class Reuse:
         if self._searches:
             self._searches.clear()
             self._wake(SEARCHING)
+
+    def acted(self, event: Act) -> None:
+        """Search again for a batch that is resumed or replayed, since other batches may have its answers by now."""
+        if event.scope.kind == "batch" and event.verb in {"resume", "replay"}:
+            self._cleared.discard(event.scope.number)
 
     def holds(self, shard: Shard) -> bool:
         """Return whether the rows of a batch's shard have to wait for a search, and request it if necessary."""
