@@ -1,7 +1,7 @@
 """Separate a model's thinking from its answer, where the server leaves both in one text."""
 
 import re
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -26,6 +26,42 @@ def split_thinking(text: str, prompt: str = "") -> tuple[str, str]:
     if at < 0 or _OPENING in text[:at] or _is_json(text):
         return "", text
     return text[:at].strip(), text[at + len(_CLOSING) :].lstrip()
+
+
+class ThinkingSplitter:
+    """Separates the thinking from a text that arrives in pieces. The text has to start with the opening tag."""
+
+    def __init__(self) -> None:
+        self._held = ""
+        self._place: Literal["start", "thinking", "between", "answer"] = "start"
+
+    def add(self, piece: str) -> tuple[str, str]:
+        """Return the thinking and the answer that are now certain. What may be the start of a tag is held back."""
+        text, thinking, self._held = self._held + piece, "", ""
+        if self._place == "start":
+            if text.lstrip().startswith(_OPENING):
+                self._place, text = "thinking", text.lstrip().removeprefix(_OPENING)
+            elif _OPENING.startswith(text.lstrip()):
+                self._held = text
+                return "", ""
+            else:
+                self._place = "answer"
+        if self._place == "thinking":
+            thinking, closed, text = text.partition(_CLOSING)
+            if not closed:
+                at = thinking.rfind("<")
+                if at >= 0 and _CLOSING.startswith(thinking[at:]):
+                    thinking, self._held = thinking[:at], thinking[at:]
+                return thinking, ""
+            self._place = "between"
+        if self._place == "between" and (text := text.lstrip()):
+            self._place = "answer"
+        return thinking, text
+
+    def end(self) -> tuple[str, str]:
+        """Return the thinking and the answer that were held back."""
+        held, self._held = self._held, ""
+        return (held, "") if self._place == "thinking" else ("", held)
 
 
 def _is_json(text: str) -> bool:

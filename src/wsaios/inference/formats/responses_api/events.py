@@ -22,14 +22,12 @@ class EventWriter:
         self._response = begun_response(body, model=model, unique=unique, created_s=created_s)
         self._output = Output(self._event, unique)
         self._sent = 0
-        self._written = 0
         self._translating = False
 
     def text(self, _index: int, text: str) -> None:
         """Write the next piece of the answer."""
         self._begin_translation()
-        self._written += len(text)
-        self._output.add_text("output_text", text)
+        self._output.add_content(text)
 
     def relay(self, chunk: dict[str, Any]) -> None:
         """Write a provider's own event, or translate its chat chunk. The last event is left to `finish`."""
@@ -44,7 +42,8 @@ class EventWriter:
         """Write what has not been written of the response, and the last event."""
         status = response.get("status") or "completed"
         if self._translating:
-            self._output.add_text("output_text", _text_of(response)[self._written :])
+            self._output.end_content()
+            self._output.add_text("output_text", _text_of(response)[self._output.answer_chars :])
             self._output.close(status)
             response = self._response | {name: response.get(name) for name in _ENDING} | {"output": self._output.items}
         elif not self._sent:

@@ -4,6 +4,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.inference.formats.responses_api.fields import objects, optional, required, untranslatable, without_nulls
+from wsaios.inference.formats.responses_api.signed_thinking import thinking_blocks_of
 from wsaios.kernel.errors import InvalidInput
 
 Message = dict[str, Any]
@@ -41,6 +42,7 @@ class _Conversation:
         instructions = optional("instructions", body.get("instructions"), str)
         self.messages: list[Message] = [{"role": "system", "content": instructions}] if instructions else []
         self._reasoning = ""
+        self._thinking_blocks: list[dict[str, Any]] = []
 
     def add(self, path: str, item: dict[str, Any]) -> None:
         match item_type(item):
@@ -55,6 +57,8 @@ class _Conversation:
             case "reasoning":
                 parts = objects(f"{path}.content", item.get("content"))
                 self._reasoning += "".join(optional(f"{at}.text", part.get("text"), str) for at, part in parts)
+                self._thinking_blocks += thinking_blocks_of(path, item)
+                self._add_thinking_blocks()
             case other:
                 raise untranslatable(f"{path}.type", f"an item of the type {other!r:.80}")
 
@@ -65,7 +69,7 @@ class _Conversation:
         content = (_content if role == "user" else _text)(f"{path}.content", item.get("content"))
         last = self.messages[-1] if self.messages else {}
         if role != "assistant":
-            self._reasoning = ""
+            self._reasoning, self._thinking_blocks = "", []
         if role == last.get("role") == "system":
             # Many chat templates take only one system message.
             last["content"] += f"\n\n{content}"
@@ -87,6 +91,13 @@ class _Conversation:
         if self._reasoning:
             # A server that returns its thinking may need it back to continue after a tool call.
             turn["reasoning_content"], self._reasoning = self._reasoning, ""
+        self._add_thinking_blocks()
+
+    def _add_thinking_blocks(self) -> None:
+        """Give the blocks to the turn with the tool calls, which their item may precede or follow."""
+        if self._thinking_blocks and self.messages and "tool_calls" in self.messages[-1]:
+            self.messages[-1].setdefault("thinking_blocks", []).extend(self._thinking_blocks)
+            self._thinking_blocks = []
 
 
 def item_type(item: dict[str, Any]) -> object:

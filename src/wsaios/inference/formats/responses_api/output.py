@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Any, Final
 
+from wsaios.inference.formats.responses_api.signed_thinking import encrypted_content
+from wsaios.inference.formats.thinking import ThinkingSplitter
 from wsaios.kernel.ports.model import UnusableAnswer
 
 Item = dict[str, Any]
@@ -16,10 +18,16 @@ class Output:
     """The items of one response. `unique` goes into their ids.
 
     A function call stays open until `close`, because the pieces of several calls may alternate.
+
+    Attributes:
+        answer_chars: The length of the answer so far, without its thinking.
     """
 
     def __init__(self, emit: Emit, unique: str) -> None:
         self.items: list[Item] = []
+        self.answer_chars = 0
+        self._splitter = ThinkingSplitter()
+        self._held_logprobs: list[Any] = []
         self._emit = emit
         self._unique = unique
         self._part: Item | None = None
@@ -41,10 +49,39 @@ class Output:
         content = message.get("content")
         if isinstance(content, list):
             content = "".join(str(part.get("text", "")) for part in content if part.get("type") == "text")
-        self.add_text("output_text", content, (choice.get("logprobs") or {}).get("content") or ())
+        if blocks := message.get("thinking_blocks"):
+            self._add_signed_thinking(blocks)
+        self.add_content(content, (choice.get("logprobs") or {}).get("content") or ())
         self.add_text("refusal", message.get("refusal"))
         for at, call in enumerate(message.get("tool_calls") or ()):
             self._add_call(call.get("index", at), call.get("id"), call.get("function") or {})
+
+    def add_content(self, text: object, logprobs: Any = ()) -> None:
+        """Append a piece of the model's text, in which thinking between tags becomes a reasoning item."""
+        if text and isinstance(text, str):
+            self._held_logprobs += logprobs
+            self._add_split(*self._splitter.add(text))
+
+    def end_content(self) -> None:
+        """Append what `add_content` has held back."""
+        self._add_split(*self._splitter.end())
+
+    def _add_split(self, thinking: str, answer: str) -> None:
+        self.add_text("reasoning_text", thinking)
+        self.add_text("output_text", answer, self._held_logprobs)
+        if thinking or answer:
+            self._held_logprobs = []
+
+    def _add_signed_thinking(self, blocks: object) -> None:
+        """Put the blocks into the last reasoning item, even one that has ended: a stream has them only at its end."""
+        content = encrypted_content(blocks)
+        if item := next((each for each in reversed(self.items) if each["type"] == "reasoning"), None):
+            item["encrypted_content"] = content
+            return
+        self._end_item("completed")
+        self._begin_item("rs", {"type": "reasoning", "summary": [], "content": [], "encrypted_content": content})
+        self.items[-1]["status"] = "completed"
+        self._emit("output_item.done", {"output_index": len(self.items) - 1, "item": self.items[-1]})
 
     def add_text(self, kind: str, text: object, logprobs: Any = ()) -> None:
         """Append to the content part of this type, and begin it if necessary."""
@@ -54,12 +91,14 @@ class Output:
         self._pieces.append(text)
         fields = self._place() | {"delta": text}
         if kind == "output_text":
+            self.answer_chars += len(text)
             fields["logprobs"] = [_logprob(each) | {"top_logprobs": _alternatives(each)} for each in logprobs]
             part["logprobs"] += fields["logprobs"]
         self._emit(f"{kind}.delta", fields)
 
     def close(self, status: str) -> None:
         """End all open items with this status."""
+        self.end_content()
         self._end_item(status)
         for at, item in enumerate(self.items):
             if item["type"] == "function_call":
@@ -71,6 +110,7 @@ class Output:
         at = self._calls.get(index)
         # Some servers give every call the same index.
         if at is None or (call_id and call_id != self.items[at]["call_id"]):
+            self.end_content()
             self._end_item("completed")
             at = self._calls[index] = len(self.items)
             fields = {"call_id": call_id or f"call_{self._unique}{at}", "name": function.get("name") or ""}

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from wsaios.inference.formats.responses_api.messages import item_type
+from wsaios.inference.formats.responses_api.signed_thinking import has_thinking_blocks
 from wsaios.kernel.errors import InvalidInput
 
 
@@ -25,7 +26,7 @@ def confined(body: dict[str, Any], own: Collection[str]) -> dict[str, Any]:
     """Return a request that can reach nothing stored but the ids in `own`.
 
     An item that carries its content only loses its id, so that a conversation can come from elsewhere. A reasoning item
-    without plain text is nothing but a reference, and is left out.
+    without plain text or signed thinking is nothing but a reference, and is left out.
 
     Raises:
         InvalidInput: the request depends on another id.
@@ -38,7 +39,7 @@ def confined(body: dict[str, Any], own: Collection[str]) -> dict[str, Any]:
     for item in _items(body):
         if "id" not in item or (isinstance(item["id"], str) and item["id"] in own):
             items.append(item)
-        elif item_type(item) != "reasoning" or item.get("content"):
+        elif item_type(item) != "reasoning" or item.get("content") or has_thinking_blocks(item):
             items.append({name: value for name, value in item.items() if name != "id"})
     return body | {"input": items} if isinstance(body["input"], list) else body
 
