@@ -260,6 +260,14 @@ def test_a_batch_of_responses_is_answered_and_counted(client, model):
     assert (batch.usage.total_tokens, batch.usage.input_tokens_details.cached_tokens) == (20, 4)
 
 
+def test_the_cached_tokens_of_a_batch_include_those_of_failed_requests(client):
+    broken = line("a", "chat")
+    broken["body"]["input"] = "end error"
+    batch = poll(client, create(client, [broken], URL))
+    assert batch.request_counts.failed == 1
+    assert (batch.usage.input_tokens, batch.usage.input_tokens_details.cached_tokens) == (3 * 7, 3 * 2)
+
+
 def test_batch_run_takes_a_file_of_responses_requests(tmp_path, provider):
     (tmp_path / "in.jsonl").write_bytes(jsonl([line("a", "chat")]))
     command = [

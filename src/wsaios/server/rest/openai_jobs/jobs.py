@@ -65,7 +65,7 @@ class OutputDetails(msgspec.Struct):
 
 
 class BatchUsage(msgspec.Struct):
-    """The tokens of a batch. The details are known once it has ended."""
+    """The tokens of a batch, including those of failed requests."""
 
     input_tokens: int = 0
     output_tokens: int = 0

@@ -2,9 +2,6 @@
 
 import time
 from collections.abc import AsyncIterator
-from contextlib import suppress
-
-import msgspec
 
 from wsaios.inference.formats.batch_lines import error_line, output_line
 from wsaios.kernel.errors import NotPossible
@@ -27,24 +24,19 @@ from wsaios.server.rest.openai_jobs.jobs import (
 )
 
 
-class _Details(msgspec.Struct):
-    prompt_tokens_details: InputDetails | None = None
-    completion_tokens_details: OutputDetails | None = None
-    input_tokens_details: InputDetails | None = None
-    output_tokens_details: OutputDetails | None = None
-
-
-class _Response(msgspec.Struct):
-    usage: _Details
-
-
 async def read_progress(responder: Responder, job: Job) -> BatchView:
     """Set a job's counts and usage from the scheduler's batch, and return that."""
     view = await responder.ask(requests.BatchStatusOf(job.number))
     (used,) = await responder.ask(requests.GetUsage(batch=job.number))
     completed = view.ended.get(State.SUCCEEDED.word, 0)
     job.batch.request_counts = RequestCounts(view.rows, completed, view.done - completed - not_run(view))
-    job.batch.usage = BatchUsage(used.input_tokens, used.output_tokens, used.input_tokens + used.output_tokens)
+    job.batch.usage = BatchUsage(
+        used.input_tokens,
+        used.output_tokens,
+        used.input_tokens + used.output_tokens,
+        InputDetails(used.cached_input_tokens),
+        OutputDetails(used.reasoning_tokens),
+    )
     return view
 
 
@@ -80,15 +72,8 @@ class Outputs:
         return file.id, await self._files.write(job.creator.tenant, file, lines, job.key)
 
     async def _output_lines(self) -> AsyncIterator[bytes]:
-        usage, decoder = self._job.batch.usage, msgspec.json.Decoder(_Response)
         async for custom_id, row in self._rows():
             if row.state == State.SUCCEEDED.word:
-                with suppress(msgspec.ValidationError):
-                    details = decoder.decode(row.result).usage
-                    read = details.prompt_tokens_details or details.input_tokens_details
-                    written = details.completion_tokens_details or details.output_tokens_details
-                    usage.input_tokens_details.cached_tokens += read.cached_tokens if read else 0
-                    usage.output_tokens_details.reasoning_tokens += written.reasoning_tokens if written else 0
                 yield output_line(decode(row.id), custom_id, row.result)
 
     async def _error_lines(self) -> AsyncIterator[bytes]:
