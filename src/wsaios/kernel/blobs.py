@@ -58,9 +58,10 @@ def size_of(name: str) -> int:
     return int(name.rpartition(":")[2])
 
 
-def names_in(payload: bytes) -> list[str]:
-    """Return the name of each blob that encoded arguments refer to, once."""
-    return list(dict.fromkeys(name.decode() for name, _ in _REFERENCE.findall(payload))) if MARK in payload else []
+def names_in(payload: bytes, *, attachments: bool = True) -> list[str]:
+    """Return the name of each blob that encoded arguments refer to, once; without `attachments`, those of JSON."""
+    found = _REFERENCE.findall(payload) if MARK in payload else ()
+    return list(dict.fromkeys(name.decode() for name, kind in found if attachments or kind.decode() == JSON))
 
 
 def resolved_size(payload: bytes) -> int:
@@ -75,10 +76,12 @@ def resolved_size(payload: bytes) -> int:
 
 
 def resolved(payload: bytes, contents: Mapping[str, bytes]) -> bytes:
-    """Replace the references in encoded arguments with the blobs' contents, which are given by name."""
+    """Replace the references in encoded arguments with the blobs' contents, which are given by name. Others stay."""
 
     def value(found: re.Match[bytes]) -> bytes:
-        content = contents[found[1].decode()]
+        content = contents.get(found[1].decode())
+        if content is None:
+            return found[0]
         return content if found[2].decode() == JSON else b'"data:%s;base64,%s"' % (found[2], b64encode(content))
 
     return _REFERENCE.sub(value, payload)

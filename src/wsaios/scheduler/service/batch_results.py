@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.kernel.batch_definition import definition_of
+from wsaios.kernel.blobs import MARK
 from wsaios.kernel.errors import NotPossible, UnknownTask
 from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.ports.ledger import Payload
@@ -92,11 +93,23 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
             if payload is None and row.state == "unfinished" and batch.state != BatchState.ABORTED:
                 with suppress(UnknownTask):
                     payload = (await inspector.view(number)).payload  # it is still in the intake
+            if payload is not None and batch.handler.startswith(MODEL) and MARK in payload.data:
+                payload = await _with_content(inspector, batch.tenant, payload, definition.id_column, columns=columns)
             rows.append(row if payload is None else _with_input(row, payload, definition.id_column, columns=columns))
             size_bytes += len(rows[-1].arguments)
             if size_bytes > _ARGUMENT_BYTES:
                 return rows
     return rows
+
+
+async def _with_content(
+    inspector: Inspector, tenant: str, payload: Payload, id_column: str | None, *, columns: bool
+) -> Payload:
+    """Return a payload with the wanted columns read from their blobs. The other columns are left out."""
+    data = payload.data
+    if (stored := stored_columns(payload)) is not None:
+        data = msgspec.json.encode({name: value for name, value in stored.items() if columns or name == id_column})
+    return Payload(payload.id, payload.codec, await inspector.blobs.with_content(tenant, data))
 
 
 def _with_input(row: RowResult, payload: Payload, id_column: str | None, *, columns: bool) -> RowResult:

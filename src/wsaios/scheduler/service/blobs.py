@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Final
+from typing import Any, Final
 
 from wsaios.kernel import blobs
 from wsaios.kernel.blobs import Blob
@@ -12,7 +12,6 @@ from wsaios.kernel.errors import InvalidInput, LedgerBroken
 from wsaios.kernel.ports.ledger import Reads, RecordsByKey
 from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.planning.calls import check_name
-from wsaios.scheduler.service.inspect import Read
 
 PART_BYTES: Final = 4 * CHUNK_BYTES
 """The most content in one request and in one commit."""
@@ -22,7 +21,7 @@ _NAME: Final = re.compile(blobs.NAME)
 class BlobReader:
     """Reads blobs from the ledger."""
 
-    def __init__(self, reads: Reads, read: Read) -> None:
+    def __init__(self, reads: Reads, read: Callable[..., Awaitable[Any]]) -> None:
         self._reads = reads
         self._read = read
 
@@ -36,6 +35,14 @@ class BlobReader:
     async def get(self, key: str) -> bytes | None:
         """Return the content of a blob, or None unless it is stored and complete."""
         return await self.chunks(chunk_keys(key, blobs.size_of(key)))
+
+    async def with_content(self, tenant: str, data: bytes, *, attachments: bool = True) -> bytes:
+        """Return JSON with the tenant's blobs in place of the references to them. See `blobs.names_in`."""
+        names = blobs.names_in(data, attachments=attachments)
+        if not names or blobs.resolved_size(data) > blobs.MAX_MODEL_BYTES:
+            return data
+        found = {name: await self.get(tenant_key(tenant, name)) for name in names}
+        return blobs.resolved(data, {name: content for name, content in found.items() if content is not None})
 
     async def result(self, stored: bytes) -> bytes:
         """Return the result that the ledger holds as `STORED_RESULT` and the key of a blob.
@@ -55,7 +62,7 @@ class BlobService(BlobReader):
     def __init__(
         self,
         reads: Reads,
-        read: Read,
+        read: Callable[..., Awaitable[Any]],
         write: Callable[[Sequence[RecordChange]], Awaitable[None]],
         clock: Clock,
         limit_bytes: int,

@@ -18,12 +18,13 @@ from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.run import RunState
 from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState, Codec, Entry, Flag, Outcome, Task
+from wsaios.kernel.task import MODEL, Batch, BatchState, Codec, Entry, Flag, Outcome, Task
 from wsaios.kernel.views import UNOWNED, BatchView, Overview, Status, Transition, Why, amount, moment, moment_or_none
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.service import explain
+from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.scheduler.service.task_inputs import NOT_KEPT, arguments_json, rendered_json
 
 ID_COLUMN: Final = "id_column"
@@ -43,6 +44,7 @@ class Inspector:
         self._core = core
         self._clock = clock
         self._sealed: Batch | None = None
+        self.blobs = BlobReader(reads, read)
 
     async def view(self, number: int) -> TaskView:
         """Return the ledger's record of a task.
@@ -64,6 +66,8 @@ class Inspector:
     async def arguments(self, number: int) -> bytes:
         """Return a task's arguments as a JSON object, or `NOT_KEPT` for an online call, even while it runs.
 
+        A stored attachment is left as its reference.
+
         Raises:
             UnknownTask: no task has this id.
         """
@@ -71,6 +75,9 @@ class Inspector:
         shard, payload = view.shard, view.payload
         if view.row.body.flags & Flag.TRANSIENT:
             return NOT_KEPT
+        if payload is not None and shard.handler.startswith(MODEL):
+            data = await self.blobs.with_content(shard.tenant, payload.data, attachments=False)
+            payload = Payload(payload.id, payload.codec, data)
         if payload is None or payload.codec != Codec.RAW or not shard.batch:
             return arguments_json(payload)
         batch, core = await self._read(self._reads.batch, shard.batch), self._core()
