@@ -191,7 +191,7 @@ def test_completions_and_embeddings_run_in_batches(client):
         pytest.param(b'{"a": "\xff"}', "invalid_json_line", None, id="not UTF-8"),
         pytest.param(b'{"a":' * 100_000, "invalid_request", "body", id="too deep"),
         pytest.param(GROWING, "invalid_request", "body", id="too long as a task"),
-        pytest.param(chat("b", "x" * (2 << 20)), "invalid_request", None, id="too long"),
+        pytest.param(chat("b", "x" * (32 << 20)), "invalid_request", None, id="too long"),
         pytest.param(chat("a"), "duplicate_custom_id", "custom_id", id="duplicate"),
         pytest.param(chat("b" * 513), "invalid_request", "custom_id", id="long id"),
         pytest.param(chat("b") | {"method": None}, "missing_required_parameter", "method", id="no method"),

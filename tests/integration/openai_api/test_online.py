@@ -256,7 +256,7 @@ def test_a_providers_error_keeps_its_status_however_often_it_comes(client, provi
         ("completions", {"model": "hf:gpt2", "prompt": "a"}, 404, "model"),
         ("completions", {"model": "local", "prompt": "a", "stream": "yes"}, 400, "stream"),
         ("completions", {"model": "local", "prompt": "a", "n": 0}, 400, "n"),
-        ("completions", {"model": "local", "prompt": "a" * (1 << 20)}, 400, "arguments"),
+        ("completions", {"model": "local", "prompt": "a" * (32 << 20)}, 413, None),
         ("completions", {"model": "vectors", "prompt": "a", "stream": True}, 400, None),
         ("embeddings", {"model": "vectors", "input": ["a", ""]}, 400, "input"),
         ("embeddings", {"model": "vectors", "input": ["a"] * 2049}, 400, "input"),

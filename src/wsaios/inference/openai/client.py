@@ -12,6 +12,7 @@ from typing import Any, Final
 import aiohttp
 import msgspec
 
+from wsaios.engines.http.body import http_body
 from wsaios.inference.openai.allowance import OnAllowance, allowance_of
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.errors import (
@@ -21,7 +22,6 @@ from wsaios.inference.openai.errors import (
     ResponseTimeout,
 )
 from wsaios.inference.openai.server import Server
-from wsaios.kernel.codec.http_body import http_body
 from wsaios.kernel.ports.trace_context import current_trace
 from wsaios.kernel.version import __version__
 

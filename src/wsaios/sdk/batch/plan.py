@@ -31,6 +31,7 @@ from wsaios.scheduler.planning.calls import check_integer, check_name, seconds, 
 from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.scheduler.service.batch_results import FIELDS
+from wsaios.sdk.batch.attachments import RUNNING_WITH_ATTACHMENTS, Attachments
 from wsaios.sdk.batch.budget import Budget
 from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.sdk.batch.kept_columns import KeptColumns, answer_fields
@@ -38,7 +39,6 @@ from wsaios.sdk.batch.on_workers import allow_missing_class, function_or_stand_i
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of, then_prompts_of
 from wsaios.sdk.batch.result_files import Paths, RowId
-from wsaios.sdk.batch.rows.attachments import Attachments
 from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
@@ -488,6 +488,8 @@ def _limit_options(request: BatchRequest, models: Models) -> dict[str, Any]:
         running = request.running
     elif request.learn and isinstance(served.backend, OpenAiModel):
         running = served.config.running
+    elif request.prompt.attach and served.config.running is None:
+        running = min(served.running or RUNNING_WITH_ATTACHMENTS, RUNNING_WITH_ATTACHMENTS)
     else:
         running = served.running
     rates = None if request.rate is None else {REQUESTS: rate_of("--rate", request.rate)}

@@ -2,17 +2,16 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 
-from wsaios.kernel.blobs import resolved_size, too_large
+from wsaios.kernel.blobs import Blob, resolved_size, too_large
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
 from wsaios.scheduler.planning.rendering import RESULT, stage_columns
 from wsaios.scheduler.planning.template import path_from, template_of, value_of
-from wsaios.sdk.batch.rows.attachments import Attachments
 from wsaios.sdk.batch.rows.prompts import Prompts, template_error
 from wsaios.sdk.batch.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
@@ -21,6 +20,22 @@ from wsaios.tables.formats.rows import Findings, Kind, Row
 
 MAX_ROWS: Final = 1_000_000_000
 _MAX_NOTED: Final = 100
+
+
+class RowAttachments(Protocol):
+    """The images and PDFs that the rows of one input name. The implementation opens their files."""
+
+    def attach(self, row: Row, arguments: dict[str, Any], findings: Findings | None) -> dict[str, Any]:
+        """Check the row's attachments, and return a model's arguments with references to them."""
+
+    def without_content(self, values: dict[str, Any]) -> dict[str, Any]:
+        """Return a row's values without the attachments' content."""
+
+    def fingerprint(self) -> list[str]:
+        """Identify the columns, and the content of the files that have been checked."""
+
+    def blobs(self, rows: Iterable[Row]) -> Iterator[Blob]:
+        """Yield the content of the rows' attachments, each once."""
 
 
 class RowSelection(msgspec.Struct, frozen=True):
@@ -53,7 +68,7 @@ class RowSelection(msgspec.Struct, frozen=True):
     decimal_comma: bool = False
     cells: TypedCells | None = None
     then_prompts: dict[str, str] = {}
-    attachments: Attachments | None = None
+    attachments: RowAttachments | None = None
     model_bytes: int | None = None
 
     def __post_init__(self) -> None:

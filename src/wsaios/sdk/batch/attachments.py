@@ -21,6 +21,8 @@ from wsaios.scheduler.planning.template import decoded
 from wsaios.tables.formats.mapping import missing_column
 from wsaios.tables.formats.rows import Findings, Row
 
+RUNNING_WITH_ATTACHMENTS: Final = 16
+"""The default number of calls at once, since each holds its files in memory."""
 _PDF: Final = "application/pdf"
 _SIGNATURES: Final = {
     "image/jpeg": re.compile(rb"\xff\xd8\xff"),
