@@ -38,7 +38,7 @@ from wsaios.scheduler.api.locks import SERVER_TENANT
 from wsaios.server.access.identity import Role
 
 MONTH_S = 30 * 86_400
-GROWING = json.dumps(chat("b", x=[0])).encode().replace(b"[0]", b"[" + b"1e14," * 100_000 + b"0]")
+GROWING = json.dumps(chat("b", x=[0])).encode().replace(b"[0]", b"[" + b"1e14," * 2_100_000 + b"0]")
 CONFIG = """
 [access.quotas.small]
 stored_bytes = 5000
