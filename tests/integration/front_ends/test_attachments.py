@@ -86,6 +86,25 @@ def test_only_an_edited_file_is_asked_again(provider):
     assert images(provider) == [data_url(edited)]
 
 
+def test_batch_run_updates_its_output_after_a_photo_is_edited_or_added(provider):
+    def run(column):
+        options = ["--model", "chat", "--prompt", "What is it?", "--attach", column, "--out", "out.jsonl"]
+        command = [sys.executable, "-m", "wsaios", "batch", "run", "in.csv", *options]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    for name in ("a.jpg", "b.jpg", "c.jpg"):
+        Path(name).write_bytes(photo())
+    Path("in.csv").write_text("front,back\na.jpg,b.jpg\nb.jpg,a.jpg\n")
+    assert run("front").returncode == 0
+    provider.requests.clear()
+    Path("b.jpg").write_bytes(photo())
+    Path("in.csv").write_text(Path("in.csv").read_text() + "c.jpg,a.jpg\n")
+    assert run("front").returncode == 0
+    assert images(provider) == sorted(data_url(Path(name).read_bytes()) for name in ("b.jpg", "c.jpg"))
+    assert len(Path("out.jsonl").read_text().splitlines()) == 3
+    assert "differs in --attach" in run("back").stderr
+
+
 def test_a_dry_run_abbreviates_and_counts_attachments():
     found = wsaios.map([{"photo": photo(997)}], dry_run=True, **ASK)
     assert found.attachments == 1

@@ -21,6 +21,7 @@ from wsaios.sdk.batch.result_files import errors_beside
 from wsaios.sdk.batch.written_files import has_written, is_unedited
 
 _SEALED: Final = "sealed"
+_ROW_CONTENT: Final = ("digest", "attachments")
 _META_LABELS: Final = (
     ("digest", "the content of the input"),
     ("reading", "how the input is read"),
@@ -34,6 +35,7 @@ _META_LABELS: Final = (
     ("way", "--then, --buffer or --overflow"),
     ("template", "the prompt template"),
     ("then_prompts", "--then-prompt"),
+    ("attach", "--attach"),
     ("attachments", "the attached files"),
     ("system", "--system"),
     ("params", "--param"),
@@ -159,7 +161,7 @@ def _is_false_start(plan: BatchPlan, batch: BatchView, files: Iterable[str]) -> 
 def _differs_only_in_rows(batch: BatchView, plan: BatchPlan) -> bool:
     """Return whether a batch read the same path with the same options, and asked the same servers."""
     mine, theirs = plan.meta(), batch.meta
-    names = ["input", *(name for name, _ in _META_LABELS if name != "digest")]
+    names = ["input", *(name for name, _ in _META_LABELS if name not in _ROW_CONTENT)]
     models = {name: revision for name, revision in plan.revisions.items() if name.startswith(MODEL)}
     same = all(theirs.get(name) == mine.get(name) for name in names)
     return same and mine["input"] != STANDARD_INPUT and not changes(theirs.get("revisions", {}), models)

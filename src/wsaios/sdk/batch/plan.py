@@ -186,6 +186,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "way": request.way,
             "revisions": self.revisions,
             **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
+            **({"attach": list(request.prompt.attach)} if request.prompt.attach else {}),
             "sent_columns": self.sent_columns,
             **_model_fingerprints(self.intake, self.models),
         }
