@@ -102,7 +102,7 @@ def _is_selected(name: str, only: Sequence[str]) -> bool:
 
 
 def _same_case(measure: Measure, system: System) -> bool:
-    same_parameters = measure.size == {**system.measure, "n": system.n}
+    same_parameters = bool(system.measure) and measure.size == {**system.measure, "n": system.n}
     return same_parameters and measure.postgres == (system.server == "postgres")
 
 

@@ -27,7 +27,19 @@ BY_BATCH: Final = "usage.batches"
 """The record collection of the same usage, further divided by batch."""
 
 
-class Usage(msgspec.Struct, frozen=True):
+class _Totals(msgspec.Struct, frozen=True):
+    """The positional fields of `Usage`. The others are keywords, so that those of `UsageRow` keep their positions."""
+
+    calls: int = 0
+    input_tokens: int = 0
+    output_tokens: int = 0
+    tokens: int = 0
+    cost: float = 0.0
+    unpriced: int = 0
+    truncated: int = 0
+
+
+class Usage(_Totals, frozen=True, kw_only=True):
     """The tokens and cost of model calls, including paid calls that failed.
 
     Attributes:
@@ -45,13 +57,6 @@ class Usage(msgspec.Struct, frozen=True):
             currency of the prices has changed, or was not always declared.
     """
 
-    calls: int = 0
-    input_tokens: int = 0
-    output_tokens: int = 0
-    tokens: int = 0
-    cost: float = 0.0
-    unpriced: int = 0
-    truncated: int = 0
     cached_input_tokens: int = 0
     cache_write_tokens: int = 0
     reasoning_tokens: int = 0

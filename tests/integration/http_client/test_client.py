@@ -77,6 +77,7 @@ async def test_a_tenant_gets_what_a_local_client_gets(served, client, scenario):
 )
 async def test_an_admin_gets_what_a_local_client_gets(served, scenario):
     async with AsyncClient(served.url, api_key=ADMIN_KEY) as admin:
+        await admin.order_by(fair_share=False)  # as in a scheduler that is not a service
         await scenario(served, admin)
 
 

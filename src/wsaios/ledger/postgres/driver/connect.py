@@ -79,8 +79,10 @@ async def _shares_sessions(address: PostgresAddress, connection: Any, pid: int) 
         # If the pool is full, the second client waits, which shows that the idle first one has kept its session.
         with suppress(TimeoutError):
             for _ in range(_PROBE_ROUNDS):
-                if (await _run(connection, "session_state", {}))[0] != pid:
-                    return True
+                # Twice in a row: a pool that rotates two sessions would give each of two alternating clients its own.
+                for _ in range(2):
+                    if (await _run(connection, "session_state", {}))[0] != pid:
+                        return True
                 if (await asyncio.wait_for(_run(other, "session_state", {}), _SECOND_CLIENT_S))[0] == pid:
                     return True
         return bool((await _run(connection, "session_state", {}))[0] != pid)
