@@ -135,7 +135,7 @@ class SubmitService:
         sent: ClientToken = FROM_HERE,
     ) -> "asyncio.Future[list[int]]":
         """Accept one task without a coroutine. Validation errors are raised here, later ones by the future."""
-        is_model = isinstance(handler, str) and handler.startswith(MODEL)
+        is_model = str(handler).startswith(MODEL)  # `build` refuses a name that is not text
         calls = self._large.builder if is_model else self._calls
         new = calls.build(handler, arguments, options, self._spec(handler), self._clock.now_us())
         if new.lane:

@@ -358,7 +358,7 @@ def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRe
         return request, None
     options = {"--system": prompt.system, "--schema": prompt.schema, "--id": request.id_column not in {None, ID_FIELD}}
     options["--keep-failed"] = request.keep_failed
-    options["--attach"] = prompt.attach
+    options["--attach"] = bool(prompt.attach)
     refuse_options(request.out, options | {"--then": request.then, "--keep-columns": request.keep_columns})
     return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines
 
