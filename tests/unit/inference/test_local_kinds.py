@@ -1,6 +1,7 @@
 """Choosing the kind of a local model from its files, and the parameters that it accepts. Nothing is loaded."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,8 +11,9 @@ from wsaios.inference.formats.responses import response_of
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.huggingface.params import GenerationParams, parse
 from wsaios.inference.huggingface.prompts import render_chat, text_messages
-from wsaios.kernel.errors import ModelUnavailable
+from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
+from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
 
 
 def backend_of(folder, architecture, api=None, **config):
@@ -103,3 +105,9 @@ def test_the_completions_api_gets_logprobs_in_its_own_shape():
         "top_logprobs": [{"Oh": -2.0, "Hi": -0.5}, {"!": 0}],
         "text_offset": [0, 2],
     }
+
+
+def test_attachments_are_refused_before_a_batch_starts(tmp_path):
+    model = SimpleNamespace(backend=backend_of(tmp_path, "Qwen2ForCausalLM"), embeds=False)
+    with pytest.raises(InvalidInput, match="--attach: a local Hugging Face model reads only text"):
+        prompts_of(PromptOptions(template="Describe it", attach=("photo",)), model, tmp_path, mapped=False)

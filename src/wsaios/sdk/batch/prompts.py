@@ -11,6 +11,7 @@ from wsaios.config.documents import read_document
 from wsaios.config.schema_file import read_schema
 from wsaios.inference.anthropic.model import AnthropicModel
 from wsaios.inference.formats.requests import outputs_of
+from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.prices import format_price
@@ -95,11 +96,18 @@ def prompts_of(
             raise InvalidInput("--param", "the built-in model takes no parameters")
         return None if template is None else Prompts(embeds=True, template=template)
     shared = _shared(options, folder)
-    if isinstance(model.backend, AnthropicModel):
-        model.backend.check_params("--param", shared.get("params", {}))
+    _check_backend(model, options, shared.get("params", {}))
     # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
     limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"
     return Prompts(embeds, template, shared, lines, limit)
+
+
+def _check_backend(model: ServedModel, options: PromptOptions, params: dict[str, Any]) -> None:
+    """Refuse the options that this model's backend would refuse for every row."""
+    if options.attach and isinstance(model.backend, TransformersBackend):
+        raise InvalidInput("--attach", "a local Hugging Face model reads only text; use a model on a server")
+    if isinstance(model.backend, AnthropicModel):
+        model.backend.check_params("--param", params)
 
 
 def then_prompts_of(texts: Sequence[str], stages: Sequence[str]) -> dict[str, str]:
