@@ -119,6 +119,8 @@ class Tracker:
         if run.closed or self._closed:
             return
         run.closed = True
+        # It refers back to `run`, and that cycle would keep the call's arguments until the next garbage collection.
+        run.partial_outcomes = None
         if self.contexts.items:
             self.contexts.collect()
         if run.timer is not None:
