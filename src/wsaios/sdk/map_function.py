@@ -96,11 +96,17 @@ def _in_background(work: Coroutine[Any, Any, None], on_interrupt: Callable[[], N
     # A notebook finds the cell for a thread's output through the context.
     threading.Thread(target=contextvars.copy_context().run, args=(run,), name="wsaios-map", daemon=True).start()
     try:
-        ended.wait()
+        _wait(ended)
     except BaseException:
         on_interrupt()
         with suppress(RuntimeError):  # the loop has closed already
             loop.call_soon_threadsafe(task.cancel)
-        ended.wait()
+        _wait(ended)
         raise
     task.result()
+
+
+def _wait(ended: threading.Event) -> None:
+    # A wait without a timeout misses a signal that arrives just before it, or that another thread receives.
+    while not ended.wait(0.1):
+        pass

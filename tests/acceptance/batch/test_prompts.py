@@ -38,6 +38,7 @@ def test_a_dry_run_calls_nothing_and_creates_nothing(folder, service):
         "max_output_cost": None,
         "price": None,
         "reused": 0,
+        "attachments": 0,
     }
     assert (service.requests, folder.names()) == ([], before)
 

@@ -30,7 +30,8 @@ async def ask(scheduler, model="small", tenant="default", **arguments):
 async def test_a_later_batch_pays_only_for_new_prompts(service):
     async def run(name, prompts, *, cache=True):
         Path(f"{name}.csv").write_text("\n".join(["prompt", *prompts]))
-        request = BatchRequest(source=f"{name}.csv", out=f"{name}.out", model="m", base_url=service.url, cache=cache)
+        options = {"model": "m", "base_url": service.url, "cache": cache, "fresh": True}  # no reuse, only the cache
+        request = BatchRequest(source=f"{name}.csv", out=f"{name}.out", **options)
         plan = prepare(request, Path.cwd(), lambda _: None, lambda _: None)
         summary = await BatchRun(plan, Listener(), ledger="sqlite:///work.db").go()
         results = [json.loads(line)["result"] for line in plan.paths.results.read_text().splitlines()]

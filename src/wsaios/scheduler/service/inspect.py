@@ -222,7 +222,11 @@ class Inspector:
         batch = await self._read(self._reads.batch, number)
         if batch is None:
             raise UnknownBatch(encode(number, "batch"))
-        return batch_view(batch, await self._paused())
+        paused = await self._paused()
+        if f"batch:{number}" in paused:
+            # A stop may have paused the batch between the two reads. The view must then have its reason.
+            batch = await self._read(self._reads.batch, number) or batch
+        return batch_view(batch, paused)
 
     async def batches(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[BatchView]:
         """Return up to `limit` matching batches, newest first."""
