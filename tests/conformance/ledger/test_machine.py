@@ -122,7 +122,7 @@ class LedgerMachine(RuleBasedStateMachine):
         )
         for number in chosen:
             self.live[number] = replace(self.live[number], shard=place)
-            self.data[number] = data
+            self.data[number] += data  # raw data is appended to a raw payload
             self.saved.pop(number, None)
 
     @precondition(lambda self: self.live)
