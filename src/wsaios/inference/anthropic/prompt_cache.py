@@ -1,6 +1,6 @@
 """Put Anthropic's cache marker after the part that a request shares with earlier ones.
 
-A marker on a row's own text would pay for a cache entry that nobody reads. The shared part is found by comparing
+A marker on a row's own text would pay for a cache entry that is never read. The shared part is found by comparing
 requests, so this works however the rows were submitted.
 """
 

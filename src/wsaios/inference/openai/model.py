@@ -190,7 +190,7 @@ def _check_complete(server: Server, *, complete: bool) -> None:
 
 
 def _delivered(output: ModelOutput, given: ModelInput, server: Server) -> ModelOutput:
-    """Return an output without the API key, and without logprobs that nobody asked for."""
+    """Return an output without the API key, and without logprobs unless they were requested."""
     asked = given.params.get("logprobs")
     return msgspec.structs.replace(
         output,
