@@ -1,7 +1,7 @@
 """Imports modules one by one in a process of its own and writes down what each did beside defining things.
 
-Usage: import_probe.py SOURCE LIBRARIES MODULE ...; prints a JSON list of [module, what it did]. LIBRARIES, separated
-by spaces, are imported beforehand.
+Usage: import_probe.py SOURCE LIBRARIES EVERY MODULE ...; prints a JSON list of [module, what it did]. LIBRARIES,
+separated by spaces, are imported beforehand. The package is unloaded before each group of EVERY modules.
 """
 
 from __future__ import annotations
@@ -70,9 +70,6 @@ class Probe:
         raise PermissionError(what)
 
     def try_module(self, name: str) -> None:
-        # A fresh package each time, so that an import cycle that only closes from this side shows as well.
-        for loaded in [one for one in sys.modules if one.partition(".")[0] == "wsaios"]:
-            del sys.modules[loaded]
         before = registrations()
         self.module = name
         try:
@@ -84,6 +81,12 @@ class Probe:
         self.findings += [(name, f"changed {what}") for what in sorted(registrations() ^ before)]
 
 
+def unload_package() -> None:
+    """Forget the package, so that an import cycle that only closes from the next module shows as well."""
+    for loaded in [one for one in sys.modules if one.partition(".")[0] == "wsaios"]:
+        del sys.modules[loaded]
+
+
 def registrations() -> set[str]:
     """Return what a process has registered, one line each."""
     handlers = {f"the signal handler {one!r} {signal.getsignal(one)!r}" for one in signal.valid_signals()}
@@ -93,7 +96,7 @@ def registrations() -> set[str]:
     return handlers | threads | loggers | variables
 
 
-def main(source: str, libraries: list[str], names: list[str]) -> None:
+def main(source: str, libraries: list[str], every: int, names: list[str]) -> None:
     probe = Probe(source)
     sys.path.insert(0, source)
     sys.dont_write_bytecode = True
@@ -104,10 +107,12 @@ def main(source: str, libraries: list[str], names: list[str]) -> None:
     for library in libraries:
         importlib.import_module(library)
     sys.addaudithook(probe.audit)
-    for name in names:
+    for place, name in enumerate(names):
+        if place % every == 0:
+            unload_package()
         probe.try_module(name)
     json.dump(probe.findings, sys.stdout)
 
 
 if __name__ == "__main__":
-    main(str(Path(sys.argv[1])), sys.argv[2].split(), sys.argv[3:])
+    main(str(Path(sys.argv[1])), sys.argv[2].split(), int(sys.argv[3]), sys.argv[4:])

@@ -10,14 +10,15 @@ from pathlib import Path
 import pytest
 
 from tests.architecture.modules import SOURCE, module_names
+from tests.selection import runs_all
 
 PROBE = Path(__file__).with_name("import_probe.py")
 # Their own imports read system files; only adapters that need them import them.
 LIBRARIES = ("openpyxl", "celery.worker.consumer", "psutil", "ray", "prometheus_client")
 
 
-def probe(source: Path, names: list[str], folder: Path, libraries=()) -> list[list[str]]:
-    command = [sys.executable, str(PROBE), str(source), " ".join(libraries), *names]
+def probe(source: Path, names: list[str], folder: Path, libraries=(), every=1) -> list[list[str]]:
+    command = [sys.executable, str(PROBE), str(source), " ".join(libraries), str(every), *names]
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=380)
     assert done.returncode == 0, done.stderr
     findings: list[list[str]] = json.loads(done.stdout)
@@ -31,11 +32,11 @@ def python(code: str) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(400)  # each of 900 modules is imported into a fresh package
+@pytest.mark.timeout(400)  # `make test-all` imports every module into a fresh package
 def test_importing_any_module_connects_registers_and_reads_nothing(tmp_path: Path) -> None:
     names = module_names()
     assert "wsaios.kernel.errors" in names
-    findings = probe(SOURCE, names, tmp_path, LIBRARIES)
+    findings = probe(SOURCE, names, tmp_path, LIBRARIES, every=1 if runs_all() else 25)
     assert not findings, "\n".join(f"{module}: {what}" for module, what in findings)
     assert not list(tmp_path.iterdir())
 

@@ -1,11 +1,13 @@
 """Calls that give their slots away while they run: at the end of their time, or to work of a higher class."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
 from tests.integration.embedded.conftest import QUICK, Gate, Long, narrow, quick, until
 from wsaios import Context, Scheduler, policies
+from wsaios.engines.local import timed
 from wsaios.kernel.errors import TaskFailed
 
 
@@ -27,26 +29,34 @@ async def test_short_calls_pass_a_long_one_that_used_up_its_time(url: str) -> No
         assert [line.to_state for line in await task.history()] == ["ready", "running", "succeeded"]
 
 
-async def test_a_call_that_awaits_keeps_its_level(url: str) -> None:
-    scheduler = narrow(url, policy=QUICK)
+async def test_a_call_that_awaits_keeps_its_level(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    # The test sets the clock that times a call. On the real one, a process that is descheduled uses up its quantum.
+    clock = SimpleNamespace(now_s=0.0, perf_counter=lambda: clock.now_s)
+    monkeypatch.setattr(timed, "time", clock)
+    scheduler, queued = narrow(url, policy=QUICK), asyncio.Event()
     turns: list[str] = []
+
+    async def a_second_passes() -> None:
+        clock.now_s += 1
 
     @scheduler.handler("waits")
     async def waits(context: Context) -> None:
+        await queued.wait()
         for _ in range(6):
-            await asyncio.sleep(0.01)
-            turns.append("waits")
+            await asyncio.create_task(a_second_passes())
             await context.checkpoint()
+            turns.append("waits")
 
-    scheduler.add_handler("quick", quick)
+    @scheduler.handler("later")
+    async def later() -> None:
+        turns.append("later")
+
     async with scheduler:
-        task = await scheduler.submit("waits")
-        later = await scheduler.submit("quick", {"number": 1})
-        await asyncio.gather(task.result(timeout_s=10), later.result(timeout_s=10))
-        ends = [(await each.history())[-1].at for each in (task, later)]
-    # 60 ms on the clock, and next to nothing of the 2 ms of the top level: it never gave its slot away.
-    assert ends[0] <= ends[1]
-    assert len(turns) == 6
+        tasks = [await scheduler.submit("waits"), await scheduler.submit("later")]
+        queued.set()
+        await asyncio.gather(*(task.result(timeout_s=10) for task in tasks))
+    # Six seconds passed, but none while it ran. So it kept its slot, although its quantum is 2 ms.
+    assert turns == ["waits"] * 6 + ["later"]
 
 
 async def test_several_long_calls_share_one_slot(url: str) -> None:
