@@ -26,7 +26,13 @@ class JwtConfig(msgspec.Struct, frozen=True, kw_only=True):
     """How JWTs are verified: with a secret for the HS algorithms, otherwise with the keys at `jwks_url`.
 
     Attributes:
-        tenant_claim, role_claim: The name of a claim, or a path into one, such as ``realm_access.roles``.
+        algorithm: The only signature algorithm that is accepted, such as ``RS256``, ``ES256`` or ``HS256``.
+        issuer: The value that the claim ``iss`` must have.
+        audience: The value that the claim ``aud`` must contain.
+        secret_env: The environment variable with the secret of an HS algorithm.
+        jwks_url: The URL of the issuer's public keys, for any other algorithm.
+        tenant_claim: The claim that names the tenant, or a path into a claim.
+        role_claim: The claim that holds the roles, or a path into a claim, such as ``realm_access.roles``.
         roles: Our role for each of the issuer's. If it is given, no other role of the issuer counts.
         default_tenant: The tenant of tokens that have no tenant claim.
     """
@@ -43,7 +49,12 @@ class JwtConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Workload(msgspec.Struct, frozen=True):
-    """The tenant and the role of the callers that have a SPIFFE ID."""
+    """The tenant and the role of the callers that have a SPIFFE ID.
+
+    Attributes:
+        tenant: The tenant that the callers act as.
+        role: The role that they have.
+    """
 
     tenant: str
     role: _Role
@@ -53,11 +64,14 @@ class Quota(msgspec.Struct, frozen=True, kw_only=True):
     """The quotas of one tenant. None means no bound.
 
     Attributes:
-        waiting: Unfinished tasks that are not running.
-        running: Calls in progress.
-        cpu, memory_mb: The resources of these names that its running calls may hold together.
+        waiting: The most unfinished tasks that are not running.
+        running: The most calls in progress.
+        cpu: The amount of the resource ``cpu`` that its running calls may hold together.
+        memory_mb: The amount of the resource ``memory_mb`` that its running calls may hold together.
         stored_bytes: The size of its files, and of its tasks' arguments and results.
-        tokens, cost: What its model calls may use in each `period`, a calendar day or month in UTC.
+        tokens: The tokens that its model calls may use in each `period`.
+        cost: What its model calls may cost in each `period`.
+        period: A calendar day or month in UTC. By default a month.
         max_priority: The highest priority that it may ask for.
         request_limit: Replaces the general request limit for each of its credentials.
     """

@@ -23,6 +23,9 @@ class Rule(msgspec.Struct, frozen=True):
     """A built-in alert, which fires once a lane's value has been `above` a threshold `for_s` seconds.
 
     Attributes:
+        above: The threshold: a number of ready tasks, a share of the slots, or milliseconds.
+        for_s: How long the value must stay above the threshold before the alert fires.
+        enabled: Whether the alert can fire.
         degrades: Whether the scheduler enters degraded mode, where that is configured, if the alert lasts.
         lanes: The complete rules of the lanes that differ.
         batches: Whether the rows of batches that make progress count. In a file, giving `above` turns it on.
@@ -37,7 +40,13 @@ class Rule(msgspec.Struct, frozen=True):
 
 
 class WebhookConfig(msgspec.Struct, frozen=True):
-    """Where notifications go. `secret_env` names the environment variable with the signing secret."""
+    """Where notifications of alerts go.
+
+    Attributes:
+        url: The address that each notification is posted to.
+        secret_env: The environment variable with the secret that signs notifications.
+        allow_private: Whether the address may be a private one.
+    """
 
     url: str
     secret_env: str = "WSAIOS_ALERT_SECRET"  # noqa: S105  # the variable's name
@@ -52,7 +61,8 @@ class ScaleConfig(msgspec.Struct, frozen=True):
         least: The minimum number of Celery workers.
         cooldown_s: The minimum time from one change to the next scale-out.
         scale_in_s: How long fewer workers must have been enough before some are removed.
-        command, function: The hook that sets the number of Celery workers.
+        command: A program and its arguments, which is run to set the number of Celery workers.
+        function: A Python function that does the same, as ``MODULE:FUNCTION``.
     """
 
     most: Annotated[int, msgspec.Meta(ge=1, le=10_000)] | None = None
@@ -67,10 +77,13 @@ class DegradeConfig(msgspec.Struct, frozen=True):
     """What degraded mode does.
 
     Attributes:
+        hold_bulk: Whether to start no new work of the bulk class.
+        hold_risky: Whether to pause the workflow steps that are marked ``risky``.
         max_hold_s: Held work is released after this long, even if the scheduler has not recovered.
         fallback_models: For a model, the one that answers in its place.
-        canary_runs, canary_error_rate: A canary is failing if it has finished at least this many runs, and more than
-            this share of its latest ones failed.
+        roll_back_canaries: Whether to roll back a workflow's canary version if it is failing.
+        canary_runs: A canary is judged only after it has finished this many runs.
+        canary_error_rate: A canary is failing if more than this share of its latest runs failed.
     """
 
     hold_bulk: bool = True
@@ -86,6 +99,7 @@ class AlertsConfig(msgspec.Struct, frozen=True):
     """The settings of alerts, and of the response to them.
 
     Attributes:
+        enabled: Whether alerts are evaluated.
         interval_s: The time between two samples.
         clear_s: How long a value must be back below its threshold before the alert resolves.
         watch_s: How long an alert may last after the latest scale-out before the scheduler degrades.

@@ -16,16 +16,24 @@ MIN_TRAINING_STEPS: Final = 100
 
 
 class Detector(msgspec.Struct, frozen=True):
-    """What every detector has. `degrades`: whether its alert leads to degraded mode, where that is configured."""
+    """The settings that every detector has.
+
+    Attributes:
+        enabled: Whether the detector runs.
+        degrades: Whether its alert leads to degraded mode, where that is configured.
+    """
 
     enabled: bool = True
     degrades: bool = False
 
 
 class OverdueConfig(Detector, frozen=True):
-    """Work is overdue once it exceeds `sigmas` on a log scale, `factor` times its usual time, and `min_s`.
+    """Work is overdue once its running time exceeds all three of `sigmas`, `factor` and `min_s`.
 
     Attributes:
+        sigmas: Standard deviations above the usual time, on a log scale.
+        factor: A multiple of the usual time.
+        min_s: Work that has run for less than this is never overdue.
         warm_up: The successes of a handler or workflow that are needed to know its usual time.
     """
 
@@ -36,16 +44,23 @@ class OverdueConfig(Detector, frozen=True):
 
 
 class FailuresConfig(Detector, frozen=True):
-    """`count` failures in a row are an anomaly until the next success, or until none has come for `forget_s`."""
+    """Repeated failures of a handler or workflow are an anomaly until its next success.
+
+    Attributes:
+        count: The number of failures in a row that make an anomaly.
+        forget_s: The anomaly also ends when there has been no failure for this long.
+    """
 
     count: _Count = 3
     forget_s: _Seconds = 900.0
 
 
 class ResourcesConfig(Detector, frozen=True):
-    """CPU or memory is an anomaly after `samples` in a row that are more than `sigmas` above the baseline.
+    """CPU or memory use is an anomaly when it stays above its baseline.
 
     Attributes:
+        sigmas: How many standard deviations above the baseline a sample must be.
+        samples: The number of such samples in a row that make an anomaly.
         min_rise: A value must also exceed the baseline by this share of it.
         min_cpu: CPU use up to this share is never an anomaly.
         warm_up: The samples that are needed to know the baseline.
@@ -59,9 +74,12 @@ class ResourcesConfig(Detector, frozen=True):
 
 
 class ForecastConfig(Detector, frozen=True):
-    """A series is an anomaly after `steps` in a row that are more than `sigmas` from their forecasts.
+    """A series is an anomaly when it stays far from its forecast.
 
     Attributes:
+        model: The forecaster: exponential smoothing, or an LSTM, which needs the extra ``lstm``.
+        sigmas: How many standard deviations from its forecast a step must be.
+        steps: The number of such steps in a row that make an anomaly.
         season: The steps after which the series repeats itself; 0 if it does not.
         train_steps: The LSTM is trained on this many steps, and again whenever as many have passed.
         step_s: A step of a lane's series is the mean over this time.
@@ -79,7 +97,12 @@ class ForecastConfig(Detector, frozen=True):
 
 
 class AnomaliesConfig(msgspec.Struct, frozen=True):
-    """The detectors. Running work, CPU and memory are examined every `interval_s`."""
+    """The detectors of anomalies.
+
+    Attributes:
+        enabled: Whether any detector runs.
+        interval_s: How often running work, CPU and memory are examined.
+    """
 
     enabled: bool = True
     interval_s: Annotated[float, msgspec.Meta(ge=0.01, le=3600)] = 10.0

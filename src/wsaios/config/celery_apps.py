@@ -18,9 +18,13 @@ class CeleryApp(msgspec.Struct, frozen=True, kw_only=True):
     """An existing Celery application.
 
     Attributes:
-        broker_env, backend_env: The environment variables with the addresses, instead of `broker` and `backend`.
+        broker: The address of its broker.
+        backend: The address of its result backend, which must be Redis.
+        broker_env: The environment variable with the broker's address, instead of `broker`.
+        backend_env: The environment variable with the backend's address, instead of `backend`.
         tasks: The names of its tasks, which become handlers.
         slots: The most tasks that are queued or running in Celery at a time.
+        queue: The Celery queue that the tasks are sent to.
         terminate: Whether a cancel or timeout also ends the worker process that runs the task.
         options: The defaults of its tasks, such as ``timeout_s``.
     """

@@ -13,10 +13,14 @@ _PATH: Final = re.compile(r"/[!-~]*")
 
 
 class HealthConfig(msgspec.Struct, frozen=True):
-    """An active health check. The defaults are those of HTTP.
+    """An active health check.
 
     Attributes:
-        failures: A server is unhealthy after failing this many checks in a row, and healthy after passing one.
+        check: The kind of check: an HTTP request, a TCP connection, or none.
+        interval_s: The time between two checks. For TCP the default is 3.
+        timeout_ms: The time limit of one check. For TCP the default is 1000.
+        failures: A server is unhealthy after failing this many checks in a row, and healthy again after passing one.
+            For TCP the default is 2.
         path: What an HTTP check requests instead of the default, from the root of the server.
     """
 

@@ -21,7 +21,14 @@ _BUILT_IN: Final = ("default", "thread", "process", "callback")
 
 
 class LocalLane(msgspec.Struct, frozen=True):
-    """A lane in the scheduler's process."""
+    """A lane in the scheduler's process.
+
+    Attributes:
+        slots: How many calls run at once.
+        engine: Where the tasks run.
+        kind: Whether calls run as coroutines, in threads or in processes.
+        handlers: The handlers that run in this lane by default.
+    """
 
     slots: Annotated[int, msgspec.Meta(ge=1)]
     engine: Literal["local"] = "local"
@@ -33,8 +40,12 @@ class RemoteLane(msgspec.Struct, frozen=True):
     """A lane whose slots are those of its workers.
 
     Attributes:
+        engine: Where the tasks run.
+        broker: The address of the broker: Redis or RabbitMQ.
+        balance: How a worker is chosen for each call.
         handlers: The handlers that run in this lane by default. Workers load them unless they are given others.
         secret_env: The environment variable with the secret that signs messages. If it is named, it must be set.
+        heartbeat_s: How often each worker reports that it is alive.
         missed_heartbeats: A worker counts as lost once it has missed this many heartbeats in a row.
         adopt_s: How long a starting scheduler waits for workers to say which attempts they hold.
         ray: The keys that only the engine ``ray`` has. They stand in the lane's own table.

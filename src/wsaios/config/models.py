@@ -44,7 +44,16 @@ _OWN_HEADERS: Final = ("host", "content-length", "content-type", "transfer-encod
 
 
 class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """One server of a model. Settings that are None default to the model's; weight 0 means only for failover."""
+    """One of several servers of a model.
+
+    Attributes:
+        base_url: The server's URL.
+        weight: Its share of the calls, relative to the other servers. With 0 it is used only when they fail.
+        model: The name that this server knows the model by. By default the model's.
+        api_key_env: The environment variable with this server's key. By default the model's.
+        api_key_header: The header that carries the key. By default the model's.
+        headers_env: Extra headers, each with the environment variable that holds its value. By default the model's.
+    """
 
     base_url: str
     weight: Annotated[float, msgspec.Meta(ge=0, le=1e9)] = 1.0
@@ -59,26 +68,38 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         backend: ``openai``, ``anthropic``, ``transformers``, or ``MODULE:CLASS``.
-        model: The name that the server or the Hugging Face Hub knows it by, or its folder.
+        model: The name that the server or the Hugging Face Hub knows it by, or its folder. By default the table's name.
+        api: The kind of request. For a server the default is ``embeddings`` if `model` contains "embed", and otherwise
+            ``chat``. For a local model it follows from the model's files.
+        base_url: The server's URL. By default ``OPENAI_BASE_URL`` or ``ANTHROPIC_BASE_URL``, or else the provider's
+            own.
+        api_key_env: The environment variable with the key. By default ``OPENAI_API_KEY`` or ``ANTHROPIC_API_KEY``.
+        system: The system text of tasks that give none.
+        params: Request parameters for every task, such as ``temperature``.
+        running: The most concurrent calls. By default 32 for a server, and otherwise `pool_size`.
+        batch_size: The most rows in one call. By default 32 for embeddings and transformers models, and otherwise 1.
+        timeout_s: The time limit for a whole response, by default 600. A stream times out after this much silence.
+        options: Keyword arguments for the constructor of a class, or for loading a transformers model.
+        batch_tokens: The most tokens in one batch of a local model (by default 32,768), or in one embeddings request.
+        pool_size: The number of instances of a local model.
+        memory_mib: The memory that each instance needs. By default the size of its weights.
+        preload: Whether to load the model when the scheduler starts, rather than for its first task.
+        device: Where a transformers model runs, such as ``cpu`` or ``cuda:1``. By default the GPUs in turn, or else the
+            CPU.
+        process: Whether each instance of a class runs in a worker process.
+        requests_per_minute: A limit on requests. Without it, the limit that the server announces applies.
+        tokens_per_minute: A limit on tokens. Without it, the limit that the server announces applies.
+        schema: The default JSON Schema of the answers, or the name of a file that holds it.
+        schema_retries: How often to ask again for an answer that does not fit the schema.
+        cache: Whether to answer identical requests from the ledger.
+        cache_ttl_s: How long the cache keeps an answer.
+        online_reserved: How many of the `running` calls a service keeps free for online calls. By default an eighth,
+            for a model on a server.
+        online_wait_s: How long an online call may wait to start.
+        health: The active health check of the endpoints; by default HTTP if there are several, and otherwise none.
         api_key_header: The header that carries the key.
         headers_env: Extra headers, each with the environment variable that holds its value.
         responses_api: Whether its servers have the Responses API; by default each is tried.
-        system, params: Defaults for every task.
-        running: Maximum concurrent calls.
-        batch_size: Maximum rows per call.
-        timeout_s: Time limit for a whole response. A stream has none, and times out after this much silence.
-        options: Keyword arguments for the constructor of a class, or for loading a transformers model.
-        batch_tokens: Maximum tokens per batch of a local model, or per embeddings request.
-        pool_size, memory_mib: The number of instances, and the memory that each needs.
-        preload: Whether to load the model when the scheduler starts, rather than for its first task.
-        process: Whether each instance of a class runs in a worker process.
-        requests_per_minute, tokens_per_minute: Rate limits. Without them, those that the server announces apply.
-        schema: The default JSON Schema of the answers, or the name of a file that holds it.
-        schema_retries: How often to ask again for an answer that does not fit the schema.
-        cache, cache_ttl_s: Whether to answer identical requests from the ledger, and how long to keep an answer.
-        online_reserved: How many of the `running` calls a server keeps free for online calls.
-        online_wait_s: How long an online call may wait to start.
-        health: The active health check of the endpoints; by default HTTP if there are several, and otherwise none.
     """
 
     backend: str = OPENAI
@@ -115,7 +136,11 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PoolConfig(msgspec.Struct, frozen=True):
-    """The ``[model_pool]`` table. `memory_mib` limits the memory of all loaded models together."""
+    """The ``[model_pool]`` table.
+
+    Attributes:
+        memory_mib: The memory that all loaded local models may use together.
+    """
 
     memory_mib: _Mib | None = None
 

@@ -18,10 +18,16 @@ class MqttConfig(msgspec.Struct, frozen=True, kw_only=True):
     """One broker. Paths are relative to the configuration file.
 
     Attributes:
-        tenant, role: The identity of every message; the broker decides who may send one.
+        broker: Its address: ``mqtt://HOST:PORT``, or ``mqtts://HOST:PORT`` for TLS.
+        prefix: The start of every topic.
+        tenant: The tenant of every message. The broker decides who may send one.
+        role: The role that every message has.
         client_id: Names the session in which the broker keeps messages. If omitted, it follows from the prefix.
+        username_env: The environment variable with the user name for the broker.
+        password_env: The environment variable with the password.
         ca_file: The authorities that may sign the broker's certificate, in place of the system's.
-        cert_file, key_file: A client certificate, and its key unless that file has it.
+        cert_file: A client certificate.
+        key_file: The certificate's key, unless `cert_file` contains it.
         in_flight: The most messages that are received and not yet acknowledged.
     """
 

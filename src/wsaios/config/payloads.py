@@ -8,7 +8,12 @@ from wsaios.kernel.blobs import MAX_MODEL_BYTES, MODEL_BYTES
 
 
 class PayloadsConfig(msgspec.Struct, frozen=True):
-    """`model_mib` limits a model's request, with its attachments, and its answer. Both are measured as JSON."""
+    """The limit on the size of model calls.
+
+    Attributes:
+        model_mib: The largest request to a model, with its attachments, and the largest answer. Both are measured as
+            JSON.
+    """
 
     model_mib: Annotated[int, msgspec.Meta(ge=1, le=MAX_MODEL_BYTES >> 20)] = MODEL_BYTES >> 20
 

@@ -16,9 +16,11 @@ class Price(msgspec.Struct, frozen=True):
     """The price of a million tokens of each kind.
 
     Attributes:
-        cached_input, cache_write: For input that is read from the provider's prompt cache, or written to it. They
-            default to `input`.
-        reasoning: Defaults to `output`.
+        input: For the tokens of the prompt.
+        output: For the tokens of the answer.
+        cached_input: For input that is read from the provider's prompt cache. By default `input`.
+        cache_write: For input that is written to that cache. By default `input`.
+        reasoning: For the model's thinking. By default `output`.
         currency: A code such as ``USD``. All prices must be in one currency.
     """
 

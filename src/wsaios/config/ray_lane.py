@@ -19,12 +19,24 @@ _Amount = Annotated[float, msgspec.Meta(ge=0, le=1024)]
 
 
 class RayLane(msgspec.Struct, frozen=True, kw_only=True):
-    """The actors of a lane. `slots`, `cpus`, `gpus` and `resources` are those of each actor.
+    """The actors of a lane.
 
     Attributes:
+        address: ``local`` starts a Ray of its own. ``auto``, ``HOST:PORT`` or ``ray://HOST:PORT`` names an existing
+            cluster.
+        namespace: The Ray namespace of the actors.
         detached: On an existing cluster, the actors outlive the scheduler, so that the next one can adopt their calls.
+        actors: The number of actors at the start.
+        min_actors: The fewest actors that scaling leaves. By default `actors`.
+        max_actors: The most actors that scaling starts. By default `actors`.
+        slots: How many calls each actor runs at once.
+        cpus: The CPUs that each actor reserves.
+        gpus: The GPUs that each actor reserves.
+        resources: The custom Ray resources that each actor reserves.
         runtime_env: Ray's runtime environment. On an existing cluster, ``working_dir`` defaults to the file's folder.
-        app, processes, batch_size: As the options of ``wsaios worker start``.
+        app: A scheduler whose handlers the actors load, as ``MODULE:SCHEDULER``.
+        processes: Whether plain functions run in processes instead of threads.
+        batch_size: If it is given, the handlers take lists of up to this many rows.
         file: The absolute path of the configuration file, which the actors read too. It is not a key.
     """
 
@@ -64,12 +76,12 @@ class _Upload(msgspec.Struct):
 
 
 _KEYS: Final = tuple(key for key in RayLane.__struct_fields__ if key != "file")
-_SHARED_KEYS: Final = ("engine", "balance", "handlers", "heartbeat_s", "missed_heartbeats", "adopt_s")
+SHARED_KEYS: Final = ("engine", "balance", "handlers", "heartbeat_s", "missed_heartbeats", "adopt_s")
 
 
 def split_ray_lane(path: str, table: Mapping[str, object]) -> tuple[dict[str, object], RayLane]:
     """Return the keys that all remote lanes have, and the validated others. Raises `InvalidInput`."""
-    check_table(path, table, (*_SHARED_KEYS, *_KEYS))
+    check_table(path, table, (*SHARED_KEYS, *_KEYS))
     lane = convert(path, {key: value for key, value in table.items() if key in _KEYS}, RayLane)
     address = _ADDRESS.fullmatch(lane.address)
     if address is None or int(address["port"] or 0) > _MAX_PORT:
@@ -87,4 +99,4 @@ def split_ray_lane(path: str, table: Mapping[str, object]) -> tuple[dict[str, ob
     convert(f"{path}.runtime_env", read_here, _Upload)
     if not table.get("handlers") and lane.app is None:
         raise InvalidInput(f"{path}.handlers", 'list what the actors load, such as ["jobs:infer"], or give app')
-    return {key: value for key, value in table.items() if key in _SHARED_KEYS}, lane
+    return {key: value for key, value in table.items() if key in SHARED_KEYS}, lane

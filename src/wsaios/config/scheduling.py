@@ -22,13 +22,29 @@ class PolicyConfig(msgspec.Struct, frozen=True):
     fair_share: bool | FairShare | None = None
 
 
-class _LimitTable(msgspec.Struct):
+class LimitTable(msgspec.Struct):
+    """Limits on one lane, handler, tenant or concurrency key, as ``wsaios limit set`` sets them.
+
+    Attributes:
+        running: The most concurrent calls, or amounts by unit, such as ``{tasks = 4, gpu = 1}``.
+        rate: The most calls in a period, such as ``"600/m"``, or rates by unit, such as ``{tokens = "90000/m"}``.
+        learn: Whether the number of concurrent calls adapts to rate-limit errors.
+    """
+
     running: float | dict[str, float] = {}
     rate: str | dict[str, str] = {}
     learn: bool | dict[str, Any] = False
 
 
-class _PolicyTable(msgspec.Struct):
+class PolicyTable(msgspec.Struct):
+    """The order of waiting work, as ``wsaios policy`` sets it.
+
+    Attributes:
+        name: The name of a policy or profile, such as ``priority``, ``deadline`` or ``balanced``.
+        fair_share: Whether tenants take turns. Under ``wsaios serve`` they do by default.
+        weights: Each tenant's share, relative to the default of 1.
+    """
+
     name: str | None = None
     set: dict[str, Any] = {}
     fair_share: bool | None = None
@@ -42,7 +58,7 @@ def limits_config(path: str, section: object) -> dict[str, Limit]:
 
 def policy_config(path: str, section: object) -> PolicyConfig:
     """Validate the ``policy`` section. Raises `InvalidInput` with the path of the offending key."""
-    table, policy = convert(path, section, _PolicyTable), None
+    table, policy = convert(path, section, PolicyTable), None
     if table.name is not None:
         with _located(f"{path}.name"):
             named = ordering_of(Ordering(), table.name).policy
@@ -67,7 +83,7 @@ def rules_config(path: str, section: object) -> tuple[object, ...]:
 
 
 def _limit(path: str, on: str, given: object) -> Limit:
-    table = convert(path, given, _LimitTable)
+    table = convert(path, given, LimitTable)
     running = table.running if isinstance(table.running, dict) else {TASKS: table.running}
     if isinstance(table.rate, str):
         rates = {REQUESTS: rate_of(f"{path}.rate", table.rate)}

@@ -51,6 +51,12 @@ class Learn(msgspec.Struct, frozen=True):
     call raises `RetryAfter`, or an exception that reports a rate limit or an overload. Near the level at which that
     last happened, it grows more slowly. Source: additive increase, multiplicative decrease; Chiu and Jain, "Analysis of
     the Increase and Decrease Algorithms for Congestion Avoidance" (1989).
+
+    Attributes:
+        start: The limit at the start.
+        least: The lowest limit.
+        most: The highest limit.
+        cut: What the limit is multiplied by when a call is rate-limited.
     """
 
     start: int = 10

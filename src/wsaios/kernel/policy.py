@@ -90,6 +90,9 @@ class Priority(msgspec.Struct, frozen=True, tag="priority", tag_field="policy"):
     """Higher priority first, with ageing: one priority point is worth `point_s` seconds of waiting.
 
     Sort key = time accepted − priority × point_s. Ageing is linear, so waiting tasks never need to be re-sorted.
+
+    Attributes:
+        point_s: The waiting time that one priority point is worth.
     """
 
     point_s: float = 600.0
@@ -122,6 +125,17 @@ class Multifactor(msgspec.Struct, frozen=True, tag="multifactor", tag_field="pol
 
     Every `age_s` seconds of waiting are worth `age` points. The sum follows Slurm's multifactor plugin, except that age
     has no maximum.
+
+    Attributes:
+        urgency: The weight of the priority.
+        resource: The weight of needing little of the lane.
+        depth: The weight of a long dependency chain.
+        slack: The weight of a near deadline.
+        share: The weight of belonging to a tenant that has used little.
+        age: The points that a task gains by waiting for `age_s`.
+        age_s: The waiting time that is worth `age` points.
+        slack_s: A task with this much time to spare gets no points for its deadline.
+        max_depth: The length of chain that gets the full weight.
     """
 
     urgency: float = 0.5
@@ -163,6 +177,9 @@ class Deadline(msgspec.Struct, frozen=True, tag="deadline", tag_field="policy"):
     This orders tasks by their latest start time, with overdue tasks first. A task is treated as due at most `horizon_s`
     seconds after it was accepted, even if it has no deadline. A task that is already late when it is accepted is
     treated as due at that moment.
+
+    Attributes:
+        horizon_s: A task is treated as due at most this long after it was accepted.
     """
 
     horizon_s: float = 86_400.0
@@ -188,6 +205,10 @@ class CriticalPath(msgspec.Struct, frozen=True, tag="critical_path", tag_field="
     queue however long its steps have waited.
     Source: upward rank, Topcuoglu, Hariri and Wu, "Performance-effective and low-complexity task scheduling for
     heterogeneous computing" (2002).
+
+    Attributes:
+        point_s: The waiting time that one priority point is worth.
+        horizon_s: A longer remaining path counts as this long.
     """
 
     point_s: float = 600.0
@@ -209,6 +230,10 @@ class Mlfq(msgspec.Struct, frozen=True, tag="mlfq", tag_field="policy"):
     `quanta_ms` lists the quanta from the top level down. New tasks enter at the top, and each level is first come,
     first served. Every `boost_s` seconds all waiting tasks return to the top: sort key = (boost period, level, time
     within the period).
+
+    Attributes:
+        quanta_ms: The running time that a task gets on each level, from the top down.
+        boost_s: How often all waiting tasks return to the top level.
     """
 
     quanta_ms: tuple[float, ...] = (4.0, 8.0, 16.0)
