@@ -16,7 +16,15 @@ OUTAGE_TIMEOUT_S: Final = 600.0
 RESULT_SEPARATOR: Final = b"\x1e"
 """Precedes each result that a stage appends to a stored row. JSON text never contains it."""
 OnStop = Literal["fail", "pause"]
-CHANGEABLE: Final = ("hold", "outage_timeout_s", "on_stop", "max_cost", "token_budget")
+CHANGEABLE: Final = (
+    "hold",
+    "outage_timeout_s",
+    "on_stop",
+    "max_cost",
+    "token_budget",
+    "provider_batch",
+    "finish_within_s",
+)
 """The fields that say how a batch runs. The others say what it asks: they are fixed, and are part of its identity."""
 
 
@@ -38,6 +46,9 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
         store_columns: Store the rows' columns, even if no other field needs them.
         embeds: Whether the first model computes vectors, as far as that was known at submission.
         reuse: Whether rows take the answers that other batches have for the same requests, instead of asking again.
+        provider_batch: Whether the rows of models go through their providers' batch APIs.
+        finish_within_s: The time after its submission by which such a batch should have finished. Rows that the
+            provider is too slow for are then sent online.
     """
 
     hold: bool | None = None
@@ -54,6 +65,8 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     store_columns: bool = False
     embeds: bool = False
     reuse: bool = False
+    provider_batch: bool = False
+    finish_within_s: float | None = None
 
     @property
     def shared(self) -> dict[str, Any]:
@@ -86,7 +99,8 @@ class Stop(msgspec.Struct, frozen=True):
     """Why a batch stopped by itself.
 
     Attributes:
-        reason: ``outage``, ``account``, ``refused``, ``unusable``, ``cap``, ``uncounted`` or ``reuse``.
+        reason: ``outage``, ``account``, ``refused``, ``unusable``, ``cap``, ``uncounted``, ``reuse`` or
+            ``provider_batch``.
         message: The provider's last error, or the cap that was reached.
     """
 
@@ -105,6 +119,7 @@ _REASONS: Final = {
     "refused": "the provider refused all of the first rows for the same reason",
     "unusable": "all of the first rows were paid for, and none gave a usable answer",
     "reuse": "the answers of earlier batches could not be read",
+    "provider_batch": "the provider's batch API cannot be used",
 }
 _DEFAULT: Final = BatchDefinition()
 

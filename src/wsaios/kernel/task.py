@@ -111,11 +111,15 @@ class ModelSpec(msgspec.Struct, frozen=True):
     """Whether a model computes vectors rather than texts, and the JSON Schema in its settings.
 
     `unsupported` has the parameters that its API lacks, each with the value that asks for nothing and so is allowed.
+    `batch_api` says that the scheduler itself can send its rows to a provider's batch API, and `limits_answers` that
+    its settings limit the length of every answer.
     """
 
     embeds: bool
     schema: dict[str, Any] | None = None
     unsupported: dict[str, Any] = {}
+    batch_api: bool = False
+    limits_answers: bool = False
 
 
 class HandlerSpec(msgspec.Struct, frozen=True):

@@ -17,6 +17,7 @@ from wsaios.inference.anthropic.model import AnthropicModel
 from wsaios.inference.anthropic.requests import unsupported_params
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.models import resolve
+from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.rate_limits import announced_in
@@ -38,6 +39,7 @@ from wsaios.scheduler.planning.calls import (
     seconds,
 )
 from wsaios.scheduler.planning.limits import of_handler
+from wsaios.scheduler.planning.provider_batch_options import ANSWER_LIMITS
 from wsaios.sdk.model_specs import ModelSpecs
 
 if TYPE_CHECKING:
@@ -144,7 +146,8 @@ class Registry:
             raise
         spec = spec_of(handler, kind, batch_size or 1, max_wait_s, tries, calls)
         self.schemas[name] = schema
-        spec = replace(spec, preemptible=preemptible, limit=limit, implicit=implicit, model=_model_spec(handler))
+        model = _model_spec(handler, on_workers=spec.lane in self.remote)
+        spec = replace(spec, preemptible=preemptible, limit=limit, implicit=implicit, model=model)
         self.publish(replace(spec, fingerprints=self._fingerprints(handler)))
         return handler
 
@@ -168,6 +171,8 @@ class Registry:
         """Take note of what workers say about a handler, and return its spec on this scheduler's terms."""
         if not offered.name.startswith(MODEL):
             return offered
+        if offered.model is not None:
+            offered = replace(offered, model=replace(offered.model, batch_api=False))
         if (model := self.models.served.get(offered.name.removeprefix(MODEL))) is not None:
             model.limits.announce(announced_in(offered))
         elif self._model_specs.offers.get(offered.name) != offered:
@@ -281,14 +286,16 @@ class Registry:
             self.add_handler(name, built_in.function, lane=built_in.lane, batch_size=built_in.batch_size, implicit=True)
 
 
-def _model_spec(handler: Handler) -> ModelSpec | None:
+def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
     if isinstance(model := handler.function, ServedModel):
         if isinstance(model.backend, TransformersBackend) and not model.backend.found:
             # Looking the model up may wait for the network, or fail. That must not happen as a scheduler starts.
             return None
         schema = model.config.schema if isinstance(model.config.schema, dict) else None
         unsupported = unsupported_params() if isinstance(model.backend, AnthropicModel) else {}
-        return ModelSpec(model.embeds, schema, unsupported)
+        batch_api = isinstance(model.backend, OpenAiModel) and not on_workers
+        limited = isinstance(model.backend, AnthropicModel) or any(map(model.config.params.get, ANSWER_LIMITS))
+        return ModelSpec(model.embeds, schema, unsupported, batch_api, limits_answers=limited or model.embeds)
     return ModelSpec(embeds=True) if handler.name == MODEL + MINILM else None
 
 

@@ -210,6 +210,27 @@ def run(
     max_tokens: Annotated[
         int | None, typer.Option("--max-tokens", metavar="NUMBER", help="Another name for --token-budget.")
     ] = None,
+    provider_batch: Annotated[
+        bool,
+        typer.Option(
+            "--provider-batch", help="Send the rows through the provider's batch API: half the price, within 24 hours."
+        ),
+    ] = False,
+    finish_within: Annotated[
+        str | None,
+        typer.Option(
+            "--finish-within",
+            metavar="TIME",
+            help="With --provider-batch: finish this long after the first start, such as 8h. If the provider is too "
+            "slow, the remaining rows are sent online, at the full price.",
+        ),
+    ] = None,
+    no_wait: Annotated[
+        bool,
+        typer.Option(
+            "--no-wait", help="With --provider-batch: exit once the provider has the rows. Repeat to collect results."
+        ),
+    ] = False,
     request_timeout_s: Annotated[
         float | None,
         typer.Option(
@@ -245,12 +266,14 @@ def run(
     If the command is stopped or killed, run it again without --fresh to resume.
 
     Exit status: 0 (success), 1 (some rows failed), 2 (bad usage or input, or no call can succeed),
-    75 (the provider is down, or a cap is reached), 130 or 143 (stopped by SIGINT or SIGTERM).
+    75 (the provider is down, a cap is reached, or --no-wait left rows at the provider),
+    130 or 143 (stopped by SIGINT or SIGTERM).
     """
     from wsaios.cli.batch.run import run_batch
     from wsaios.sdk.batch.budget import Budget
     from wsaios.sdk.batch.plan import BatchRequest
     from wsaios.sdk.batch.prompts import PromptOptions
+    from wsaios.sdk.batch.provider_batch import ProviderBatchOptions
     from wsaios.tables.options import TableOptions
 
     if token_budget is not None and max_tokens is not None:
@@ -288,6 +311,7 @@ def run(
         keep_columns=keep_columns,
         keep_failed=keep_failed,
         request_timeout_s=request_timeout_s,
+        provider=ProviderBatchOptions(provider_batch=provider_batch, finish_within_s=finish_within, no_wait=no_wait),
         outage_timeout_s=outage_timeout_s,
         keep_going=keep_going,
         cache=cache,

@@ -16,6 +16,7 @@ from wsaios.kernel.usage import BILLION
 from wsaios.scheduler.planning.calls import check_integer, seconds
 from wsaios.scheduler.planning.json_schema import check_schema
 from wsaios.scheduler.planning.model_inputs import check_params, check_text
+from wsaios.scheduler.planning.provider_batch_options import check_provider_batch, time_limit_s
 from wsaios.scheduler.planning.template import Template
 
 Specs = Callable[[str], HandlerSpec | None]
@@ -67,6 +68,8 @@ _CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
     "id_column": _column,
     "store_columns": _boolean,
     "reuse": _boolean,
+    "provider_batch": _boolean,
+    "finish_within_s": time_limit_s,
 }
 
 
@@ -119,6 +122,7 @@ def changed(
     if caps and not any(spec is None or spec.reports_usage for spec in map(specs, handlers)):
         hint = "use a model, or give the handler a Context and call context.used(…)"
         raise InvalidInput(min(caps), f"no handler of this batch can report usage; {hint}")
+    check_provider_batch(found, options, handlers[0], specs(handlers[0]))
     return found
 
 
@@ -130,6 +134,8 @@ def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, s
     """
     kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP, REUSED}}
     handlers = [template.handler, *(stage.handler for stage in template.then)]
+    if options.get("provider_batch") and any(stage.overflow != "wait" for stage in template.then):
+        raise InvalidInput("provider_batch", "its answers arrive all at once, so each stage's overflow must be wait")
     put_definition(kept, new_definition(options, handlers, specs))
     return kept
 

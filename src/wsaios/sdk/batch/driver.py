@@ -171,7 +171,8 @@ class BatchDriver:
     def _batch_options(self) -> dict[str, Any]:
         request = self._plan.request
         holding = {"hold": True, "outage_timeout_s": request.outage_timeout_s, "on_stop": "pause"}
-        return {**request.budget.caps(), **({"hold": False} if request.keep_going else holding)}
+        holding = {"hold": False} if request.keep_going else holding
+        return {**request.budget.caps(), **holding, **request.provider.options()}
 
     def _counted(self, rows: Iterator[Mapping[str, object]]) -> Iterator[Mapping[str, object]]:
         for count, row in enumerate(rows, 1):

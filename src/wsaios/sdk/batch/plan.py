@@ -38,6 +38,7 @@ from wsaios.sdk.batch.kept_columns import KeptColumns, answer_fields
 from wsaios.sdk.batch.on_workers import allow_missing_class, function_or_stand_in, with_own_actors
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of, then_prompts_of
+from wsaios.sdk.batch.provider_batch import ProviderBatchOptions
 from wsaios.sdk.batch.result_files import Paths, RowId
 from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
@@ -85,6 +86,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     reading: TableOptions = TableOptions()
     budget: Budget = Budget()
     cache: bool = False
+    provider: ProviderBatchOptions = ProviderBatchOptions()
 
     @property
     def callee(self) -> str:
@@ -292,6 +294,7 @@ def prepare(
         chain.check_answer({} if prompts is None else prompts.shared)
     specs = tuple(registry.specs.values())
     request.budget.check(request.model, models, handlers)
+    _check_provider_batch(request, registry.specs[request.callee], prompts)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
     attachments = _attachments(request, file, folder, models, from_file=given.rows is None)
     wanted = tuple(dict.fromkeys((*wanted, *request.prompt.attach)))
@@ -404,6 +407,11 @@ def _check_request_timeout(request: BatchRequest, models: Models) -> None:
         raise InvalidInput("--request-timeout", "applies only to a model on a server")
     if request.model in on_server and _remote_lane(request, models):
         raise InvalidInput("--request-timeout", "does not reach workers; set the model's timeout_s in their settings")
+
+
+def _check_provider_batch(request: BatchRequest, spec: HandlerSpec, prompts: Prompts | None) -> None:
+    params: Any = None if prompts is None or prompts.template is None else prompts.shared.get("params", {})
+    request.provider.check(spec, params, capped=any(request.budget.caps().values()), overflow=request.overflow)
 
 
 def _prompts(request: BatchRequest, models: Models, folder: Path, lines: RequestLines | None) -> Prompts | None:

@@ -31,7 +31,7 @@ _OF_BATCH: Final = frozenset(
         *("lane", "max_attempts", "outage_timeout_s", "keep_going", "max_cost", "token_budget"),
         *("resume", "fresh", "reuse", "retry_failed", "quiet", "dry_run"),
     }
-) | {name for name, option in OPTIONS.items() if option.group in {"prompt", "reading"}}
+) | {name for name, option in OPTIONS.items() if option.group in {"prompt", "reading", "provider"}}
 """The options that travel with a batch. All others are settings of a handler or a model."""
 _PAUSE_S: Final = 5.0
 

@@ -67,6 +67,9 @@ class BatchOptions(TaskOptions, kw_only=True):
     `then_prompt` has a template for each model in `then`, which also sees the previous `{result}`. `id_column` names
     the column that identifies each row. With any of these, or with `store_columns`, the download can add all columns.
     With `reuse`, a row takes the answer that another batch of the tenant has for the same request to the same model.
+
+    `provider_batch` sends the rows through the provider's batch API, at half the price. With `finish_within_s`, the
+    rows that the provider is too slow for are sent online, so that the batch finishes that long after its submission.
     """
 
     name: Name | None = None
@@ -84,6 +87,8 @@ class BatchOptions(TaskOptions, kw_only=True):
     id_column: str | None = None
     store_columns: bool | None = None
     reuse: bool | None = None
+    provider_batch: bool | None = None
+    finish_within_s: float | None = None
 
 
 class NewBatch(BatchOptions, kw_only=True):

@@ -56,6 +56,8 @@ class BatchChanges(Body, kw_only=True):
     on_stop: OnStop | None = None
     max_cost: float | None = None
     token_budget: int | None = None
+    provider_batch: bool | None = None
+    finish_within_s: float | None = None
 
 
 class Row(msgspec.Struct):
