@@ -68,6 +68,15 @@ class CallOptions(msgspec.Struct, frozen=True):
 
     Times are in seconds. The backoff has full jitter: it is uniform in 0 … min(max, initial × factor^(attempt − 1)).
     `effective` lists the defaults.
+
+    Attributes:
+        max_attempts: How often a task is tried before it fails. By default 3.
+        timeout_s: The time limit of one attempt. By default there is none.
+        backoff_initial_s: The longest delay before the first retry. By default 1.
+        backoff_factor: What that delay is multiplied by for each further retry. By default 2.
+        backoff_max_s: The longest delay before any retry. By default 300.
+        delivery: With ``at_most_once``, a task is never tried again, even after a crash. By default ``at_least_once``.
+        concurrency_limit: How many tasks with the same `concurrency_key` run at once. By default 1.
     """
 
     max_attempts: int | None = None
