@@ -1,18 +1,23 @@
 """Connect the engines of remote lanes to a scheduler."""
 
 import secrets
-from collections.abc import Callable, Container, Mapping, MutableMapping
+from collections.abc import Callable, Container, Iterable, Mapping, MutableMapping
+from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.remote.engine import Ownership, RemoteEngine
+from wsaios.engines.remote.messages import Offer
 from wsaios.engines.remote.router import Router
 from wsaios.engines.remote.supply import Supply
 from wsaios.engines.remote.transport import WorkerPool
+from wsaios.kernel.config_version import ModelUpdate
+from wsaios.kernel.ports.change import Change, Sink
 from wsaios.kernel.ports.engine import Engine, Work
 from wsaios.kernel.ports.events import HandlerRegistered, LaneRegistered
 from wsaios.kernel.ports.ledger import RecoveryState
@@ -24,6 +29,8 @@ from wsaios.scheduler.runtime.loop import Loop
 
 _IDENTITY: Final = ("owner", "ledger")
 """Key of the fact by which workers tell this ledger from others."""
+_OFFERS: Final = "offers"
+"""The component of the facts that describe workers' handlers, by name."""
 
 
 class RemoteLanes:
@@ -34,7 +41,8 @@ class RemoteLanes:
     Attributes:
         engine: The engine for the scheduler's loop.
         loop: That loop; set it before the start.
-        schemas: The JSON Schemas of the arguments of workers' handlers.
+        offers: What workers last said about each handler. The ledger keeps a copy, for standbys and later owners.
+        store: Takes the changes to that copy.
         take_offer: Gets each spec that workers offer, and returns it on the scheduler's terms.
         pools: The lanes whose number of workers the scheduler can change.
     """
@@ -53,7 +61,12 @@ class RemoteLanes:
         self._specs = specs
         self._engines: dict[str, RemoteEngine] = {}
         self._lanes = {name: LaneRegistered(LaneSpec(name, 0), frozenset()) for name in configs}
-        self.schemas: dict[str, dict[str, Any]] = {}
+        self.offers: dict[str, Offer] = {}
+        self.store: Sink = lambda _: None
+        self._stored: dict[str, Offer] = {}
+        self._remembered: set[str] = set()
+        """The handlers that are known only from the ledger."""
+        self._listed = {handler for config in configs.values() for handler in config.handlers}
         self.pools: dict[str, WorkerPool] = {}
         self.take_offer: Callable[[HandlerSpec], HandlerSpec] = lambda spec: spec
         self._identity = ""
@@ -76,9 +89,30 @@ class RemoteLanes:
         if not stored:
             core.wanted_facts.append((*_IDENTITY, self._identity))
         if died:
+            self._stored = _offers_in(opening.facts)
+            # Any other handler may be gone for good. Its workers, if it has some, are about to answer.
+            self._remember({name: offer for name, offer in self._stored.items() if name in self._listed})
             running = [(task.id, task.fence) for task in opening.running]
             for engine in self._engines.values():
                 engine.ownership = Ownership(self._identity, opening.epoch, running)
+
+    def follow(self, facts: Iterable[tuple[str, str, object]]) -> None:
+        """On standby, take the workers' handlers from the owner's facts, so that requests get the same answers here."""
+        stored = _offers_in(facts)
+        for name in self.offers.keys() - stored.keys() - self._listed:
+            del self.offers[name]
+            if name not in self._registered:
+                self._specs.pop(name, None)
+        self._remember(stored)
+
+    def update_models(self, update: ModelUpdate) -> None:
+        """Send the settings of models to all workers."""
+        for engine in self._engines.values():
+            engine.update_models(update)
+
+    def is_offered_now(self, handler: str) -> bool:
+        """Return whether a worker that has this handler is connected."""
+        return any(handler in (lane.handlers or ()) for lane in self._lanes.values())
 
     def workers(self) -> WorkerList:
         """List the workers."""
@@ -97,18 +131,37 @@ class RemoteLanes:
             core.executor.handler(spec)
         for name, engine in self._engines.items():
             core.handover.adopt(name, engine.adopted)
+        for name in self._stored.keys() - self.offers.keys():
+            if self._stored[name].spec.lane in self._engines:
+                del self._stored[name]
+                self.store(Change(_OFFERS, name, None))
+
+    def _remember(self, offers: Mapping[str, Offer]) -> None:
+        for name, offer in offers.items():
+            lane, known = offer.spec.lane, self._specs.get(name)
+            moved = name in self._listed and known is not None and known.lane != lane
+            if lane in self._engines and name not in self._registered and not moved and offer != self.offers.get(name):
+                self._specs[name], self.offers[name] = self.take_offer(offer.spec), offer
+                self._remembered.add(name)
 
     def _supplied(self, lane: str, supply: Supply) -> None:
         for name, offer in supply.handlers.items():
             known = self._specs.get(name)
-            if known is not None and known.lane != lane:
+            if known is not None and known.lane != lane and (name in self._listed or name not in self._remembered):
                 continue
-            spec = self.take_offer(replace(offer.spec, name=name, lane=lane, kind=None, implicit=False))
+            self._remembered.discard(name)
+            offered = replace(offer.spec, name=name, lane=lane, kind=None, implicit=False)
+            # The limit depends on the number of workers, and says nothing about the handler.
+            before, self.offers[name] = self.offers.get(name), replace(offer, spec=replace(offered, limit=None))
+            spec = self.take_offer(offered)
             if name in self._registered:
                 continue
-            if spec != known or offer.schema != self.schemas.get(name):
-                self._specs[name], self.schemas[name] = spec, offer.schema
+            if spec != known or self.offers[name] != before:
+                self._specs[name] = spec
                 self.loop.post(HandlerRegistered(spec))
+            if self.offers[name] != self._stored.get(name):
+                self._stored[name] = self.offers[name]
+                self.store(Change(_OFFERS, name, msgspec.json.decode(msgspec.json.encode(self.offers[name]))))
         sized = LaneSpec(lane, supply.slots, resources=supply.resources)
         self._lanes[lane] = LaneRegistered(sized, frozenset(supply.handlers))
         self.loop.post(self._lanes[lane])
@@ -119,3 +172,13 @@ class RemoteLanes:
         reservation = None if core is None else core.executor.slots.reservation((first.task, first.fence))
         if reservation is not None:
             work.resources, work.key = reservation.options.resources, reservation.key
+
+
+def _offers_in(facts: Iterable[tuple[str, str, object]]) -> dict[str, Offer]:
+    found = {}
+    for component, name, value in facts:
+        if component == _OFFERS:
+            # One that cannot be read is replaced when its worker joins.
+            with suppress(msgspec.ValidationError):
+                found[name] = msgspec.json.decode(msgspec.json.encode(value), type=Offer)
+    return found

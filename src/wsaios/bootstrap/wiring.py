@@ -54,6 +54,7 @@ from wsaios.scheduler.service.service import NO_IMPORTS, Importers, Service
 
 if TYPE_CHECKING:
     from wsaios.bootstrap.remote_lanes import RemoteLanes
+    from wsaios.engines.remote.messages import Offer
 
 TRIGGER_PARSERS: Final = TriggerParsers(ZoneInfo, Cel())
 CEL_STEPS: Final = 1_000_000
@@ -148,6 +149,7 @@ class Wiring:
         self.engine.call_state = lambda call: call.answer(self.components)
         if self.remote is not None:
             self.remote.loop, self.service.workers.source = self.loop, self.remote
+            self.remote.store = self.changes
         self.service.rollouts.log = self.log
         self.service.goals.queue = self.components.goals
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
@@ -202,6 +204,10 @@ class Wiring:
 
         if self.remote is not None:
             self.remote.take_offer = take
+
+    def offer_of(self, handler: str) -> "Offer | None":
+        """Return what workers last said about a handler, if anything."""
+        return None if self.remote is None else self.remote.offers.get(handler)
 
     def report_unpriced(self, quotas: Mapping[str, Cap | None]) -> None:
         """Warn about the models that these quotas cannot limit."""

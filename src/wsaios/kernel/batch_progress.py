@@ -40,8 +40,11 @@ class HandlerInfo(msgspec.Struct, frozen=True):
         required, accepts: The arguments without a default, and all arguments (None: any).
         reports_usage: Whether it can report tokens.
         revision: Changes when the handler may give other results; empty if that is not known.
-        types: The built-in types that an argument may have, by name, for reading it from text.
+        types: The standard types that an argument may have, by name, for reading it from text.
         model: For a model, the settings that decide how rows become requests and columns; otherwise None.
+        choices: For an argument that is an enum or a literal, its values by name.
+        fields: For a batched handler, the required fields of its row type; None if it is not batched.
+        known: False if only workers have the handler, and none of them has described it yet.
     """
 
     required: tuple[str, ...]
@@ -50,3 +53,6 @@ class HandlerInfo(msgspec.Struct, frozen=True):
     revision: str = ""
     types: dict[str, list[str]] = {}
     model: dict[str, Any] | None = None
+    choices: dict[str, dict[str, Any]] = {}
+    fields: tuple[str, ...] | None = None
+    known: bool = True

@@ -27,3 +27,16 @@ class ConfigVersion(msgspec.Struct, frozen=True):
     changed: list[str]
     needs_restart: list[str]
     file_digest: str
+
+
+class ModelUpdate(msgspec.Struct, frozen=True):
+    """The part of an applied version that workers follow. Version 0 means that each follows its own file.
+
+    Attributes:
+        models: The tables of the models, without their secrets.
+        removed: By model, the keys that only earlier versions had.
+    """
+
+    version: int = 0
+    models: dict[str, dict[str, Any]] = {}
+    removed: dict[str, list[str]] = {}

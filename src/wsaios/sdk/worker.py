@@ -4,6 +4,7 @@ import asyncio
 import re
 import secrets
 import socket
+import time
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
@@ -27,13 +28,14 @@ from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.errors import InvalidInput, MissingExtra, UnknownHandler
 from wsaios.kernel.ports.telemetry import LaneLoad
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
+from wsaios.kernel.version import __version__
 from wsaios.monitoring.traces.setup import trace_exporter
 from wsaios.scheduler.planning.calls import amounts_of, check_integer, seconds
 from wsaios.sdk.builtin_handlers import BuiltinHandlers
+from wsaios.sdk.handler_info import describe
 from wsaios.sdk.observed_engine import ObservedEngine
 from wsaios.sdk.registry import Registry
-from wsaios.sdk.reload.follower import Follower
-from wsaios.sdk.reload.models import ModelChanges
+from wsaios.sdk.reload.worker import WorkerConfig
 
 _MAX_GPUS: Final = 1024
 
@@ -91,9 +93,9 @@ class WorkerProgram:
         self.names = sorted(self._handlers)
         if not self.names:
             raise InvalidInput("--handler", f"give at least one, or list the handlers in [lanes.{self.lane}]")
-        configured = self._handlers.keys() & {MODEL + name for name in config.models}
-        self._follower = Follower(config, StderrLog())
-        self._follower.parts.append(ModelChanges(registry, configured.__contains__).part)
+        self._config = WorkerConfig(config, registry, self._handlers.keys(), signed=bool(lane.ray or lane.secret()))
+        self._started_s = time.time()
+        self._offers: dict[str, Offer] = {}
         self._schemas = {
             name: registry.schemas.get(name) or arguments_schema(it) for name, it in self._handlers.items()
         }
@@ -130,6 +132,8 @@ class WorkerProgram:
             measure=self._measure,
             warn=warn,
         )
+        self.worker.update_models = self._config.update
+        self._engine.price_of = lambda name: registry.specs[name].price if name in registry.specs else None
 
     async def run(self) -> None:
         """Serve until `worker` has been drained."""
@@ -139,19 +143,14 @@ class WorkerProgram:
             traces.start()
             traces.share()
         try:
-            await self._follower.read()
-            self._follower.choose()
-            self._follower.watch(self._follow)
+            await self._config.watch()
             self._registry.start()
             await self.worker.run()
         finally:
-            await self._follower.close()
+            await self._config.close()
             await self._registry.stop()
             if traces is not None:
                 await traces.stop()
-
-    async def _follow(self) -> None:
-        self._follower.choose()
 
     def serving_metrics(self, host: str, port: int) -> AbstractAsyncContextManager[str]:
         """Serve Prometheus metrics during the block, and yield their URL."""
@@ -183,8 +182,22 @@ class WorkerProgram:
 
     def _registration(self) -> Registration:
         options, specs = self._options, self._registry.specs
-        offers = {name: Offer(specs[name], schema) for name, schema in self._schemas.items() if name in specs}
-        return Registration(self.slots, offers, options.weight, options.labels, options.resources)
+        for name, schema in self._schemas.items():
+            if name not in specs:
+                self._offers.pop(name, None)
+            elif name not in self._offers or self._offers[name].spec is not specs[name]:
+                self._offers[name] = Offer(specs[name], schema, describe(self._registry, name))
+        return Registration(
+            self.slots,
+            dict(self._offers),
+            options.weight,
+            options.labels,
+            options.resources,
+            release=__version__,
+            started_s=self._started_s,
+            config_version=self._config.version,
+            config_error=self._config.error,
+        )
 
     async def _measure(self) -> Load:
         served = self._registry.models.served

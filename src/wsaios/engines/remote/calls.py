@@ -6,6 +6,7 @@ from collections import deque
 from msgspec.structs import replace
 
 from wsaios.engines.local.tracker import REMEMBERED
+from wsaios.engines.remote.matching import Needs, needs_of
 from wsaios.engines.remote.roster import Member
 from wsaios.kernel.limit import Amounts
 from wsaios.kernel.ports.engine import (
@@ -156,19 +157,19 @@ class Waiting:
     """The calls that have no worker yet, in one queue for each kind of demand, so that none blocks another kind."""
 
     def __init__(self) -> None:
-        self._queues: dict[tuple[str, Amounts, str], deque[Call]] = {}
+        self._queues: dict[tuple[str, Amounts, str, Needs], deque[Call]] = {}
 
     def add(self, call: Call, key: str) -> None:
         """Queue a call that is tied to a worker by `key`, or by nothing."""
-        demand = call.work.handler, call.work.resources, key
+        demand = call.work.handler, call.work.resources, key, needs_of(call.work)
         if demand not in self._queues:
             self._queues[demand] = deque()
         self._queues[demand].append(call)
 
-    def queues(self) -> list[deque[Call]]:
-        """Return the queues that are not empty, oldest first. A call without `keys` has been cancelled."""
+    def queues(self) -> list[tuple[Needs, deque[Call]]]:
+        """Return the queues that are not empty with their needs, oldest first. A call without `keys` is cancelled."""
         self._queues = {demand: queue for demand, queue in self._queues.items() if queue}
-        return list(self._queues.values())
+        return [(demand[-1], queue) for demand, queue in self._queues.items()]
 
     def take_all(self) -> list[Call]:
         """Remove and return all calls."""

@@ -12,10 +12,12 @@ from wsaios.engines.local.engine import utc_us
 from wsaios.engines.local.tracker import Warn, silent
 from wsaios.engines.remote.balancer import Balancer
 from wsaios.engines.remote.calls import Call, Calls, Key, Waiting
+from wsaios.engines.remote.matching import matching
 from wsaios.engines.remote.messages import Control, Run
 from wsaios.engines.remote.roster import Member, Roster
 from wsaios.engines.remote.supply import Supply, supply_of
 from wsaios.engines.remote.transport import SchedulerTransport
+from wsaios.kernel.config_version import ModelUpdate
 from wsaios.kernel.limit import shown
 from wsaios.kernel.ports.engine import (
     AttemptRef,
@@ -78,6 +80,7 @@ class RemoteEngine:
         self._active: dict[str, Member] = {}
         self._supply = Supply()
         self._offered: set[str] = set()
+        self._models: ModelUpdate | None = None
         self._publishing: asyncio.Handle | None = None
 
     async def start(self, sink: OutcomeSink) -> None:
@@ -93,6 +96,7 @@ class RemoteEngine:
     async def stop(self) -> None:
         """Disconnect. Calls keep running on their workers, for the next owner to adopt."""
         self._sink, self._active, self._supply = None, {}, Supply()
+        self._models = None
         self._cancel_publishing()
         self._calls.clear()
         await self._roster.close()
@@ -171,6 +175,14 @@ class RemoteEngine:
         self.changed()
         return member.view(self.lane)
 
+    def update_models(self, update: ModelUpdate) -> None:
+        """Send the settings of models to every worker, and to each that joins later before its first call."""
+        if update != self._models:
+            self._models = update
+            for member in self._roster.members.values():
+                if member.joined:
+                    self._roster.tell(member, Control(models=update))
+
     def joined(self, member: Member, calls: list[Work]) -> None:
         """Adopt a new worker's calls that the ledger still records as running, and cancel the others."""
         obsolete: list[AttemptRef] = []
@@ -182,6 +194,8 @@ class RemoteEngine:
                 self._adoptable.difference_update(keys)
                 self._calls.add(replace(work, attempts=wanted)).assign(member)
                 self.adopted.append(keys)
+        if self._models is not None:
+            self._roster.tell(member, Control(models=self._models))
         if obsolete:
             self._roster.tell(member, Control(cancel=obsolete))
         # Summing up takes a pass over all workers, so those that join together share one.
@@ -235,11 +249,12 @@ class RemoteEngine:
     def _place(self) -> None:
         """Send waiting calls to the workers that have room for them."""
         sent: dict[Member, list[Call]] = {}
-        for queue in self._waiting.queues():
+        for needs, queue in self._waiting.queues():
             first = queue[0].work
             suitable = [member.capacity for member in self._active.values() if member.capacity.suits(first)]
+            suitable, mismatch = matching(first.handler, needs, suitable)
             if not suitable:
-                self._give_back(first, list(queue))
+                self._give_back(first, list(queue), mismatch)
                 queue.clear()
             choices = self._balancer.choices(first, suitable)
             while queue:
@@ -257,13 +272,13 @@ class RemoteEngine:
             if cancelled := [ref for call in calls for ref in call.cancelled or ()]:
                 self._roster.tell(member, Control(cancel=cancelled))
 
-    def _give_back(self, work: Work, calls: list[Call]) -> None:
+    def _give_back(self, work: Work, calls: list[Call], mismatch: str) -> None:
         """Return calls that no worker suits. The scheduler holds back a missing handler's; the others are delayed."""
         if work.handler not in self._supply.handlers:
             self._end_unsent(calls, lambda key: Returned(*key))
             return
         needs = ", ".join(f"{unit} ({shown(amount)})" for unit, amount in work.resources)
-        failure = Failure("NoWorker", f"no worker of lane {self.lane!r} has this handler and {needs}")
+        failure = Failure("NoWorker", f"no worker of lane {self.lane!r} {mismatch or f'has this handler and {needs}'}")
         wait_s = self._config.heartbeat_s
         self._end_unsent(calls, lambda key: Ended(*key, Verdict.RETRY_AFTER, failure=failure, retry_after_s=wait_s))
 

@@ -8,7 +8,9 @@ from typing import Annotated, Any, Final, Generic, TypeVar, get_args
 import msgspec
 
 from wsaios.engines.local.tracker import Warn
+from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.codec.text import storable
+from wsaios.kernel.config_version import ModelUpdate
 from wsaios.kernel.limit import MAX_AMOUNT
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Returned, Work, WorkerLost
 from wsaios.kernel.ports.workers import WorkerState
@@ -21,20 +23,25 @@ _VERSION: Final = 1
 
 
 class Offer(msgspec.Struct, frozen=True):
-    """A handler that a worker has, with the JSON Schema of its arguments."""
+    """A handler that a worker has, with the JSON Schema of its arguments. Release 0.2.0 sends no `info`."""
 
     spec: HandlerSpec
     schema: dict[str, Any] = {}
+    info: HandlerInfo | None = None
 
 
 class Registration(msgspec.Struct, frozen=True):
-    """What a worker can run."""
+    """What a worker can run. `started_s` is the Unix time of its start; `WorkerView` explains the rest."""
 
     slots: Annotated[int, msgspec.Meta(ge=1)]
     handlers: dict[str, Offer]
     weight: Annotated[float, msgspec.Meta(gt=0)] = 1.0
     labels: dict[str, str] = {}
     resources: dict[str, Annotated[float, msgspec.Meta(ge=0, le=MAX_AMOUNT)]] = {}
+    release: str = ""
+    started_s: float = 0.0
+    config_version: int = 0
+    config_error: str = ""
 
 
 class Load(msgspec.Struct, frozen=True):
@@ -84,7 +91,7 @@ class Run(msgspec.Struct, tag=True):
 
 
 class Control(msgspec.Struct, tag=True):
-    """Call the `Engine` methods of the same names, or with `exit`, drain the worker."""
+    """Call the `Engine` methods of the same names, with `exit` drain the worker, or update its `models`."""
 
     cancel: list[AttemptRef] = []
     preempt: list[AttemptRef] = []
@@ -92,6 +99,7 @@ class Control(msgspec.Struct, tag=True):
     recall: bool = False
     whole: bool = False
     exit: bool = False
+    models: ModelUpdate | None = None
 
 
 class Leaving(msgspec.Struct, tag=True):

@@ -73,6 +73,9 @@ class Member:
             load.gpu,
             self.heartbeat.dropped,
             self.heartbeat_at,
+            release=offer.release,
+            config_version=offer.config_version,
+            config_error=offer.config_error,
         )
 
 

@@ -27,11 +27,11 @@ def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) 
     total: Counter[str] = Counter()
     calls: Counter[str] = Counter()
     offers: dict[str, Offer] = {}
-    for each in workers:
+    for each in sorted(workers, key=lambda each: each.registration.started_s):
         for unit, amount in each.resources.items():
             total[unit] += amount
             largest[unit] = max(amount, largest.get(unit, 0))
-        # The description of the worker that joined last wins, as it should during an upgrade.
+        # The description of the worker that started last wins, as it should during an upgrade.
         for name, offer in each.registration.handlers.items():
             offers[name] = _with_announced(offer, offers.get(name))
             calls[name] += min(each.slots, each.limits.get(name, each.slots))

@@ -28,6 +28,7 @@ from wsaios.engines.remote.messages import (
     pack,
 )
 from wsaios.engines.remote.transport import WorkerTransport
+from wsaios.kernel.config_version import ModelUpdate
 from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
@@ -55,6 +56,9 @@ class Worker:
         lanes: The lane of `engine` that runs each handler.
         registration: Returns what the worker offers; it is asked for each heartbeat.
         measure: Returns the machine's load.
+
+    Attributes:
+        update_models: Takes the scheduler's settings for models, before any call that was sent after them.
     """
 
     def __init__(
@@ -71,6 +75,7 @@ class Worker:
         warn: Warn = silent,
     ) -> None:
         self.id = name
+        self.update_models: Callable[[ModelUpdate], None] = lambda _: None
         self._config = config
         self._transport = transport
         self._engine = engine
@@ -239,6 +244,9 @@ class Worker:
         self._engine.cancel(control.cancel)
         self._engine.resume(control.resume)
         self._engine.preempt(control.preempt)
+        if control.models is not None:
+            self.update_models(control.models)
+            self.send_heartbeat()
         if control.recall:
             self._engine.recall(whole=control.whole)
         if control.exit:

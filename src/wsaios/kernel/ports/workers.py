@@ -17,6 +17,9 @@ class WorkerView(msgspec.Struct, frozen=True):
         cpu: The use of the machine's processors, from 0 to 1, like `memory` and `gpu`.
         gpu: None if the machine has none.
         dropped: The malformed or wrongly signed messages that the worker has dropped.
+        release: Its version of WSAIOS; empty for 0.2.0.
+        config_version: The applied configuration that its models follow; 0 if they follow its own file.
+        config_error: Why it has rejected the configuration in force, if it has.
     """
 
     id: str
@@ -34,6 +37,9 @@ class WorkerView(msgspec.Struct, frozen=True):
     gpu: float | None
     dropped: int
     heartbeat_at: datetime
+    release: str = ""
+    config_version: int = 0
+    config_error: str = ""
 
 
 class WorkerList(msgspec.Struct, frozen=True):

@@ -99,6 +99,8 @@ class Ownership:
         """Load the facts of the current owner. If a fact was changed both here and there, the later change wins."""
         self._wiring.changes.drop_superseded(changed_us)
         self._wiring.load(facts)
+        if self._wiring.remote is not None:
+            self._wiring.remote.follow(facts)
         self._owner_retention_s = retention_of(facts)
 
     def check_retention(self) -> None:

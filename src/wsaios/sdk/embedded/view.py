@@ -82,8 +82,8 @@ class SchedulerView:
 
     def worker_schema(self, handler: str) -> dict[str, Any] | None:
         """Return the JSON Schema that workers have announced for a handler's arguments, if any."""
-        remote = self._wiring.remote
-        return None if remote is None else remote.schemas.get(handler)
+        offer = self._wiring.offer_of(handler)
+        return None if offer is None else offer.schema
 
     def on_reload(self, part: Part) -> None:
         """Give every later configuration to `part`, which may reject it."""

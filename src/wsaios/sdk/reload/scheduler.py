@@ -27,6 +27,7 @@ from wsaios.scheduler.planning.limits import limits_of
 from wsaios.sdk.reload.follower import Follower
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.sources import Change
+from wsaios.sdk.reload.worker import update_for_workers
 from wsaios.sdk.remote.client import AsyncClient
 
 _READ_TIMEOUT_S: Final = 5.0
@@ -66,6 +67,7 @@ class SchedulerConfig:
         self._given = given
         self._sent: Settings | None = None
         """The limits and policy that the ledger has from the configuration; None unless this scheduler leads."""
+        self._on_workers: ConfigVersion | None = None
         self._lock = asyncio.Lock()
         self._watches = False
         rules = wiring.components.rules
@@ -108,7 +110,7 @@ class SchedulerConfig:
 
     async def end(self) -> None:
         """Stop leading."""
-        self._sent = None
+        self._sent = self._on_workers = None
 
     async def close(self) -> None:
         """Stop following."""
@@ -151,6 +153,9 @@ class SchedulerConfig:
             # An edit that was rejected must still count as the later change at the next start.
             file_digest = file_digest if change.source == "file" else stored.file_digest
             version = msgspec.structs.replace(stored, file_digest=file_digest, needs_restart=follower.needs_restart())
+            if change.source == "command" and self._wiring.remote is not None:
+                # Workers follow only a version that was applied, and the file may have been loaded first.
+                version = msgspec.structs.replace(version, source="command")
         else:
             number, before = (1, {}) if stored is None else (stored.number + 1, stored.document)
             version = ConfigVersion(
@@ -167,7 +172,14 @@ class SchedulerConfig:
         if version != stored:
             await service.configs.store(version)
             follower.stored = version
+        await self._update_workers(version)
         return version
+
+    async def _update_workers(self, version: ConfigVersion) -> None:
+        if self._wiring.remote is not None and version != self._on_workers:
+            earlier = [] if version.source == "file" else await self._wiring.service.configs.versions(version.number)
+            self._wiring.remote.update_models(update_for_workers(version, earlier))
+            self._on_workers = version
 
     async def _send(self, wanted: Settings) -> None:
         """Send only what differs, so that values set by command stay until the configuration changes them."""
