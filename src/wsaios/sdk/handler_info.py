@@ -2,12 +2,11 @@
 
 import inspect
 from collections.abc import Callable
-from functools import reduce
-from operator import or_
-from types import NoneType
-from typing import Any, Final, get_origin
+from keyword import iskeyword
+from typing import TYPE_CHECKING, Any, Final, NotRequired, TypedDict
 
 import msgspec
+from msgspec.structs import replace
 
 from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.annotations import arguments_taken
@@ -17,25 +16,27 @@ from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision
 from wsaios.kernel.batch_progress import HandlerInfo
-from wsaios.kernel.codec.typed import members
 from wsaios.kernel.errors import UnknownHandler
 from wsaios.kernel.task import MODEL
+from wsaios.sdk.argument_types import annotation_of, named_types, types_in_schema
 from wsaios.sdk.registry import Registry
 
-_TYPES: Final[dict[str, Any]] = {kind.__name__: kind for kind in (int, float, bool, str, list, dict, NoneType)}
+if TYPE_CHECKING:
+    from wsaios.engines.remote.messages import Offer
+
 _LIMIT: Final = "max_completion_tokens"
 
 
-def describe(registry: Registry, name: str) -> HandlerInfo:
-    """Describe a registered handler, or one that a worker has announced. Raises `UnknownHandler`."""
+def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> HandlerInfo:
+    """Describe a registered handler, or one that only workers have, from their `offer`. Raises `UnknownHandler`."""
     spec, handler = registry.specs.get(name), registry.handlers.get(name)
     if spec is None:
         raise UnknownHandler(name[:200])
     info = HandlerInfo(spec.required, spec.accepts, spec.reports_usage)
     if not name.startswith(MODEL):
-        if handler is None:
-            return info
-        return msgspec.structs.replace(info, revision=code_digest(handler.function)[:32], types=_types(handler))
+        if handler is not None:
+            return _described(info, handler)
+        return replace(info, known=False) if offer is None else described_by(offer)
     short = name.removeprefix(MODEL)
     served = registry.models.served.get(short)
     config = served.config if served is not None else registry.models.config.models.get(short, ModelConfig())
@@ -48,12 +49,14 @@ def describe(registry: Registry, name: str) -> HandlerInfo:
         "params": {_LIMIT: config.params[_LIMIT]} if _LIMIT in config.params else {},
         "price": None if spec.unpriced else {"input": 0.0},
     }
+    if served is None and offer is not None and offer.info is not None and offer.info.model is not None:
+        settings["params"] = offer.info.model.get("params", {})
     # The revision of a user's class covers only its file, and neither a notebook's cell nor an instance's attributes.
     if served is None or isinstance(served.backend, CustomModel):
         revision = next(iter(spec.fingerprints), "")
     else:
         revision = fingerprint([model_identity(served), model_revision(served)])
-    return msgspec.structs.replace(info, revision=revision, model=settings)
+    return replace(info, revision=revision, model=settings)
 
 
 def model_stand_in(info: HandlerInfo) -> ModelConfig:
@@ -61,34 +64,50 @@ def model_stand_in(info: HandlerInfo) -> ModelConfig:
     return msgspec.convert(info.model, ModelConfig)
 
 
-def function_stand_in(info: HandlerInfo) -> Callable[..., Any]:
-    """Return a function with the described handler's signature, against which rows are checked. It is never called."""
+def function_stand_in(info: HandlerInfo, *, batched: bool = False) -> Callable[..., Any]:
+    """Return a function with the described handler's signature, against which rows are checked. It is never called.
+
+    Unless it is `batched`, it takes the fields of a batched handler's rows as its arguments.
+    """
 
     def stand_in(**_: object) -> None:
-        raise RuntimeError("this handler exists only in the scheduler")
+        raise RuntimeError("this handler exists only in another process")
 
-    kind = inspect.Parameter
-    parameters = [
-        kind(
-            name,
-            kind.KEYWORD_ONLY,
-            default=kind.empty if name in info.required else None,
-            annotation=reduce(or_, [_TYPES.get(each, Any) for each in info.types.get(name, ())] or [Any]),
-        )
-        for name in sorted({*info.required, *(info.accepts or ()), *info.types})
-    ]
+    kind, required = inspect.Parameter, {*info.required, *(info.fields or ())}
+    annotations = {
+        name: annotation_of(info.types.get(name, ()), info.choices.get(name, {}))
+        for name in sorted({*required, *(info.accepts or ()), *info.types})
+    }
+    if batched:
+        fields = {name: each if name in required else NotRequired[each] for name, each in annotations.items()}
+        row = TypedDict("row", fields)  # type: ignore[misc]
+        parameters = [kind("rows", kind.POSITIONAL_OR_KEYWORD, annotation=list[row])]
+    else:
+        parameters = [
+            kind(name, kind.KEYWORD_ONLY, default=kind.empty if name in required else None, annotation=annotation)
+            for name, annotation in annotations.items()
+            if name.isidentifier() and not iskeyword(name)
+        ]
     if info.reports_usage:
         parameters.append(kind("_context", kind.KEYWORD_ONLY, default=None, annotation=Context))
-    if info.accepts is None:
+    if info.accepts is None and not batched:
         parameters.append(kind("_others", kind.VAR_KEYWORD))
     stand_in.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     return stand_in
 
 
-def _types(handler: Handler) -> dict[str, list[str]]:
-    found = {}
-    for argument in arguments_taken(handler.function, handler.context, batched=handler.batched):
-        kinds = [get_origin(each) or each for each in members(argument.annotation)]
-        if kinds and all(any(each is known for known in _TYPES.values()) for each in kinds):
-            found[argument.name] = [each.__name__ for each in kinds]
-    return found
+def _described(info: HandlerInfo, handler: Handler) -> HandlerInfo:
+    taken = arguments_taken(handler.function, handler.context, batched=handler.batched)
+    types, choices = named_types(taken)
+    fields = tuple(each.name for each in taken if each.required) if handler.batched else None
+    return replace(info, revision=code_digest(handler.function)[:32], types=types, choices=choices, fields=fields)
+
+
+def described_by(offer: "Offer") -> HandlerInfo:
+    """Describe a function that workers offer."""
+    if offer.info is not None:
+        return offer.info
+    fields = tuple(offer.schema.get("required", ())) if offer.spec.batch_size > 1 else None
+    return HandlerInfo(
+        offer.spec.required, offer.spec.accepts, reports_usage=True, types=types_in_schema(offer.schema), fields=fields
+    )

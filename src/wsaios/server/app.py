@@ -18,7 +18,7 @@ from wsaios.server.models import model_api, online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
 from wsaios.server.rest.input_ids import InputIds
 from wsaios.server.rest.online_calls import OnlineCalls
-from wsaios.server.tables import UploadedRows
+from wsaios.server.upload_handlers import read_upload
 
 try:
     from wsaios.server.access.catalog import Catalog, HandlerView
@@ -61,13 +61,13 @@ class Server:
             catalog=catalog,
             feed=view.change_feed,
             role=view.role,
-            read_table=partial(UploadedRows, registry.handlers, models=registry.models.served),
-            open_export=partial(BatchExport.open, models=registry.models.served),
+            read_table=partial(read_upload, view),
+            open_export=partial(BatchExport.open, specs=registry.specs),
             input_ids=InputIds(responder),
             log=view.log,
             endpoint_health=registry.models.endpoint_health,
             price_of=lambda name: registry.specs[name].price if name in registry.specs else None,
-            model_api=partial(model_api, registry.models),
+            model_api=partial(model_api, registry),
             online=OnlineCalls(view.chunk_queues, responder),
             model_bytes=view.max_payload_bytes,
             online_wait_s=partial(online_wait_s, registry.models),

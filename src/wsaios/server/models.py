@@ -20,13 +20,16 @@ def prepare_models(registry: Registry) -> None:
     registry.reserve_for_online_calls()
 
 
-def model_api(models: Models, name: str) -> str:
+def model_api(registry: Registry, name: str) -> str:
     """Return which of OpenAI's APIs a model has."""
-    model = models.served.get(name)
-    return "chat" if model is None else model.backend.api
+    model, spec = registry.models.served.get(name), registry.specs.get(MODEL + name)
+    if model is not None:
+        return model.backend.api
+    return "embeddings" if spec is not None and spec.model is not None and spec.model.embeds else "chat"
 
 
 def online_wait_s(models: Models, handler: str) -> float:
     """Return how long an online call of a model's handler may wait to start."""
-    model = models.served.get(handler.removeprefix(MODEL))
-    return (ModelConfig() if model is None else model.config).online_wait_s
+    name = handler.removeprefix(MODEL)
+    model = models.served.get(name)
+    return (models.config.models.get(name, ModelConfig()) if model is None else model.config).online_wait_s

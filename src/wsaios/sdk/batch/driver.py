@@ -78,6 +78,10 @@ class Host(ABC):
     async def wait(self, batch: Batch) -> None:
         """Wait until every row of the batch has finished."""
 
+    async def checked(self, plan: BatchPlan, listener: BatchListener) -> BatchPlan:  # noqa: ARG002  # for subclasses
+        """Return the plan whose rows are submitted, after the checks that need a running scheduler."""
+        return plan
+
     async def final_progress(self, batch: Batch) -> BatchProgress:
         """Return the progress of a batch that has finished."""
         return await self.ask(BatchProgressOf(batch.id))
@@ -146,9 +150,10 @@ class BatchDriver:
 
     async def _submit(self) -> Batch:
         plan = self._plan
+        checked = await self._host.checked(plan, self._listener)
         self._listener.phase("accept", plan.checked.rows)
-        rows = self._counted(plan.rows())
-        options = {"then": plan.request.way, **plan.definition(), **self._batch_options()}
+        rows = self._counted(checked.rows())
+        options = {"then": plan.request.way, **checked.definition(), **self._batch_options()}
         options |= {"reuse": True} if plan.reuses else {}
         try:
             await self._store_attachments()

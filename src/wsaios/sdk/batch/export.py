@@ -11,12 +11,12 @@ from typing import IO, Any, Final, Self
 
 import msgspec
 
-from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.ids import decode
+from wsaios.kernel.task import HandlerSpec
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler.api import requests
+from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.scheduler.service.inspect import ID_COLUMN
-from wsaios.sdk.batch.kept_columns import declared_fields
 from wsaios.sdk.batch.result_files import in_thread
 from wsaios.sdk.batch.row_ids import OriginalInput
 from wsaios.tables.output.formats import writer_for
@@ -56,7 +56,7 @@ class BatchExport:
         *,
         keep_columns: bool = False,
         keep_failed: bool = False,
-        models: Mapping[str, ServedModel] | None = None,
+        specs: Mapping[str, HandlerSpec] | None = None,
         original: OriginalInput | None = None,
     ) -> Self:
         """Find the columns.
@@ -66,7 +66,7 @@ class BatchExport:
             batch: the batch to write.
             keep_columns: add the input's columns: those of `original`, or else those that the ledger has.
             keep_failed: add a column with each row's error as text.
-            models: the declared models by name, whose schema applies to a batch that has none.
+            specs: the scheduler's handlers. A model's schema applies to a batch that has none.
             original: the input file of a batch from ``batch run``.
 
         Raises:
@@ -75,7 +75,8 @@ class BatchExport:
         """
         fields = await ask(requests.BatchFields(decode(batch.id, "batch")))
         if fields is None:
-            fields = declared_fields(models or {}, batch.then[-1].handler if batch.then else batch.handler)
+            last = (specs or {}).get(batch.then[-1].handler if batch.then else batch.handler)
+            fields = () if last is None or last.model is None else schema_fields(last.model.schema)
         has_ids = ID_COLUMN in batch.meta or (original is not None and original.id_column is not None)
         own = (_INPUT_ID, *_COLUMNS) if has_ids else _COLUMNS
         inputs: Sequence[str] = ()

@@ -10,7 +10,7 @@ from wsaios.config.lanes import RemoteLane
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.errors import UnknownHandler
+from wsaios.kernel.errors import NotPossible, UnknownHandler
 
 
 def _any_columns(*_: object, **__: object) -> None:
@@ -28,6 +28,18 @@ def function_or_stand_in(name: str, folder: Path) -> Callable[..., Any]:
         return import_function(name, folder)
     except UnknownHandler:
         return _any_columns
+
+
+def is_stand_in(function: object) -> bool:
+    """Return whether `function_or_stand_in` has returned this because it could not import the function."""
+    return function is _any_columns
+
+
+def refuse_untyped(handler: str, kind: str) -> None:
+    """Raise `NotPossible` if the cells of a file of this format need the handler's types, which are unknown."""
+    if kind not in {"json", "jsonl", "parquet"}:
+        hint = "start one of its workers first, or give JSON Lines, whose values have types"
+        raise NotPossible(f"read a {kind} file for", handler, "not yet described by any worker", hint)
 
 
 def allow_missing_class(model: ServedModel) -> None:

@@ -1,5 +1,6 @@
 """A scheduler that owns the ledger for the sake of one batch, runs nothing else, and accepts no clients."""
 
+import asyncio
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -17,10 +18,14 @@ from wsaios.kernel.task import Batch
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, BatchEnd, Request
+from wsaios.scheduler.service.explain import NO_WORKER
 from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.sdk.batch.blockers import describe_limits, refuse_paused
-from wsaios.sdk.batch.driver import BatchListener, Host
+from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host
+from wsaios.sdk.batch.on_workers import is_stand_in
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.batch.worker_signature import planned_for
+from wsaios.sdk.handler_info import described_by
 from wsaios.sdk.working_dir import lanes_from
 
 
@@ -53,6 +58,18 @@ class OwnScheduler(Host):
     async def ask(self, request: Request[A], /) -> A:
         """Return the answer to a request."""
         return await self._dispatcher.ask(request)
+
+    async def checked(self, plan: BatchPlan, listener: BatchListener) -> BatchPlan:
+        """If only workers can import the handler, wait for one, and check the rows against its arguments."""
+        name, remote = plan.request.callee, self.wiring.remote
+        handler = plan.registry.handlers.get(name)
+        if remote is None or handler is None or not is_stand_in(handler.function):
+            return plan
+        if not remote.is_offered_now(name):
+            listener.note(f"{NO_WORKER} yet: waiting for a worker with {name!r} to join lane {plan.request.lane!r}")
+        while not remote.is_offered_now(name):  # noqa: ASYNC110  # this happens once per batch
+            await asyncio.sleep(TICK_S)
+        return await asyncio.to_thread(planned_for, plan, described_by(remote.offers[name]))
 
     async def submit(
         self,

@@ -96,7 +96,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
         revisions: The revisions of handlers, by name, in place of those of their source files or servers.
     """
 
-    rows: InputRows | None = None
+    rows: InputFile | None = None
     functions: Mapping[str, Callable[..., Any]] = {}
     config: Config | None = None
     revisions: Mapping[str, str] = {}

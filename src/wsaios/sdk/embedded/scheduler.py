@@ -129,7 +129,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             Importers(self._prepare_workflow, lambda name: registry.require((name,))),
         )
         self._service = wiring.service
-        self._service.batch_runs.describe = partial(describe, registry)
+        self._service.batch_runs.describe = lambda name: describe(registry, name, wiring.offer_of(name))
         self._dispatcher = Dispatcher(self._service)
         self._location = locate(self.url)
         self._can_stand_by = may_stand_by(self._location, standby, serves=chosen.serves)

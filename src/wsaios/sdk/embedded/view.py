@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config
+from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import MODEL
 from wsaios.monitoring.runner.monitor import Monitor
@@ -14,6 +15,7 @@ from wsaios.scheduler.api.requests import A, Request
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.sdk.embedded.loop_binding import LoopBinding
+from wsaios.sdk.handler_info import describe
 from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.follower import Follower, Part
 
@@ -84,6 +86,10 @@ class SchedulerView:
         """Return the JSON Schema that workers have announced for a handler's arguments, if any."""
         offer = self._wiring.offer_of(handler)
         return None if offer is None else offer.schema
+
+    def describe(self, handler: str) -> HandlerInfo:
+        """Describe a handler of this scheduler or of its workers. Raises `UnknownHandler`."""
+        return describe(self.registry, handler, self._wiring.offer_of(handler))
 
     def on_reload(self, part: Part) -> None:
         """Give every later configuration to `part`, which may reject it."""

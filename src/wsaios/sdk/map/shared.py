@@ -18,6 +18,7 @@ from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Request
 from wsaios.sdk.batch.driver import BatchListener, Host
+from wsaios.sdk.batch.on_workers import refuse_untyped
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.handler_info import function_stand_in, model_stand_in
 from wsaios.sdk.map.job import MapJob
@@ -128,12 +129,15 @@ class SharedScheduler(Host):
         self._row_options = {name: value for name, value in of_rows.items() if value is not None}
         job.call = replace(call, request=replace(request, lane=None))
         models = {name.removeprefix(MODEL): model_stand_in(each) for name, each in offered.items() if each.model}
-        return await asyncio.to_thread(
+        plan = await asyncio.to_thread(
             job.prepare,
             replace(self._config(), models=models, lanes={}, limits={}),
             {name: function_stand_in(each) for name, each in offered.items() if not each.model},
             {name: f"definition:{each.revision}" for name, each in offered.items()},
         )
+        if request.callee in offered and not offered[request.callee].known:
+            refuse_untyped(request.callee, plan.table.kind)
+        return plan
 
     async def _pause(self, job: MapJob) -> None:
         if job.batch is None:

@@ -1,0 +1,76 @@
+"""Name the types of a handler's arguments for another process, and build equivalent annotations from the names."""
+
+import enum
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from functools import reduce
+from operator import or_
+from types import NoneType
+from typing import Any, Final, Literal, get_args, get_origin
+from uuid import UUID
+
+from wsaios.kernel.codec.library_values import scalar_type
+from wsaios.kernel.codec.typed import converter_of, members
+from wsaios.kernel.signature import Argument
+
+Types = dict[str, list[str]]
+Choices = dict[str, dict[str, Any]]
+"""These two are the fields of `HandlerInfo` with the same names."""
+
+_STANDARD: Final = (int, float, bool, str, list, dict, NoneType, Decimal, date, time, datetime, timedelta, UUID, bytes)
+_BY_NAME: Final[dict[str, Any]] = {kind.__name__: kind for kind in _STANDARD}
+_LITERAL: Final = "Literal"
+_ENUM: Final = "Enum "
+_JSON: Final = {"integer": "int", "number": "float", "boolean": "bool", "string": "str", "null": "NoneType"}
+
+
+def named_types(arguments: Iterable[Argument]) -> tuple[Types, Choices]:
+    """Name the types of the arguments whose cells are converted. A class with fields counts as a list or a dict."""
+    types: Types = {}
+    choices: Choices = {}
+    for argument in arguments:
+        options = members(argument.annotation)
+        if all(each is NoneType or converter_of(each) is not None for each in options):
+            values: dict[str, Any] = {}
+            types[argument.name] = [name for each in options for name in _names(each, values)]
+            if values:
+                choices[argument.name] = values
+    return types, choices
+
+
+def _names(kind: Any, values: dict[str, Any]) -> list[str]:
+    if get_origin(kind) is Literal:
+        values |= {str(each): getattr(each, "value", each) for each in get_args(kind)}
+        return [_LITERAL]
+    if isinstance(kind, type) and issubclass(kind, enum.Enum):
+        values |= {name: each.value for name, each in kind.__members__.items()}
+        return [_ENUM + kind.__name__]
+    if isinstance(kind, type) and issubclass(kind, datetime):
+        return [datetime.__name__]
+    bare = bytes if kind is bytearray else get_origin(kind) or scalar_type(kind) or kind
+    return [bare.__name__] if any(bare is each for each in _STANDARD) else ["list", "dict"]
+
+
+def types_in_schema(schema: Mapping[str, Any]) -> Types:
+    """Name the types that a JSON Schema of arguments shows. A worker of release 0.2.0 sends nothing else."""
+    found: Types = {}
+    for name, own in schema.get("properties", {}).items():
+        kinds = [each.get("type") for each in own.get("anyOf", [own])] if isinstance(own, dict) else [None]
+        if all(isinstance(each, str) for each in kinds):
+            found[name] = [_JSON.get(str(each), "list" if each == "array" else "dict") for each in kinds]
+    return found
+
+
+def annotation_of(names: Sequence[str], values: Mapping[str, Any]) -> Any:
+    """Return an annotation for which cells are converted as for the named types. An unknown name allows anything."""
+    has_one_choice = sum(name == _LITERAL or name.startswith(_ENUM) for name in names) == 1
+
+    def of(name: str) -> Any:
+        if name.startswith(_ENUM) and has_one_choice:
+            return enum.Enum(name.removeprefix(_ENUM), dict(values))
+        if name == _LITERAL or name.startswith(_ENUM):
+            return Literal[tuple(values.values())]
+        return _BY_NAME.get(name, Any)
+
+    return reduce(or_, [of(name) for name in names] or [Any])
