@@ -172,6 +172,10 @@ class RemoteLanes:
         reservation = None if core is None else core.executor.slots.reservation((first.task, first.fence))
         if reservation is not None:
             work.resources, work.key = reservation.options.resources, reservation.key
+        for attempt in work.attempts:
+            task = None if core is None else core.table.tasks.get(attempt.task)
+            if task is not None and task.body.worker_deaths > work.worker_deaths:
+                work.worker_deaths = task.body.worker_deaths
 
 
 def _offers_in(facts: Iterable[tuple[str, str, object]]) -> dict[str, Offer]:

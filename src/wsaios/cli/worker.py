@@ -70,7 +70,7 @@ def start(
 
         from wsaios.cli.workflow.follow import run_loop
         from wsaios.sdk.embedded.signals import Signals
-        from wsaios.sdk.worker import WorkerOptions, WorkerProgram, app_registry
+        from wsaios.sdk.worker import WorkerOptions, WorkerProgram, app_registry, start_watchdog
 
         origin = Path.cwd()
         try:
@@ -88,8 +88,8 @@ def start(
             batch_size=batch_size,
         )
 
-        async def main() -> None:
-            program = WorkerProgram(config, origin, options, app_registry(app, origin, "--app"))
+        async def main() -> bool:
+            program = WorkerProgram(config, origin, options, app_registry(app, origin, "--app"), watchdog=watchdog)
             signals = Signals(lambda: program.worker.drain(grace))
             signals.listen(signal.SIGTERM, signal.SIGINT)
             offered = f"{program.slots} slots for {', '.join(program.names)}"
@@ -100,9 +100,13 @@ def start(
                     print_stderr(f"metrics at {url}")
                 print_stderr(f"worker {program.worker.id} serves lane {program.lane} with {offered}; Ctrl-C drains it")
                 await program.run()
+            return program.failed
 
         START_UP.finish()
-        run_loop(main())
+        with start_watchdog() as watchdog:
+            failed = run_loop(main())
+    if failed:
+        raise typer.Exit(1)
 
 
 @worker.command("list")

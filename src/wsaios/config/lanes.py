@@ -50,6 +50,9 @@ class RemoteLane(msgspec.Struct, frozen=True):
         adopt_s: How long a starting scheduler waits for workers to say which attempts they hold.
         ray: The keys that only the engine ``ray`` has. They stand in the lane's own table.
         broker_env: The environment variable with the broker's address, instead of `broker`.
+        max_stall_s: How long a handler may keep a worker from sending heartbeats before the worker counts as hung.
+        installation: Workers serve only schedulers that have the same name here.
+        file: The path of the configuration file, for the engine ``celery``. It is not a key.
     """
 
     engine: Literal["celery", "ray"]
@@ -62,6 +65,9 @@ class RemoteLane(msgspec.Struct, frozen=True):
     adopt_s: Annotated[float, msgspec.Meta(ge=0, le=3600)] = 2.0
     ray: RayLane | None = None
     broker_env: str | None = None
+    max_stall_s: Annotated[float, msgspec.Meta(gt=0, le=1e9)] = 600.0
+    installation: Annotated[str, msgspec.Meta(min_length=1, max_length=100)] | None = None
+    file: str = ""
 
     def secret(self) -> bytes:
         """Return the secret that signs messages, or nothing. Raises `InvalidInput` if `secret_env` is not set."""
@@ -96,11 +102,11 @@ def remote_lanes(lanes: Mapping[str, LaneConfig]) -> dict[str, RemoteLane]:
 
 
 def with_file(lanes: Mapping[str, LaneConfig], file: Path) -> dict[str, LaneConfig]:
-    """Give the Ray lanes the path of the configuration file, which their actors read too."""
+    """Give the remote lanes the path of the configuration file. Ray's actors read it; workers tell schedulers apart."""
+    path = str(file.absolute())
     return dict(lanes) | {
-        name: replace(lane, ray=replace(lane.ray, file=str(file.absolute())))
+        name: replace(lane, file=path) if lane.ray is None else replace(lane, ray=replace(lane.ray, file=path))
         for name, lane in remote_lanes(lanes).items()
-        if lane.ray is not None
     }
 
 
@@ -134,7 +140,7 @@ def _lane(path: str, name: str, table: object) -> LaneConfig:
     if given["engine"] == "ray":
         shared, ray = split_ray_lane(path, given)
         return replace(convert(path, shared, RemoteLane), ray=ray)
-    check_table(path, given, [key for key in RemoteLane.__struct_fields__ if key != "ray"])
+    check_table(path, given, [key for key in RemoteLane.__struct_fields__ if key not in {"ray", "file"}])
     lane = convert(path, given, RemoteLane)
     check_address(f"{path}.broker", lane.broker, lane.broker_env)
     return lane

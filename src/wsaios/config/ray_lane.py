@@ -76,7 +76,7 @@ class _Upload(msgspec.Struct):
 
 
 _KEYS: Final = tuple(key for key in RayLane.__struct_fields__ if key != "file")
-SHARED_KEYS: Final = ("engine", "balance", "handlers", "heartbeat_s", "missed_heartbeats", "adopt_s")
+SHARED_KEYS: Final = ("engine", "balance", "handlers", "heartbeat_s", "missed_heartbeats", "adopt_s", "max_stall_s")
 
 
 def split_ray_lane(path: str, table: Mapping[str, object]) -> tuple[dict[str, object], RayLane]:

@@ -236,6 +236,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
         due_us: The due time of a task that was cancelled before it was due.
         spend: The tokens and cost of all its attempts and stages so far.
         thinking: What a model wrote before its latest answer.
+        worker_deaths: The workers of remote lanes that died while running it, alone or not, since an attempt ended.
     """
 
     accepted_us: int
@@ -262,6 +263,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
     due_us: int = 0
     spend: Spend | None = None
     thinking: str = ""
+    worker_deaths: int = 0
 
 
 class Task(msgspec.Struct, array_like=True, gc=False):

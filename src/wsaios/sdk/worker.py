@@ -6,9 +6,10 @@ import secrets
 import socket
 import time
 from collections.abc import Sequence
-from contextlib import AbstractAsyncContextManager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -23,7 +24,7 @@ from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.messages import Load, Offer, Registration
-from wsaios.engines.remote.transport import WorkerTransport
+from wsaios.engines.remote.transport import Consuming, WorkerTransport
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.errors import InvalidInput, MissingExtra, UnknownHandler
 from wsaios.kernel.ports.telemetry import LaneLoad
@@ -36,6 +37,9 @@ from wsaios.sdk.handler_info import describe
 from wsaios.sdk.observed_engine import ObservedEngine
 from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.worker import WorkerConfig
+
+if TYPE_CHECKING:
+    from wsaios.engines.celery.watchdog import Watchdog
 
 _MAX_GPUS: Final = 1024
 
@@ -60,6 +64,10 @@ class WorkerProgram:
         app: The registry of the user's `Scheduler`. Its handlers are offered beside those in `options` or in the
             lane's table.
         hosted: The worker's id and transport, if its host provides them, as a Ray actor does.
+        watchdog: Reports the worker as alive while a handler blocks it.
+
+    Attributes:
+        failed: The worker has stopped because it could no longer receive commands.
 
     Raises:
         InvalidInput, UnknownHandler, MissingExtra: names the option, handler or library.
@@ -72,11 +80,18 @@ class WorkerProgram:
         options: WorkerOptions,
         app: Registry | None = None,
         hosted: tuple[str, WorkerTransport] | None = None,
+        *,
+        watchdog: "Watchdog | None" = None,
     ) -> None:
         config = read_config(path, folder)
         self.lane, lane = lane_of(config, options.lane)
         warn = StderrLog().warning
         worker, transport = hosted or (_new_id(), transports_of(lane)[1](self.lane, lane, warn))
+        self._lane_config, self._watchdog, self.failed = lane, watchdog, False
+        if isinstance(transport, Consuming):
+            transport.on_failure = self._consumer_died
+        # Handlers may occupy all threads of the default executor, which must not delay a heartbeat.
+        self._measuring = ThreadPoolExecutor(1, "wsaios-measure")
         self._options = _checked(options)
         self.slots = check_integer(
             "--slots", len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS
@@ -145,12 +160,21 @@ class WorkerProgram:
         try:
             await self._config.watch()
             self._registry.start()
+            if self._watchdog is not None:
+                self._watchdog.watch(self.worker.id, self.lane, self._lane_config)
             await self.worker.run()
         finally:
+            self._measuring.shutdown(wait=False)
             await self._config.close()
             await self._registry.stop()
             if traces is not None:
                 await traces.stop()
+
+    def _consumer_died(self, reason: str) -> None:
+        StderrLog().error("the worker's consumer has died; exiting", lane=self.lane, reason=reason)
+        self.failed = True
+        # Running calls can still send their outcomes, until the scheduler gives up on the worker.
+        self.worker.drain(self._lane_config.heartbeat_s * self._lane_config.missed_heartbeats)
 
     def serving_metrics(self, host: str, port: int) -> AbstractAsyncContextManager[str]:
         """Serve Prometheus metrics during the block, and yield their URL."""
@@ -202,7 +226,20 @@ class WorkerProgram:
     async def _measure(self) -> Load:
         served = self._registry.models.served
         loaded = frozenset(f"{MODEL}{name}" for name, model in served.items() if model.pool.loaded)
-        return Load(*self._machine.cpu_and_memory(), await asyncio.to_thread(self._machine.gpu), loaded)
+        gpu = await asyncio.get_running_loop().run_in_executor(self._measuring, self._machine.gpu)
+        if self._watchdog is not None:
+            self._watchdog.beat()
+        return Load(*self._machine.cpu_and_memory(), gpu, loaded)
+
+
+def start_watchdog() -> AbstractContextManager["Watchdog | None"]:
+    """Fork a worker's watchdog. Call it before any thread starts, and before the user's code is imported."""
+    try:
+        from wsaios.engines.celery.watchdog import Watchdog  # noqa: PLC0415  # needs an extra
+    except ModuleNotFoundError:
+        # `WorkerProgram` names the missing extra.
+        return nullcontext()
+    return Watchdog(StderrLog().error)
 
 
 def app_registry(name: str | None, folder: Path, field: str) -> Registry | None:

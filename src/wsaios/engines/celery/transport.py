@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -24,6 +25,9 @@ from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.transport import Deliver
 
 _RETRY_S: Final = 0.5
+_MAX_RESTARTS: Final = 20
+"""A consumer that ends this often in a row, each time within `_HEALTHY_S` and before any command, is dead."""
+_HEALTHY_S: Final = 30.0
 
 
 def _app(url: str) -> Any:
@@ -112,6 +116,15 @@ class CelerySchedulerTransport(_End):
 class CeleryWorkerTransport(_End):
     """The `WorkerTransport` over Celery: a ``solo`` Celery worker in a thread, whose one task hands over messages."""
 
+    def __init__(self, lane: str, config: RemoteLane, warn: Warn) -> None:
+        super().__init__(lane, config, warn)
+        self.on_failure: Callable[[str], None] = lambda _: None
+        self._restarts = 0
+
+    def connect(self) -> Broker:
+        """Return a new connection to the broker."""
+        return self._connect(_app(self._url))
+
     async def open(self, worker: str, deliver: Deliver) -> None:
         """Start the Celery worker."""
         app, receive = _app(self._url), joining(deliver)
@@ -122,11 +135,23 @@ class CeleryWorkerTransport(_End):
         self._controller: Any = None
 
         def command(*arguments: object, **_: object) -> None:
+            self._restarts = 0
             receive(arguments[0] if arguments and isinstance(arguments[0], bytes) else b"")
 
         app.task(command, name=TASK, shared=False, typing=False)
         consumer = _consumer(partial(deliver, b""), self._closed)
-        threading.Thread(target=self._consume, args=(app, consumer, deliver), name="wsaios-celery", daemon=True).start()
+        loop = asyncio.get_running_loop()
+
+        def consume() -> None:
+            reason = f"it stopped {_MAX_RESTARTS} times in a row; see Celery's messages above"
+            try:
+                self._consume(app, consumer, deliver)
+            except BaseException as error:  # noqa: BLE001  # the worker logs it and exits
+                reason = f"{type(error).__name__}: {error}"
+            if not self._closed.is_set():
+                loop.call_soon_threadsafe(self.on_failure, reason)
+
+        threading.Thread(target=consume, name="wsaios-celery", daemon=True).start()
 
     def send(self, message: bytes) -> None:
         """Publish a message to the lane's schedulers."""
@@ -148,7 +173,8 @@ class CeleryWorkerTransport(_End):
     def _consume(self, app: Any, consumer: type, deliver: Deliver) -> None:
         # Celery looks for the task in the current app, which is one for each thread.
         app.set_current()
-        while not self._closed.is_set():
+        while not self._closed.is_set() and self._restarts < _MAX_RESTARTS:
+            began_s = time.monotonic()
             self._controller = app.WorkController(
                 hostname=self._worker,
                 pool_cls="solo",
@@ -164,6 +190,7 @@ class CeleryWorkerTransport(_End):
             # Celery leaves its connection open, and RabbitMQ keeps a queue for as long as it has a consumer.
             with suppress(Exception):
                 self._controller.consumer.connection.collect()
+            self._restarts = self._restarts + 1 if time.monotonic() - began_s < _HEALTHY_S else 0
             # Celery stops when an entry of its queue is not a message at all.
             if not self._closed.wait(_RETRY_S):
                 deliver(b"")

@@ -9,6 +9,7 @@ from typing import Final, Protocol
 
 import msgspec
 
+from wsaios.engines.ray.hangs import Location, own_location
 from wsaios.engines.ray.pipe import Setup
 from wsaios.engines.remote.transport import Deliver
 from wsaios.engines.remote.worker import Worker
@@ -98,6 +99,10 @@ class WorkerActor:
         if self._transport.deliver is not None:
             for message in messages:
                 self._transport.deliver(message)
+
+    async def locate(self) -> Location:
+        """Return where this actor runs."""
+        return own_location()
 
     async def drain(self) -> None:
         """Make the worker finish its calls and stop."""

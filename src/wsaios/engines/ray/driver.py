@@ -13,7 +13,7 @@ import msgspec
 import ray
 
 from wsaios.engines.ray.cluster import connect
-from wsaios.engines.ray.pipe import Pipe, Problem, Relay, Resize, Setup, ToDriver
+from wsaios.engines.ray.pipe import Lost, Pipe, Problem, Relay, Resize, Setup, ToDriver
 from wsaios.engines.ray.pool import ActorPool
 
 
@@ -31,6 +31,8 @@ async def _serve(pipe: Pipe[ToDriver]) -> None:
                 pool.send(message.worker, message.messages)
             elif isinstance(message, Resize):
                 pool.resize(message.size)
+            elif isinstance(message, Lost):
+                pool.give_up(message.worker)
         await pool.close()
 
 

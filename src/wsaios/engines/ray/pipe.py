@@ -21,6 +21,9 @@ class Setup(msgspec.Struct, frozen=True, tag=True):
     handlers: tuple[str, ...]
     adopt_s: float
     program: str = PROGRAM
+    heartbeat_s: float = 5.0
+    missed_heartbeats: int = 3
+    max_stall_s: float = 600.0
 
 
 class Resize(msgspec.Struct, tag=True):
@@ -46,6 +49,19 @@ class Gone(msgspec.Struct, tag=True):
     worker: str
 
 
+class Stalled(msgspec.Struct, tag=True):
+    """An actor lives, but has not answered for this long."""
+
+    worker: str
+    stalled_s: float
+
+
+class Lost(msgspec.Struct, tag=True):
+    """The scheduler has given up on an actor."""
+
+    worker: str
+
+
 class Problem(msgspec.Struct, tag=True):
     """A warning for the scheduler's log."""
 
@@ -53,8 +69,8 @@ class Problem(msgspec.Struct, tag=True):
     reason: str
 
 
-ToDriver = Setup | Resize | Relay
-FromDriver = Relay | Ready | Gone | Problem
+ToDriver = Setup | Resize | Relay | Lost
+FromDriver = Relay | Ready | Gone | Stalled | Problem
 M = TypeVar("M")
 
 

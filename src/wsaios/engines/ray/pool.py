@@ -10,7 +10,9 @@ import ray
 from ray.exceptions import ActorUnavailableError, RayError
 
 from wsaios.engines.ray.cluster import find_actors, revision_of, start_actor
-from wsaios.engines.ray.pipe import FromDriver, Gone, Problem, Ready, Relay, Setup
+from wsaios.engines.ray.hangs import end_if_frozen
+from wsaios.engines.ray.pipe import FromDriver, Gone, Problem, Ready, Relay, Setup, Stalled
+from wsaios.engines.remote.stalls import LATE
 
 _RETRY_S: Final = 1.0
 _MAX_RETRY_S: Final = 30.0
@@ -24,6 +26,9 @@ class _Actor:
     Attributes:
         used: It has sent a message, or an earlier driver started it; so it may hold calls.
         leaving: It is draining, and no longer counts towards the pool's size.
+        silences: The heartbeat intervals since its last answer.
+        overdue: The scheduler has declared it lost during this silence.
+        hung: Why the driver has killed it, if it has.
     """
 
     def __init__(self, name: str, handle: Any, *, used: bool) -> None:
@@ -31,7 +36,10 @@ class _Actor:
         self.handle = handle
         self.used = used
         self.leaving = False
-        self.busy = 0
+        self.busy = self.silences = 0
+        self.overdue = False
+        self.hung = ""
+        self.heard = asyncio.Event()
         self.answered = asyncio.Event()
         self.outgoing: list[bytes] = []
         self.filled = asyncio.Event()
@@ -41,7 +49,7 @@ class _Actor:
 
 
 class ActorPool:
-    """Replaces actors that end, and drains those that are surplus or run outdated code."""
+    """Replaces actors that end or hang, and drains those that are surplus or run outdated code."""
 
     def __init__(self, setup: Setup, tell: Callable[[FromDriver], None], group: asyncio.TaskGroup) -> None:
         self._setup = setup
@@ -90,6 +98,12 @@ class ActorPool:
             actor.filled.set()
             actor.delivered.clear()
 
+    def give_up(self, worker: str) -> None:
+        """Replace an actor that the scheduler has declared lost, if it stays silent."""
+        actor = self._actors.get(worker)
+        if actor is not None and actor.silences:
+            actor.overdue = True
+
     async def close(self) -> None:
         """Try briefly to deliver what is queued, and stop relaying."""
         self._closed = True
@@ -107,7 +121,8 @@ class ActorPool:
         return actor
 
     async def _serve(self, actor: _Actor) -> None:
-        helpers = [self._group.create_task(each) for each in (self._deliver(actor), self._warn_if_slow(actor))]
+        duties = self._deliver, self._warn_if_slow, self._watch, self._probe
+        helpers = [self._group.create_task(each(actor)) for each in duties]
         try:
             error = await self._poll(actor)
         except RayError as died:
@@ -118,7 +133,9 @@ class ActorPool:
         ray.kill(actor.handle)
         actor.answered.set()
         self._tell(Gone(actor.name))
-        if error:
+        if actor.hung:
+            self._tell(Problem("a Ray actor was hung; replacing it", f"{actor.name} {actor.hung}"))
+        elif error:
             self._tell(Problem(f"a Ray actor {'died' if actor.used else 'cannot start'}; replacing it", error))
         if error and not actor.used:
             # It keeps its place in the pool meanwhile, so that a broken handler does not start actors in a tight loop.
@@ -139,6 +156,7 @@ class ActorPool:
                 actor.used, self._retry_s = True, _RETRY_S
                 self._tell(Relay(actor.name, messages))
             actor.answered.set()
+            actor.heard.set()
             if error is not None:
                 return str(error)
             if actor.leaving and not draining:
@@ -158,6 +176,38 @@ class ActorPool:
                 await _result(actor.handle.deliver.remote(messages))
             if not actor.outgoing:
                 actor.delivered.set()
+
+    async def _watch(self, actor: _Actor) -> None:
+        """Report a silent actor as stalled, since Ray would report its death, and kill it if that lasts too long."""
+        setup = self._setup
+        if not actor.used:
+            await actor.answered.wait()
+        while not actor.overdue and actor.silences * setup.heartbeat_s <= setup.max_stall_s:
+            actor.heard.clear()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(setup.heartbeat_s * (1 if actor.silences else LATE)):
+                    await actor.heard.wait()
+            if actor.heard.is_set():
+                actor.silences, actor.overdue = 0, False
+            else:
+                actor.silences += 1
+                self._tell(Stalled(actor.name, actor.silences * setup.heartbeat_s))
+        actor.hung = f"has not answered for {actor.silences * setup.heartbeat_s:g} s"
+        ray.kill(actor.handle)
+
+    async def _probe(self, actor: _Actor) -> None:
+        """While an actor misses its heartbeats, check that its process still runs."""
+        setup = self._setup
+        # Actors of release 0.2.0 cannot be located.
+        while hasattr(actor.handle, "locate"):
+            with suppress(RayError):
+                location = await _result(actor.handle.locate.remote())
+                while True:
+                    await asyncio.sleep(setup.heartbeat_s)
+                    if actor.silences >= setup.missed_heartbeats and await _result(end_if_frozen(location)):
+                        actor.hung = "was stopped by a signal or a debugger"
+                        return
+            await asyncio.sleep(_RETRY_S)
 
     async def _warn_if_slow(self, actor: _Actor) -> None:
         await asyncio.sleep(_SLOW_START_S)

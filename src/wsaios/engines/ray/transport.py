@@ -12,8 +12,9 @@ import msgspec
 from wsaios.config.lanes import RemoteLane
 from wsaios.config.ray_lane import LOCAL
 from wsaios.engines.local.tracker import Warn
-from wsaios.engines.ray.pipe import PROGRAM, FromDriver, Gone, Pipe, Problem, Ready, Relay, Resize, Setup
+from wsaios.engines.ray.pipe import PROGRAM, FromDriver, Gone, Lost, Pipe, Problem, Ready, Relay, Resize, Setup, Stalled
 from wsaios.engines.remote.messages import Codec, Command, Heartbeat, Load, Notice, Registration
+from wsaios.engines.remote.stalls import stall_notice
 from wsaios.engines.remote.transport import Deliver
 
 _CONNECT_S: Final = 60.0
@@ -34,7 +35,8 @@ class RayTransport:
 
     def __init__(self, lane: str, config: RemoteLane, warn: Warn, program: str = PROGRAM) -> None:
         assert config.ray is not None  # noqa: S101  # every lane of this engine has it
-        self._setup = Setup(lane, config.ray, config.handlers, config.adopt_s, program)
+        timing = config.heartbeat_s, config.missed_heartbeats, config.max_stall_s
+        self._setup = Setup(lane, config.ray, config.handlers, config.adopt_s, program, *timing)
         self._warn = warn
         self._codec = Codec(lane, config.secret(), Command, warn)
         self._pipe: Pipe[FromDriver] | None = None
@@ -65,7 +67,9 @@ class RayTransport:
             self._pipe.send(Relay(worker, [message]))
 
     def forget(self, worker: str) -> None:
-        """Do nothing: the driver keeps an actor until Ray reports its death."""
+        """Have the driver replace the actor, unless it answers."""
+        if self._pipe is not None:
+            self._pipe.send(Lost(worker))
 
     async def close(self) -> None:
         """End the driver, and with it a local instance and any actors that are not detached."""
@@ -121,6 +125,8 @@ class RayTransport:
             # Ray's word is final, so say what the worker would have said instead of waiting for missed heartbeats.
             stopped = Heartbeat(Registration(1, {}), Load(), "stopped", 0, 0, 0, hears=False)
             deliver(self._codec.encode(Notice(message.worker, "", (0, 0), 0, 0, stopped)))
+        elif isinstance(message, Stalled):
+            deliver(self._codec.encode(stall_notice(message.worker, message.stalled_s)))
         elif isinstance(message, Ready):
             self.connected, self._problem = True, ""
             self._settled.set()

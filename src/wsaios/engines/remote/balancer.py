@@ -21,14 +21,17 @@ class Balancer:
         """Return the key that ties a call to one worker, or "" if it may run on any."""
         return work.key if self._method == "consistent_hash" else ""
 
+    def candidates(self, work: Work, suitable: Sequence[Capacity]) -> Sequence[Capacity]:
+        """Return those of the suitable workers that a call may go to, whether they have room or not."""
+        key = self.key_of(work)
+        return [max(suitable, key=lambda each: _rank(key, each))] if key and suitable else suitable
+
     def choices(self, work: Work, suitable: Sequence[Capacity]) -> Iterator[Capacity]:
         """Yield a worker for each of several calls like `work`, until none of those that suit it has room.
 
         The caller reserves the call's slot on a worker before it asks for the next one.
         """
-        if key := self.key_of(work):
-            suitable = [max(suitable, key=lambda each: _rank(key, each))]
-        free = [each for each in suitable if each.has_room(work)]
+        free = [each for each in self.candidates(work, suitable) if each.has_room(work)]
         loaded = [each for each in free if work.handler in each.load.loaded]
         for group in (loaded, free):
             if self._method in {"round_robin", "weighted"}:

@@ -6,6 +6,7 @@ from collections import deque
 from msgspec.structs import replace
 
 from wsaios.engines.local.tracker import REMEMBERED
+from wsaios.engines.remote.capacity import ISOLATING_DEATHS
 from wsaios.engines.remote.matching import Needs, needs_of
 from wsaios.engines.remote.roster import Member
 from wsaios.kernel.limit import Amounts
@@ -29,13 +30,13 @@ Key = tuple[int, int]
 class Call:
     """One call. `keys` are its attempts that are not over, and `member` is None until it is sent to a worker."""
 
-    __slots__ = ("_holds_slot", "cancelled", "keys", "member", "work")
+    __slots__ = ("cancelled", "holds_slot", "keys", "member", "work")
 
     def __init__(self, work: Work) -> None:
         self.work = work
         self.keys = dict.fromkeys([(each.task, each.fence) for each in work.attempts])
         self.member: Member | None = None
-        self._holds_slot = False
+        self.holds_slot = False
         self.cancelled: set[AttemptRef] | None = None
 
     def assign(self, member: Member) -> None:
@@ -46,9 +47,13 @@ class Call:
 
     def hold_slot(self, *, held: bool) -> None:
         """Take or release the call's slot, as when it is suspended."""
-        if self.member is not None:
-            self.member.capacity.busy += held - self._holds_slot
-            self._holds_slot = held
+        if self.member is None or held == self.holds_slot:
+            return
+        capacity, self.holds_slot = self.member.capacity, held
+        capacity.busy += 1 if held else -1
+        if self.work.worker_deaths >= ISOLATING_DEATHS:
+            # A call that waits for other tasks must not keep them off its worker.
+            (capacity.isolated.append if held else capacity.isolated.remove)(self.work.worker_deaths)
 
     def request_cancel(self, key: AttemptRef) -> bool:
         """Record a cancellation request for one attempt; return True once every attempt of the call has one."""
@@ -121,7 +126,7 @@ class Calls:
             held = [ref for ref in report.held if (call := self.get(ref)) is not None and call.member is member]
             for ref in held:
                 self.remove(ref)
-            return replace(report, held=held) if held else None
+            return replace(report, held=held, blameless=report.blameless or member.draining) if held else None
         key = report.task, report.fence
         call = self._calls.get(key)
         if call is None or call.member is not member:
@@ -135,6 +140,10 @@ class Calls:
             call.hold_slot(held=not isinstance(report, Replaced) and report.back)
         return report
 
+    def running_on(self, member: Member) -> set[Call]:
+        """Return the calls that hold a slot of this worker."""
+        return {call for call in self._calls.values() if call.member is member and call.holds_slot}
+
     def abandon(self, member: Member, reason: str | None) -> list[Report]:
         """Forget a worker's calls, and return the reports that say so. Without a reason they never started."""
         keys = [key for key, call in self._calls.items() if call.member is member]
@@ -143,7 +152,13 @@ class Calls:
         if reason is None:
             reports += [Returned(*ref) for ref in unfinished]
         elif unfinished:
-            reports.append(WorkerLost(unfinished, reason))
+            # Calls that only wait are suspected only if no other was running.
+            running = {ref for ref in unfinished if self._calls[ref].holds_slot} or set(unfinished)
+            suspects = [] if member.draining else [ref for ref in unfinished if ref in running]
+            if suspects:
+                reports.append(WorkerLost(suspects, reason, remote=True))
+            if others := [ref for ref in unfinished if member.draining or ref not in running]:
+                reports.append(WorkerLost(others, reason, blameless=True, remote=True))
         for key in keys:
             self.remove(key)
         return reports
@@ -157,21 +172,28 @@ class Waiting:
     """The calls that have no worker yet, in one queue for each kind of demand, so that none blocks another kind."""
 
     def __init__(self) -> None:
-        self._queues: dict[tuple[str, Amounts, str, Needs], deque[Call]] = {}
+        self._queues: dict[tuple[int, str, Amounts, str, Needs], deque[Call]] = {}
 
     def add(self, call: Call, key: str) -> None:
         """Queue a call that is tied to a worker by `key`, or by nothing."""
-        demand = call.work.handler, call.work.resources, key, needs_of(call.work)
+        demand = _isolation(call.work), call.work.handler, call.work.resources, key, needs_of(call.work)
         if demand not in self._queues:
             self._queues[demand] = deque()
         self._queues[demand].append(call)
 
     def queues(self) -> list[tuple[Needs, deque[Call]]]:
-        """Return the queues that are not empty with their needs, oldest first. A call without `keys` is cancelled."""
+        """Return the queues that are not empty with their needs: the most isolated first, and then the oldest.
+
+        A call without `keys` is cancelled.
+        """
         self._queues = {demand: queue for demand, queue in self._queues.items() if queue}
-        return [(demand[-1], queue) for demand, queue in self._queues.items()]
+        return [(demand[-1], self._queues[demand]) for demand in sorted(self._queues, key=lambda each: -each[0])]
 
     def take_all(self) -> list[Call]:
         """Remove and return all calls."""
         queues, self._queues = self._queues, {}
         return [call for queue in queues.values() for call in queue]
+
+
+def _isolation(work: Work) -> int:
+    return work.worker_deaths if work.worker_deaths >= ISOLATING_DEATHS else 0

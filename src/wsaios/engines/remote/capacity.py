@@ -8,6 +8,10 @@ from wsaios.kernel.limit import MILLION, TASKS, amounts
 from wsaios.kernel.ports.engine import Work
 
 GPU: Final = "gpu"
+ISOLATING_DEATHS: Final = 2
+"""A call is isolated once this many workers have died under it. One death is usually the machine's fault."""
+_NARROWING: Final = 8
+"""Each of these deaths divides the number of calls that the call's worker may run by this."""
 
 
 class Capacity:
@@ -17,12 +21,14 @@ class Capacity:
         resources: Millionths by unit. The label ``zone=eu`` is the unit ``zone=eu``, with one for each slot.
         limits: The most calls at a time, for the handlers that have such a limit.
         busy: The calls that hold a slot.
+        isolated: The `worker_deaths` of each isolated call that holds a slot.
     """
 
     def __init__(self, worker: str, registration: Registration) -> None:
         self.worker = worker
         self.load = Load()
         self.busy = 0
+        self.isolated: list[int] = []
         self._used: Counter[str] = Counter()
         self._calls: Counter[str] = Counter()
         self._gpu_used: Counter[int] = Counter()
@@ -51,6 +57,10 @@ class Capacity:
         handler = work.handler
         if self.busy >= self.slots:
             return False
+        if self.isolated or work.worker_deaths >= ISOLATING_DEATHS:
+            steps = max([work.worker_deaths, *self.isolated]) - ISOLATING_DEATHS + 1
+            if self.busy >= max(1, self.slots // _NARROWING**steps):
+                return False
         if handler in self.limits and self._calls[handler] >= self.limits[handler]:
             return False
         return not work.resources or all(

@@ -12,9 +12,11 @@ from wsaios.engines.local.engine import utc_us
 from wsaios.engines.local.tracker import Warn, silent
 from wsaios.engines.remote.balancer import Balancer
 from wsaios.engines.remote.calls import Call, Calls, Key, Waiting
+from wsaios.engines.remote.capacity import ISOLATING_DEATHS
 from wsaios.engines.remote.matching import matching
 from wsaios.engines.remote.messages import Control, Run
 from wsaios.engines.remote.roster import Member, Roster
+from wsaios.engines.remote.stalls import OVERRUN_S
 from wsaios.engines.remote.supply import Supply, supply_of
 from wsaios.engines.remote.transport import SchedulerTransport
 from wsaios.kernel.config_version import ModelUpdate
@@ -223,6 +225,11 @@ class RemoteEngine:
         self._place()
         return durable
 
+    def is_overdue(self, member: Member, stalled_s: float) -> bool:
+        """Return whether a worker has been stalled for clearly longer than the timeouts of all its calls."""
+        timeouts = [call.work.timeout_s for call in self._calls.running_on(member)]
+        return bool(timeouts) and all(each is not None and stalled_s > each + OVERRUN_S for each in timeouts)
+
     def left(self, member: Member, reason: str | None) -> None:
         """Report the calls of a worker that is gone, so that they run on other workers."""
         self._balancer.forget(member.id)
@@ -247,8 +254,12 @@ class RemoteEngine:
         return Receipt.ACCEPTED
 
     def _place(self) -> None:
-        """Send waiting calls to the workers that have room for them."""
+        """Send waiting calls to the workers that have room for them.
+
+        While an isolated call waits, the least busy of its workers gets no other calls, so that it becomes free.
+        """
         sent: dict[Member, list[Call]] = {}
+        reserved: set[str] = set()
         for needs, queue in self._waiting.queues():
             first = queue[0].work
             suitable = [member.capacity for member in self._active.values() if member.capacity.suits(first)]
@@ -256,7 +267,9 @@ class RemoteEngine:
             if not suitable:
                 self._give_back(first, list(queue), mismatch)
                 queue.clear()
-            choices = self._balancer.choices(first, suitable)
+            candidates = self._balancer.candidates(first, suitable)
+            usable = [each for each in candidates if each.worker not in reserved] if reserved else candidates
+            choices = self._balancer.choices(first, usable)
             while queue:
                 if queue[0].keys:
                     chosen = next(choices, None)
@@ -266,6 +279,8 @@ class RemoteEngine:
                     queue[0].assign(member)
                     sent.setdefault(member, []).append(queue[0])
                 queue.popleft()
+            if queue and first.worker_deaths >= ISOLATING_DEATHS and len(usable) == len(candidates):
+                reserved.add(min(usable, key=lambda each: each.busy).worker)
         for member, calls in sent.items():
             self._roster.tell(member, Run([call.work for call in calls]))
             # The worker must know of these rows too, to notice when all rows of a micro-batch are cancelled.

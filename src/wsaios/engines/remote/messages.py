@@ -60,6 +60,7 @@ class Heartbeat(msgspec.Struct, tag=True):
         held: The attempts that it is running.
         sent: The number of its last numbered message.
         hears: Commands reach it. Otherwise the heartbeat does not keep it from being declared lost.
+        stalled_s: If not 0, another process reports that the worker lives, but has been blocked for this long.
     """
 
     registration: Registration
@@ -69,6 +70,7 @@ class Heartbeat(msgspec.Struct, tag=True):
     sent: int
     dropped: int
     hears: bool
+    stalled_s: float = 0.0
 
 
 class Joined(msgspec.Struct, tag=True):
@@ -121,6 +123,7 @@ class Command(Envelope, array_like=True):
 
     body: list[Run | Control] | Leaving | None
     more: Sequence[list[Run | Control]] = ()
+    installation: str = ""
 
 
 class Notice(Envelope, array_like=True):

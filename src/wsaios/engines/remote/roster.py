@@ -12,6 +12,7 @@ from wsaios.config.lanes import RemoteLane
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.capacity import Capacity
+from wsaios.engines.remote.installation import installation_of
 from wsaios.engines.remote.link import Link
 from wsaios.engines.remote.messages import (
     Codec,
@@ -91,6 +92,9 @@ class Listener(Protocol):
     def reported(self, member: Member, reports: Sequence[Report]) -> Awaitable[None]:
         """Accept a worker's reports; the awaitable completes when they are durable."""
 
+    def is_overdue(self, member: Member, stalled_s: float) -> bool:
+        """Return whether a worker has been stalled for clearly longer than the timeouts of all its calls."""
+
     def left(self, member: Member, reason: str | None) -> None:
         """Take note that a worker is gone. `reason` is None if it has reported every call that it started."""
 
@@ -109,6 +113,7 @@ class Roster:
         self.codec = Codec(lane, config.secret(), Notice, warn)
         self.members: dict[str, Member] = {}
         self._sessions = count(1)
+        self._installation = installation_of(config)
         self._ledger, self._epoch = "", 0
         self._due: dict[str, Member] = {}
         self._timer: asyncio.TimerHandle | None = None
@@ -161,7 +166,16 @@ class Roster:
     def _send(
         self, member: Member, number: int, body: list[Run | Control] | Leaving | None, *more: list[Run | Control]
     ) -> None:
-        command = Command(member.id, self._ledger, member.session, number, member.committed, body, more)
+        command = Command(
+            member.id,
+            self._ledger,
+            member.session,
+            number,
+            member.committed,
+            body,
+            more,
+            installation=self._installation,
+        )
         self._transport.send(member.id, self.codec.encode(command))
 
     def _receive(self, data: bytes) -> None:
@@ -169,6 +183,10 @@ class Roster:
         if notice is None:
             return
         member, body = self.members.get(notice.worker), notice.body
+        if type(body) is Heartbeat and body.stalled_s:
+            if member is not None and not self._listener.is_overdue(member, body.stalled_s):
+                member.missed = 0
+            return
         if member is None or (notice.ledger, notice.session) != (self._ledger, member.session):
             if type(body) is Heartbeat:
                 self._discover(notice, body)
@@ -214,6 +232,7 @@ class Roster:
 
     def _heartbeat(self, member: Member, heartbeat: Heartbeat) -> None:
         if heartbeat.state == "stopped":
+            member.draining = True
             complete = member.link.received == heartbeat.sent
             self._remove(member, None if complete else f"worker {member.id} stopped")
             return

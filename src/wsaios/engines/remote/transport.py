@@ -47,6 +47,13 @@ class WorkerPool(Protocol):
         """Change the number of workers within its bounds, and return the new number. Surplus ones are drained."""
 
 
+@runtime_checkable
+class Consuming(Protocol):
+    """A worker's end whose consumer can die. It then calls `on_failure` on the event loop, with the reason."""
+
+    on_failure: Callable[[str], None]
+
+
 class WorkerTransport(Protocol):
     """A worker's end."""
 

@@ -11,6 +11,7 @@ from wsaios.config.lanes import RemoteLane
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.tracker import Warn, silent
+from wsaios.engines.remote.installation import Installation
 from wsaios.engines.remote.link import Link
 from wsaios.engines.remote.messages import (
     Codec,
@@ -84,6 +85,7 @@ class Worker:
         self._measure = measure
         self._codec = Codec(lane, config.secret(), Command, warn)
         self._link: Link[Joined | Sequence[Report]] = Link()
+        self._installation = Installation(config, warn)
         self._ledger = ""
         self._session: Session = (0, 0)
         self._left: set[tuple[str, Session]] = set()
@@ -110,7 +112,7 @@ class Worker:
                     task.cancel()
         finally:
             if unfinished := [ref for work in self._engine.running() for ref in _refs(work)]:
-                self._report([WorkerLost(unfinished, f"worker {self.id} was stopped")])
+                self._report([WorkerLost(unfinished, f"worker {self.id} was stopped", blameless=True)])
             self._state = "stopped"
             self._send(0, self._heartbeat())
             await self._engine.stop()
@@ -181,6 +183,8 @@ class Worker:
             command = self._codec.decode(await self._commands.get())
             if command is None or command.worker != self.id:
                 continue
+            if not self._installation.accepts(command.ledger, command.installation, abandoned=self._is_abandoned()):
+                continue
             if (command.ledger, command.session) != (self._ledger, self._session) and not await self._join(command):
                 continue
             self._missed = self._config.missed_heartbeats + 1 if isinstance(command.body, Leaving) else 0
@@ -194,11 +198,15 @@ class Worker:
                     else:
                         self._control(each)
 
+    def _is_abandoned(self) -> bool:
+        """Return whether the scheduler has been silent for much longer than a restart takes."""
+        return self._missed > _RESTORE_PATIENCE * self._config.missed_heartbeats
+
     def _may_start_over(self, command: Command) -> bool:
         """Return whether to drop all calls for an owner that is older than the current one, or of another ledger."""
         if self.connected():
             return False
-        if command.ledger != self._ledger or self._missed > _RESTORE_PATIENCE * self._config.missed_heartbeats:
+        if command.ledger != self._ledger or self._is_abandoned():
             return True
         # An older epoch is that of a ledger restored from a backup or, more often, of a leader that was replaced.
         return not self._engine.running() and not any(ended_by(report) for report in self._unacknowledged())
@@ -212,6 +220,7 @@ class Worker:
         if not (continues or self._may_start_over(command)):
             return False
         self._left.add((self._ledger, self._session))
+        self._installation.joined(command.ledger, command.installation)
         if not continues:
             # Attempts of different ledgers can have the same ids.
             await self._engine.start(self._report)

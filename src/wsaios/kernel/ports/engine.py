@@ -49,6 +49,7 @@ class Work(msgspec.Struct, gc=False):
         metered: A rate limit counts each call, so the engine calls the handler once and the core splits a failed
             micro-batch. The engine reports `Delayed` when the call starts and stops waiting for a worker.
         resources: What the call holds. Like `key`, its concurrency key, this is filled in only for remote lanes.
+        worker_deaths: The highest `Body.worker_deaths` of its tasks. Such a call gets fewer neighbours on its worker.
     """
 
     handler: str
@@ -61,6 +62,7 @@ class Work(msgspec.Struct, gc=False):
     metered: bool = False
     resources: Amounts = ()
     key: str = ""
+    worker_deaths: int = 0
 
 
 class Resumed(NamedTuple):
@@ -199,12 +201,16 @@ class WorkerLost(msgspec.Struct):
         held: All attempts that the worker held.
         output: The tail of what the worker printed, if it was captured.
         begun: False only if it is certain that the handler was not called.
+        blameless: These attempts did not cause it: the worker was asked to stop, or they were only waiting.
+        remote: A whole worker of a remote lane died, and not only the process of one call.
     """
 
     held: list[AttemptRef]
     reason: str = "the worker died"
     output: str = ""
     begun: bool = True
+    blameless: bool = False
+    remote: bool = False
 
 
 class ProgressReport(msgspec.Struct):

@@ -152,7 +152,7 @@ async def test_no_worker_is_lost_while_the_broker_is_unreachable():
         assert not owner.reports
         lane.wire.connected = True
         await until(lambda: owner.reports)
-        assert owner.reports == [WorkerLost([(1, 1)], "worker w missed 3 heartbeats")]
+        assert owner.reports == [WorkerLost([(1, 1)], "worker w missed 3 heartbeats", remote=True)]
         lane.wire.connected, lane.wire.faults = False, 0.0
         await until(lambda: lane.cancelled)
 
@@ -164,7 +164,7 @@ async def test_a_call_that_outlasts_the_grace_period_is_reported_as_lost():
         await until(lambda: lane.runs)
         lane.worker.drain(0.01)
         await until(lambda: not owner.workers())
-        assert owner.reports == [WorkerLost([(1, 1)], "worker w was stopped")]
+        assert owner.reports == [WorkerLost([(1, 1)], "worker w was stopped", blameless=True)]
 
 
 def late_command(lane, session, number=0, body=None):

@@ -133,7 +133,7 @@ class TaskTable(WorkingSet):
         new sort key.
         """
         body, before = task.body, self.shards[task.shard]
-        body.attempts = body.losses = body.deaths = body.cap = 0
+        body.attempts = body.losses = body.deaths = body.worker_deaths = body.cap = 0
         body.flags &= ~Flag.ONCE
         body.then = body.then[1:]
         # Use a new record, so that a stale entry in the old shard's window cannot look ready again.
@@ -286,7 +286,7 @@ class TaskTable(WorkingSet):
         body, failure = outcome.body, outcome.failure
         what = str(failure) if failure else ""
         reason = f"replayed after {State(outcome.state).word}{' with ' + what if what else ''}"
-        body.attempts = body.losses = body.deaths = body.cap = 0
+        body.attempts = body.losses = body.deaths = body.worker_deaths = body.cap = 0
         body.flags |= Flag.REPLAYED
         if body.flags & Flag.HAS_DEPENDENTS:
             self.propagations.pop(outcome.id, None)

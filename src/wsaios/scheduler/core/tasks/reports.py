@@ -213,6 +213,7 @@ class Reports:
             return
         # The owner survived this attempt, so reset the task's crash count.
         suspect, task.body.deaths = task.body.deaths >= SUSPECT_DEATHS, 0
+        task.body.worker_deaths = 0
         failure = _storable(report.failure or _NO_FAILURE)
         options = self._options(task)
         self._charge(task, reservation, report.ran_us)
@@ -340,9 +341,12 @@ class Reports:
             task = self._holder((ref.task, ref.fence))
             if task is None:
                 continue
+            task.body.worker_deaths += report.remote and not report.blameless
             if report.begun and task.body.flags & Flag.ONCE:
                 failure = Failure("Lost", report.reason).with_output(storable(report.output))
                 table.close(task, State.LOST, report.reason, failure=failure, fence=True)
+            elif report.blameless:
+                self._requeue(task, report.reason)
             elif not alone:
                 size = min(len(report.held), reservation.size) if reservation is not None else len(report.held)
                 task.body.cap = half(size)
