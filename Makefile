@@ -22,7 +22,7 @@ ONLY ?=
 export PYTHON
 
 .PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-setup lint types arch pins reference generated proto check format
-.PHONY: crash chaos simulate bench soak growth docs clean FORCE
+.PHONY: crash chaos simulate bench soak growth docs site clean FORCE
 
 help: ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1	/p' $(MAKEFILE_LIST) | expand -t 14
@@ -112,7 +112,7 @@ generated: $(READY) ## check that the generated gRPC code matches its .proto fil
 proto: $(READY) ## generate the gRPC code from its .proto file
 	$(PY) -m tools.proto
 
-check: lint types arch pins reference generated ## run all static checks
+check: lint types arch pins reference generated site ## run all static checks
 
 format: $(READY) ## apply ruff's fixes and formatting
 	$(PY) -m ruff check --fix-only $(CODE)
@@ -144,6 +144,9 @@ growth: $(READY) ## measure the cost per task as the backlog, lanes, tenants and
 
 docs: $(READY) ## generate docs/reference from the docstrings
 	$(PY) -m tools.reference
+
+site: $(READY) ## build the manual into build/site; a broken link fails it
+	$(PY) -m mkdocs build
 
 clean: ## remove build output, caches and the demo's files, but not .venv
 	rm -rf build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis demo/work benchmarks/results

@@ -36,6 +36,14 @@ def check(file: FileArgument = "wsaios.toml", *, as_json: JsonOption = False) ->
 
 
 @config.command()
+def schema() -> None:
+    """Print the JSON Schema of the configuration file, for completion in an editor."""
+    from importlib.resources import files
+
+    print_lines(files("wsaios.config").joinpath("wsaios.schema.json").read_text(encoding="utf-8").splitlines())
+
+
+@config.command()
 def apply(
     file: FileArgument = "wsaios.toml",
     note: NoteOption = "",

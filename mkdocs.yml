@@ -1,0 +1,34 @@
+# `make site` builds the manual into build/site. The pages and their order come from tools/site_hooks.py and docs/README.md.
+site_name: WSAIOS
+site_description: A durable scheduler for AI work, in Python.
+site_dir: build/site
+use_directory_urls: false
+strict: true
+hooks: [tools/site_hooks.py]
+
+theme:
+  name: material
+  font: false
+  features: [navigation.tabs, navigation.sections, navigation.footer, search.highlight, content.code.copy]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate}
+
+plugins:
+  # Besides the default separators, so that `timeout_s` is found in `models.chat.timeout_s` and in `[alerts]`.
+  - search: {separator: '[\s\-.,:=\[\]()"/]+'}
+
+markdown_extensions:
+  - toc: {permalink: true, toc_depth: 3}
+  - pymdownx.highlight
+  - pymdownx.superfences
+
+not_in_nav: |
+  /README.zh-CN.md
+  /docs/README.md
+  /docs/adr/0*.md
+
+validation:
+  omitted_files: warn
+  anchors: warn
+  unrecognized_links: warn
