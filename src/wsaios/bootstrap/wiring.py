@@ -3,6 +3,7 @@
 import os
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 from zoneinfo import ZoneInfo
 
@@ -19,6 +20,7 @@ from wsaios.bootstrap.unpriced_models import UnpricedModels
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
+from wsaios.engines.local.owner import LocalOwner
 from wsaios.engines.local.process.function_ref import refuse_while_loading
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
@@ -29,6 +31,7 @@ from wsaios.kernel.task import MODEL, HandlerSpec, LaneSpec
 from wsaios.kernel.trigger import TriggerParsers, TriggerSpec
 from wsaios.kernel.usage import Cap
 from wsaios.ledger.failpoint_exit import from_environment
+from wsaios.scheduler.api.calls import CallDispatcher
 from wsaios.scheduler.components.goals import GoalQueue
 from wsaios.scheduler.components.optimizer import ParamOptimizer
 from wsaios.scheduler.components.relations import RelationStore
@@ -146,7 +149,8 @@ class Wiring:
         self.loop.start_searches = self._reuse.start
         self.loop.references = References(self.service.blobs.get, settings.limits.bytes_for(MODEL))
         self.service.component_calls.components = self.components
-        self.engine.call_state = lambda call: call.answer(self.components)
+        self.calls = CallDispatcher(self.service, self.loop, self.clock)
+        self.engine.connect = partial(LocalOwner, self.calls, lambda call: call.answer(self.components))
         if self.remote is not None:
             self.remote.loop, self.service.workers.source = self.loop, self.remote
             self.remote.store = self.changes

@@ -1,6 +1,6 @@
 """Decode task payloads into the arguments of a handler."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any, Final
 
 import msgspec
@@ -9,10 +9,10 @@ from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.mailbox import Mailbox
+from wsaios.engines.invoke.owner import Owner
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.task import Codec
@@ -105,10 +105,8 @@ def _is_one_model(value: dict[str, Any], handler: Handler) -> bool:
 class Arguments:
     """Builds a handler's keyword arguments: those in the payload, plus a `Context` if the handler takes one."""
 
-    def __init__(
-        self, contexts: Mailbox[Context], writer: JsonWriter, call_state: Callable[[ComponentCall], bytes]
-    ) -> None:
-        self._call_state = call_state
+    def __init__(self, contexts: Mailbox[Context], writer: JsonWriter, owner: Owner) -> None:
+        self._owner = owner
         self._contexts = contexts
         self._writer = writer
 
@@ -131,4 +129,4 @@ class Arguments:
         name = run.handler.context
         if name is None:
             return {}
-        return {name: Context(run, attempts, run.handler.name, self._contexts.post, self._writer, self._call_state)}
+        return {name: Context(run, attempts, run.handler.name, self._contexts.post, self._writer, owner=self._owner)}

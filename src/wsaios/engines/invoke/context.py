@@ -1,22 +1,28 @@
 """The `Context` through which a running handler reads its task's details and reports progress."""
 
+import asyncio
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, Final, Protocol, cast
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 import msgspec
 
 from wsaios.engines.invoke.failures import shortened
+from wsaios.engines.invoke.owner import NO_OWNER, Owner
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.errors import InvalidInput, NotPossible
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MAX_AMOUNT, REQUESTS
 from wsaios.kernel.ports.component_calls import ComponentCall, StateAccess
 from wsaios.kernel.ports.engine import Attempt, Chunk, ProgressReport
 from wsaios.kernel.task import Failure
 from wsaios.kernel.usage import INPUT_TOKENS, OUTPUT_TOKENS, TOKENS, Charge
+
+if TYPE_CHECKING:
+    from wsaios.scheduler.api.requests import A, Request
 
 MAX_NOTE_CHARS: Final = 500
 
@@ -38,11 +44,6 @@ class CallState(Protocol):
         """Suspend the call if it is due to yield and its lane supports that."""
 
 
-def no_state(_: ComponentCall) -> bytes:
-    """Refuse a call of the state, in an engine that no scheduler has connected to one."""
-    raise NotPossible("use", "context.state", "not connected to a scheduler")
-
-
 class Context:
     """Gives a running handler its task's ids, progress reporting, checkpoints and cancellation state.
 
@@ -62,6 +63,7 @@ class Context:
         "_handler",
         "_logger",
         "_note",
+        "_owner",
         "_post",
         "_saved",
         "_sent",
@@ -76,10 +78,13 @@ class Context:
         handler: str,
         post: "Callable[[Context], None]",
         writer: JsonWriter,
-        call_state: Callable[[ComponentCall], bytes] = no_state,
+        call_state: Callable[[ComponentCall], bytes] | None = None,
+        *,
+        owner: Owner = NO_OWNER,
     ) -> None:
         self._call = call
         self._call_state = call_state
+        self._owner = owner
         self._attempts = attempts
         self._handler = handler
         self._post = post
@@ -162,7 +167,7 @@ class Context:
     @property
     def state(self) -> StateAccess:
         """The scheduler's state. A write takes effect at once, and is durable no later than this attempt's outcome."""
-        return StateAccess(self._call_state)
+        return StateAccess(self._call_state or partial(self._owner.call_component, self._attempts))
 
     @property
     def saved(self) -> Any:
@@ -243,6 +248,18 @@ class Context:
         notes = [ProgressReport(each.task, each.fence, fraction, text, new_checkpoint) for each in self._attempts]
         notes[0].used = used
         return notes
+
+    async def _ask(self, request: "Request[A]") -> "A":
+        """Send a request to the ledger's owner, from any lane and any event loop, and return its answer.
+
+        On a worker the request is repeated until an owner answers, as its `may_resend` and `resent` allow. Await it
+        inside `releasing_slot` if it waits for other work.
+
+        Raises:
+            NotPossible: this attempt is over.
+            Forbidden: `scheduler/api/call_rules.py` does not allow the request.
+        """
+        return await asyncio.wrap_future(self._owner.ask(self._attempts, request))
 
     def _emit(self, row: int, address: str, number: int, data: bytes) -> None:
         """Send a `Chunk` of a row's answer. Only for coroutine handlers, on the event loop."""

@@ -39,7 +39,7 @@ class CoroutineLane:
         self._tracker = tracker
         self._writer = writer
         self._model_writer = model_writer
-        self._arguments = Arguments(tracker.contexts, writer, tracker.call_state_on_loop)
+        self._arguments = Arguments(tracker.contexts, writer, tracker.owner)
         self._base = base
         self._grace_s = grace_s
         self._occupied = 0

@@ -6,10 +6,10 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Literal
 
-from wsaios.engines.invoke.context import no_state
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.outcomes import failed
+from wsaios.engines.invoke.owner import NO_OWNER, OWNER, Owner
 from wsaios.engines.local.coroutine_lane import CoroutineLane
 from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.engines.local.slot_release import CALL
@@ -17,7 +17,6 @@ from wsaios.engines.local.thread_lane import ThreadLane
 from wsaios.engines.local.tracker import Tracker, Warn, silent
 from wsaios.kernel.blobs import MODEL_BYTES, RAISE_LIMIT
 from wsaios.kernel.codec.json_text import JsonWriter
-from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
 from wsaios.kernel.task import LaneSpec
 
@@ -39,6 +38,9 @@ class LocalEngine:
         max_stuck: How many timed-out threads each lane replaces at most; None means as many as it has slots.
         grace_s: How long a timed-out coroutine may run before it counts as stuck, how long a timed-out or cancelled
             function may run before its worker process is killed, and how long `stop` waits.
+
+    Attributes:
+        connect: Returns, at every `start`, the `Owner` that answers the requests of calls.
     """
 
     name = "local"
@@ -67,7 +69,7 @@ class LocalEngine:
         self._grace_s = grace_s
         self._now_us = now_us
         self._warn = warn
-        self.call_state: Callable[[ComponentCall], bytes] = no_state
+        self.connect: Callable[[Tracker], Owner] = lambda _: NO_OWNER
         self._tracker: Tracker | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
 
@@ -75,8 +77,9 @@ class LocalEngine:
         """Create the lanes. Each attempt gets its own copy of the context variables that are set now."""
         await self.stop()
         self._tracker = tracker = Tracker(asyncio.get_running_loop(), sink, self._warn)
-        tracker.call_state = self.call_state
+        tracker.owner = self.connect(tracker)
         base = contextvars.copy_context()
+        base.run(OWNER.set, tracker.owner)
         for name, spec in self._specs.items():
             if spec.kind == "async":
                 self._lanes[name] = CoroutineLane(spec, tracker, self._writer, base, self._grace_s, self._model_writer)

@@ -46,7 +46,7 @@ class ThreadLane:
         self._max_stuck = spec.slots if max_stuck is None else max_stuck
         self._tracker = tracker
         self._writer = writer
-        self._arguments = Arguments(tracker.contexts, writer, tracker.call_state_on_loop)
+        self._arguments = Arguments(tracker.contexts, writer, tracker.owner)
         self._base = base
         self._fork_guard = ForkGuard()
         self._queue: SimpleQueue[Execution | None] = SimpleQueue()
@@ -68,6 +68,10 @@ class ThreadLane:
     def free(self) -> int:
         """The number of free slots."""
         return max(0, self.slots - self._occupied)
+
+    def add_slots(self, count: int) -> None:
+        """Change the number of slots, for calls that keep their threads while they wait for other tasks."""
+        self.slots += count
 
     def begin(self, run: Execution) -> bool:
         """Queue a call for the threads; return False if there is no thread and none can be started."""

@@ -2,19 +2,18 @@
 
 import asyncio
 import os
-import threading
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
-from wsaios.engines.invoke.context import Context, no_state
+from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.execution import Execution, Key, Lane
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.outcomes import stopped
+from wsaios.engines.invoke.owner import NO_OWNER, Owner, refuse_fork
 from wsaios.engines.invoke.usage import add_charges, add_used
 from wsaios.engines.local.deadlines import Deadlines
-from wsaios.kernel.errors import NotPossible, NotRunning
-from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
@@ -50,8 +49,7 @@ class Tracker:
     def __init__(self, loop: asyncio.AbstractEventLoop, sink: OutcomeSink, warn: Warn = silent) -> None:
         self.loop = loop
         self.warn = warn
-        self.call_state: Callable[[ComponentCall], bytes] = no_state
-        self._thread = threading.get_ident()
+        self.owner: Owner = NO_OWNER
         self._pid = os.getpid()
         self.deadlines = Deadlines(loop, _overdue)
         self.running: dict[Key, Execution] = {}
@@ -74,19 +72,17 @@ class Tracker:
         self._mailboxes.append(box)
         return box
 
-    def call_state_on_loop(self, call: ComponentCall) -> bytes:
-        """Run `call_state` on the event loop and wait for its answer. Any thread may call this."""
+    def check_usable(self, what: str) -> None:
+        """Check that a call may use `what` to reach its `owner`. Any thread may call this."""
         if os.getpid() != self._pid:
-            raise NotPossible("use", "context.state", "in the process that forked this one", "use a wsaios.Client here")
+            raise refuse_fork(what)
         if self._closed:
             raise NotRunning("the scheduler")
-        if threading.get_ident() == self._thread:
-            return self.call_state(call)
 
-        async def answer() -> bytes:
-            return self.call_state(call)
-
-        return asyncio.run_coroutine_threadsafe(answer(), self.loop).result()
+    def holds(self, key: Key) -> bool:
+        """Return whether an attempt is running and has no outcome yet."""
+        run = self.running.get(key)
+        return run is not None and not run.reported and not self._closed
 
     def admit(self, work: Work, handler: Handler, lane: Lane) -> Execution | None:
         """Register a call for the attempts of `work` that are new; return None if all are duplicates."""

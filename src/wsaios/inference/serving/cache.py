@@ -15,9 +15,10 @@ from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
+from wsaios.scheduler.api.call_rules import MODEL_CACHE
 from wsaios.scheduler.api.records import Records
 
-ANSWERS: Final = "model_cache"
+ANSWERS: Final = MODEL_CACHE
 """The collection of records."""
 _ALSO_STORED: Final = ("thinking", "tool_calls", "logprobs")
 

@@ -33,6 +33,11 @@ class ComponentCall(msgspec.Struct, frozen=True, array_like=True):
         """Whether the method changes the component."""
         return self.method in _WRITES[self.component]
 
+    @property
+    def exists(self) -> bool:
+        """Whether the method can be called this way."""
+        return self.writes or self.method in _READS[self.component]
+
     def subject(self) -> str:
         """Return the keys or ids that the call names, without any value."""
         try:
@@ -50,7 +55,7 @@ class ComponentCall(msgspec.Struct, frozen=True, array_like=True):
             InvalidInput, VersionConflict: nothing was changed.
         """
         name = f"{self.component}.{self.method}"
-        if not self.writes and self.method not in _READS[self.component]:
+        if not self.exists:
             raise InvalidInput(name, "there is no such method")
         try:
             arguments, options = _ARGUMENTS.decode(self.arguments)

@@ -46,12 +46,13 @@ from wsaios.sdk.embedded.actions import Actions
 from wsaios.sdk.embedded.arguments import chosen_settings
 from wsaios.sdk.embedded.folder_watcher import FolderWatcher, WatchedFile
 from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
-from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy, iterate_on_loop, on_scheduler_loop
+from wsaios.sdk.embedded.loop_binding import LoopBinding, iterate_on_loop, on_scheduler_loop
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.embedded.plugins import Plugins
 from wsaios.sdk.embedded.registration import Registration
 from wsaios.sdk.embedded.rule_folder import RuleFolder
 from wsaios.sdk.embedded.run_handlers import HandlerResolver, check_lanes, register_plan_handlers, restore_run_handlers
+from wsaios.sdk.embedded.shared_components import ComponentProxy
 from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_standby, may_stand_by
 from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
@@ -64,6 +65,7 @@ from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings
+from wsaios.sdk.remote.call_client import away_from_owner, call_client
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
 
@@ -133,7 +135,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         self._dispatcher = Dispatcher(self._service)
         self._location = locate(self.url)
         self._can_stand_by = may_stand_by(self._location, standby, serves=chosen.serves)
-        self._started = False
+        self._started = self._ever_started = False
         self._stopping: asyncio.Future[None] | None = None
         self.home = LoopBinding()
         self.standby: Standby | None = None
@@ -144,11 +146,16 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         self._register_configured(chosen, configured)
         self._assemble_ownership(chosen, configured)
         self.triggers = Triggers(self._send_to_triggers)
-        self.goals: GoalQueue = cast("Any", LoopBoundProxy(self.home, wiring.components.goals))
-        self.state: StateStore = cast("Any", LoopBoundProxy(self.home, wiring.components.state))
-        self.relations: RelationStore = cast("Any", LoopBoundProxy(self.home, wiring.components.relations))
-        self.rules: RuleEngine = cast("Any", LoopBoundProxy(self.home, wiring.components.rules))
-        self.optimizer: ParamOptimizer = cast("Any", LoopBoundProxy(self.home, wiring.components.optimizer))
+        # A handler may also make a scheduler of its own, and fill its components before it starts it.
+        is_own = away_from_owner()
+        proxy = partial(
+            ComponentProxy, self.home, wiring.components, is_remote=lambda: not is_own and self._is_remote()
+        )
+        self.goals: GoalQueue = cast("Any", proxy("goals"))
+        self.state: StateStore = cast("Any", proxy("state"))
+        self.relations: RelationStore = cast("Any", proxy("relations"))
+        self.rules: RuleEngine = cast("Any", proxy("rules"))
+        self.optimizer: ParamOptimizer = cast("Any", proxy("optimizer"))
         self.executor = Actions(self)
         self._plugins = Plugins(self, wiring, configured, self._monitor.listeners)
 
@@ -300,6 +307,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             self._stopping, self.standby, self._stopped_by_handler = None, None, False
             self._wiring.lifecycle.drained = self._startup.ending()
         await self._replace_earlier()
+        self._ever_started = True
         self.home.bind()
         if self._registry.traces is not None:
             self._registry.traces.start()
@@ -393,6 +401,9 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         )
         return self._metrics
 
+    def _is_remote(self) -> bool:
+        return not self._ever_started and away_from_owner()
+
     @property
     def on_standby(self) -> bool:
         """Whether another scheduler owns the ledger. If so, operations are forwarded to it and no tasks run here."""
@@ -431,6 +442,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
     @on_scheduler_loop
     async def submit_each(self, calls: Sequence[tuple[str, Mapping[str, object]]]) -> list[str]:
         """Submit one task per (handler, arguments) pair, atomically, and return the task ids."""
+        if self._is_remote():
+            raise NotPossible("submit actions", "this scheduler", "on a worker", "use submit or submit_many")
         if self.on_standby:
             raise NotPossible(
                 "submit actions", "this scheduler", "on standby", "submit tasks, or wait until it owns the ledger"
@@ -480,6 +493,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         """
         from wsaios.sdk.map.in_scheduler import LocalScheduler  # noqa: PLC0415  # most programs never need it
 
+        if self._is_remote():
+            return await call_client().map(data, **options)
         if not self._started:
             raise self._wiring.loop.not_running()
         if self.on_standby:
@@ -488,6 +503,10 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
 
     async def as_completed(self, tasks: Batch | Iterable[Task]) -> AsyncIterator[Task]:
         """Yield each task once, as it finishes in any state; tasks that have already finished come first."""
+        if self._is_remote():
+            async for task in call_client().as_completed(tasks):
+                yield task
+            return
         loop = self.home.other_loop()
         named = tasks if isinstance(tasks, Batch) else list(tasks)
         ends = self._finished_of(named)

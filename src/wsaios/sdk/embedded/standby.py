@@ -16,6 +16,7 @@ from wsaios.scheduler.api.requests import BatchOpen
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.handles import Batch, Task, ranges_of
+from wsaios.sdk.remote.call_client import call_client
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.transport.connect import OpenUpload, open_upload
 
@@ -225,11 +226,16 @@ class CanStandBy(Protocol):
     def standby(self) -> Standby | None:
         """The standby controller, or None if this scheduler never goes on standby."""
 
+    def _is_remote(self) -> bool:
+        """Return whether a handler that runs outside the scheduler's process is calling it."""
+
 
 def forward_on_standby(
     method: Callable[Concatenate[S, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, T]]:
     """Decorate a `Scheduler` method so that, on standby, the `AsyncClient` method of the same name runs instead.
+
+    So it does in a handler on a worker or in a worker process, through the `call_client`.
 
     A call is also forwarded if ownership is lost during it and it had no effect. Methods in `_NOT_REPEATABLE` are not,
     because they have already consumed their input.
@@ -240,6 +246,8 @@ def forward_on_standby(
     def call(self: S, /, *arguments: P.args, **options: P.kwargs) -> Coroutine[Any, Any, T]:
         standby = self.standby
         if standby is None:
+            if self._is_remote():
+                return getattr(call_client(), name)(*arguments, **options)  # type: ignore[no-any-return]
             return method(self, *arguments, **options)
         if standby.waiting:
             forwarded: Coroutine[Any, Any, T] = getattr(standby.client, name)(*arguments, **options)

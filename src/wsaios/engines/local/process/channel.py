@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.execution import Execution
-from wsaios.engines.local.process.state_calls import StateCaller
+from wsaios.engines.local.process.requests import PipeOwner
 from wsaios.engines.local.process.streams import forward_events
 from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.wire import JobProgress, framed
@@ -36,7 +36,7 @@ class Channel:
         self._checkpoint_s = 0.0
         self._waiting: dict[Context, bool] = {}
         self._update_lock = threading.Lock()
-        self.state_caller = StateCaller(self.send)
+        self.owner = PipeOwner(self.send)
 
     def send(self, reply: object) -> None:
         """Write one message. If the parent has closed the pipe, drop the message so that exit handlers still run."""
@@ -96,7 +96,7 @@ class CallContext(Context):
     def __init__(
         self, run: Execution, attempts: Sequence[Attempt], channel: Channel, tail: Tail, writer: JsonWriter
     ) -> None:
-        super().__init__(run, attempts, run.handler.name, channel.post, writer, channel.state_caller)
+        super().__init__(run, attempts, run.handler.name, channel.post, writer, owner=channel.owner)
         self._channel = channel
         self._tail = tail
 

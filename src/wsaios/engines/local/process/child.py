@@ -27,6 +27,7 @@ from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped
+from wsaios.engines.invoke.owner import OWNER
 from wsaios.engines.local.forks import ForkGuard
 from wsaios.engines.local.process.channel import GAP_S, CallContext, Channel
 from wsaios.engines.local.process.forks import ForkCleanup, die_with
@@ -121,6 +122,7 @@ class Child:
         for name, level in self._boot.log_levels.items():
             logging.getLogger(name).setLevel(level)
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
+        OWNER.set(self._channel.owner)
         self._channel.send(WorkerReady())
         while (job := self._next()) is not None:
             if self._do(job):
@@ -295,7 +297,7 @@ class Child:
         return pages * self._page > boot.max_mib << 20
 
     def _listen(self) -> None:
-        """Receive cancellations and state answers, and send deferred progress, until the control pipe is closed."""
+        """Receive cancellations and answers, and send deferred progress, until the control pipe is closed."""
         frames, control = PipeFrameReader(), self._control
         both = select.poll()
         both.register(control, select.POLLIN)
@@ -310,7 +312,7 @@ class Child:
                     if isinstance(message, CancelJob):
                         self._cancel(message)
                     else:
-                        self._channel.state_caller.answers.put(message)
+                        self._channel.owner.answered(message)
             if self._wake in ready:
                 time.sleep(GAP_S)
                 os.read(self._wake, 4096)

@@ -15,8 +15,9 @@ from wsaios.engines.local.process.delays import Delays
 from wsaios.engines.local.process.function_ref import function_ref_of
 from wsaios.engines.local.process.monitor import WorkerMonitor
 from wsaios.engines.local.process.scaling import Shortage
-from wsaios.engines.local.process.state_calls import answer_to
 from wsaios.engines.local.process.wire import (
+    CallRequest,
+    DropRequest,
     FunctionRef,
     Imported,
     JobFinished,
@@ -25,7 +26,6 @@ from wsaios.engines.local.process.wire import (
     LogMessage,
     Reply,
     RowOutcome,
-    StateRequest,
     StructlogEvent,
     WorkerReady,
 )
@@ -97,6 +97,12 @@ class ProcessLane:
         """Change the slots and the maximum of workers by the same number. Surplus workers stop once they are idle."""
         self.slots = spec.slots
         self._most = self._prefetch.workers = spec.processes.count or spec.slots
+        self._soon()
+
+    def add_slots(self, count: int) -> None:
+        """Change the number of slots and workers, for calls that keep their workers while they wait for other tasks."""
+        self.slots += count
+        self._most += count
         self._soon()
 
     def _stop_surplus(self) -> None:
@@ -394,8 +400,8 @@ class ProcessLane:
                 self._on_progress(reply)
             elif type(reply) is JobStarted:
                 worker.begins(reply.seq)
-            elif type(reply) is StateRequest:
-                worker.send_control(answer_to(reply, self._tracker.call_state))
+            elif isinstance(reply, (CallRequest, DropRequest)):
+                worker.requests.receive(reply, self._tracker.owner)
             elif type(reply) is Imported:
                 self._imported(worker, reply)
             elif type(reply) is WorkerReady:

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.engines.invoke.owner import Answer
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.engine import Attempt, Cause
 from wsaios.kernel.task import Failure
 
@@ -101,15 +101,6 @@ class CancelJob(msgspec.Struct, array_like=True, tag=0):
     cancel: int
 
 
-class StateAnswer(msgspec.Struct, array_like=True, tag=1):
-    """The answer on the control pipe to a `StateRequest`: its result, or the arguments of the error that it raised."""
-
-    seq: int
-    result: bytes = b""
-    invalid: tuple[str, str] | None = None
-    conflict: tuple[str, int, int] | None = None
-
-
 class RowOutcome(msgspec.Struct, array_like=True, gc=False):
     """The outcome of one attempt of a job."""
 
@@ -188,17 +179,34 @@ class WorkerReady(msgspec.Struct, array_like=True, tag=5):
     """The worker has started and accepts jobs."""
 
 
-class StateRequest(msgspec.Struct, array_like=True, tag=20):
-    """A handler calls a method of the state, and waits for the `StateAnswer`."""
+class CallRequest(msgspec.Struct, array_like=True, tag=20):
+    """An encoded request of the call that runs `rows`, without payloads. The control pipe brings its `Answer`."""
 
-    seq: int
-    call: ComponentCall
+    id: int
+    rows: list[JobRow]
+    request: bytes
 
 
-Reply = StateRequest | JobFinished | Imported | JobStarted | JobProgress | LogMessage | StructlogEvent | WorkerReady
+class DropRequest(msgspec.Struct, array_like=True, tag=21):
+    """The call no longer waits for the answer to this request."""
+
+    id: int
+
+
+Reply = (
+    CallRequest
+    | DropRequest
+    | JobFinished
+    | Imported
+    | JobStarted
+    | JobProgress
+    | LogMessage
+    | StructlogEvent
+    | WorkerReady
+)
 
 read_jobs: Final = msgspec.msgpack.Decoder(list[Job]).decode
-read_control: Final[Any] = msgspec.msgpack.Decoder(CancelJob | StateAnswer).decode
+read_control: Final[Any] = msgspec.msgpack.Decoder(CancelJob | Answer).decode
 read_reply: Final[Any] = msgspec.msgpack.Decoder(Reply).decode
 
 

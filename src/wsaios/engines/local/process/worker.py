@@ -16,8 +16,10 @@ from typing import Final
 import msgspec
 
 from wsaios.engines.invoke.execution import Execution
+from wsaios.engines.invoke.owner import Answer
 from wsaios.engines.local.process.loggers import levels, log_handlers
 from wsaios.engines.local.process.monitor import WorkerProcess
+from wsaios.engines.local.process.requests import ForwardedRequests
 from wsaios.engines.local.process.scaling import Need
 from wsaios.engines.local.process.tail import left_in
 from wsaios.engines.local.process.wire import (
@@ -29,7 +31,6 @@ from wsaios.engines.local.process.wire import (
     JobRow,
     PipeFrameReader,
     Reply,
-    StateAnswer,
     WorkerConfig,
     framed,
     read_reply,
@@ -95,6 +96,7 @@ class Worker:
         self.loaded: set[str] = set()
         self.import_timeout = self.final_output = ""
         self.up = False
+        self.requests = ForwardedRequests(self.send_control)
         self._loop = loop
         self._on_replies = on_replies
         self._seq = 0
@@ -237,7 +239,7 @@ class Worker:
             if held is run:
                 self.send_control(CancelJob(seq))
 
-    def send_control(self, message: CancelJob | StateAnswer) -> None:
+    def send_control(self, message: CancelJob | Answer) -> None:
         """Send a message on the control pipe, without blocking."""
         if not self.dead:
             self._control_out += framed(message)
@@ -316,6 +318,7 @@ class Worker:
         """Close the pipes. The worker starts no more jobs, and exits if it is idle."""
         if self.dead:
             return
+        self.requests.close()
         self._unstarted = self._take_turns()
         self.dead, self.final_output = True, left_in(self._tail)
         self._loop.remove_reader(self._answers)

@@ -1,0 +1,107 @@
+"""How a running call reaches the ledger's owner, whichever process or machine it runs on."""
+
+from collections.abc import Sequence
+from concurrent.futures import Future
+from contextvars import ContextVar
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+import msgspec
+
+from wsaios.kernel.errors import InvalidInput, NotPossible
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.engine import Attempt
+from wsaios.scheduler.api.errors import EncodedError, decode_error, encode_error
+
+if TYPE_CHECKING:
+    from wsaios.scheduler.api.requests import A, Request
+
+
+class Owner(Protocol):
+    """Sends requests in the name of a call's `attempts`. Any thread may use it.
+
+    `scheduler/api/call_rules.py` lists the requests that a call may make.
+    """
+
+    @property
+    def in_process(self) -> bool:
+        """Whether the owner is this process."""
+
+    def ask(self, attempts: Sequence[Attempt], request: "Request[A]") -> "Future[A]":
+        """Send a request. Cancel the future to stop waiting for the answer."""
+
+    def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
+        """Call a method of the state or the relations, and block until it is answered, even on the event loop."""
+
+
+class _Unconnected:
+    """The `Owner` of an engine that is not connected to a scheduler."""
+
+    in_process = True
+
+    def ask(self, _attempts: Sequence[Attempt], _request: "Request[A]") -> "Future[A]":
+        """Refuse the request."""
+        raise NotPossible("send a request from", "this call", "not connected to a scheduler")
+
+    def call_component(self, _attempts: Sequence[Attempt], _call: ComponentCall) -> bytes:
+        """Refuse the call."""
+        raise NotPossible("use", "context.state", "not connected to a scheduler")
+
+
+NO_OWNER: Final[Any] = _Unconnected()
+OWNER: Final[ContextVar[Owner]] = ContextVar("wsaios_owner", default=NO_OWNER)
+"""The owner for the call that the current code belongs to."""
+
+
+class Answer(msgspec.Struct, array_like=True, tag=1):
+    """The encoded answer to the request with this `id`, or its error."""
+
+    id: int
+    value: bytes = b""
+    error: EncodedError | None = None
+
+    @classmethod
+    def failed(cls, number: int, error: BaseException) -> "Answer":
+        """Return the answer that raises `error` in the caller."""
+        return cls(number, error=encode_error(error))
+
+    def settle(self, future: "Future[Any]", kind: "type[Request[Any]]") -> None:
+        """Complete the future of a request of class `kind`, unless it was cancelled."""
+        if not future.set_running_or_notify_cancel():
+            return
+        if self.error is not None:
+            future.set_exception(decode_error(self.error))
+            return
+        try:
+            future.set_result(_decoder(kind).decode(self.value))
+        except msgspec.DecodeError as error:
+            future.set_exception(InvalidInput("answer", f"{error}; use the same version of WSAIOS everywhere"))
+
+
+def encoded_request(request: "Request[Any]") -> bytes:
+    """Validate and encode a request. Raises `InvalidInput`."""
+    from wsaios.scheduler.api import messages  # noqa: PLC0415  # it would slow the start of every worker process
+
+    return messages.encode_request(request)
+
+
+def decoded_request(data: bytes) -> "Request[Any]":
+    """Decode a request. Raises `InvalidInput`."""
+    try:
+        request: Request[Any] = _decoder(None).decode(data)
+    except msgspec.DecodeError as error:
+        raise InvalidInput("request", f"{error}; the scheduler may be older than the worker") from None
+    return request
+
+
+def refuse_fork(what: str) -> NotPossible:
+    """Return the error for a request from a process that a handler forked."""
+    return NotPossible("use", what, "in the process that forked this one", "use a wsaios.Client here")
+
+
+@cache
+def _decoder(kind: "type[Request[Any]] | None") -> "msgspec.msgpack.Decoder[Any]":
+    """Return the decoder for the answers to one class of request, or with None for all requests."""
+    from wsaios.scheduler.api import messages, requests  # noqa: PLC0415  # as in `encoded_request`
+
+    return msgspec.msgpack.Decoder(requests.AnyRequest if kind is None else messages.answer_type(kind))

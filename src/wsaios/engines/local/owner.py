@@ -1,0 +1,53 @@
+"""The `Owner` of calls whose engine is in the scheduler's process."""
+
+import asyncio
+import threading
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from typing import Any
+
+from wsaios.engines.local.tracker import Tracker
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.engine import Attempt
+from wsaios.scheduler.api.calls import CallDispatcher
+from wsaios.scheduler.api.requests import A, CallComponent, Request
+
+
+class LocalOwner:
+    """Answers requests on the scheduler's event loop. Create it there.
+
+    A call of the state is answered without waiting for its commit: these attempts do not outlive the scheduler, and
+    their outcomes are committed no earlier than their writes.
+    """
+
+    in_process = True
+
+    def __init__(
+        self, dispatcher: CallDispatcher, call_component: Callable[[ComponentCall], bytes], tracker: Tracker
+    ) -> None:
+        self._dispatcher = dispatcher
+        self._call_component = call_component
+        self._tracker = tracker
+        self._thread = threading.get_ident()
+
+    def ask(self, attempts: Sequence[Attempt], request: Request[A]) -> Future[A]:
+        """Send a request to the dispatcher."""
+        self._tracker.check_usable("this call's context")
+        return asyncio.run_coroutine_threadsafe(self._answer(attempts, request), self._tracker.loop)
+
+    def call_component(self, _attempts: Sequence[Attempt], call: ComponentCall, /) -> bytes:
+        """Call the method on the event loop. Like ``scheduler.state``, this also works after the call has ended."""
+        self._tracker.check_usable("context.state")
+        if threading.get_ident() == self._thread:
+            return self._call_component(call)
+
+        async def answer() -> bytes:
+            return self._call_component(call)
+
+        return asyncio.run_coroutine_threadsafe(answer(), self._tracker.loop).result()
+
+    async def _answer(self, attempts: Sequence[Attempt], request: Request[Any]) -> Any:
+        if isinstance(request, CallComponent):
+            self._dispatcher.caller(attempts, self._tracker.holds)
+            return self._call_component(request.call)
+        return await self._dispatcher.ask(attempts, self._tracker.holds, request)

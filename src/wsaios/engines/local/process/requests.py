@@ -1,0 +1,94 @@
+"""Carry a call's requests from its worker process to the lane's `Owner`, and the answers back."""
+
+import asyncio
+import os
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from wsaios.engines.invoke.owner import Answer, Owner, decoded_request, encoded_request, refuse_fork
+from wsaios.engines.local.process.wire import CallRequest, DropRequest, JobRow
+from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.engine import Attempt
+
+if TYPE_CHECKING:
+    from wsaios.scheduler.api.requests import A, Request
+
+
+class PipeOwner:
+    """The `Owner` in a worker process. The thread that reads the control pipe calls `answered`."""
+
+    in_process = False
+
+    def __init__(self, send: Callable[[CallRequest | DropRequest], None]) -> None:
+        self._send = send
+        self._pid = os.getpid()
+        self._ids = count(1)
+        self._open: dict[int, tuple[Future[Any], type[Request[Any]]]] = {}
+
+    def ask(self, attempts: Sequence[Attempt], request: "Request[A]") -> "Future[A]":
+        """Send a request to the lane."""
+        if os.getpid() != self._pid:
+            raise refuse_fork("this call's context")
+        data, number, future = encoded_request(request), next(self._ids), Future[Any]()
+        self._open[number] = future, type(request)
+        future.add_done_callback(partial(self._done, number))
+        rows = [JobRow(each.task, each.fence, each.number, 0, b"", each.tenant, each.batch) for each in attempts]
+        self._send(CallRequest(number, rows, data))
+        return future
+
+    def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
+        """Send a call of the state or the relations, and wait for its answer."""
+        from wsaios.scheduler.api.requests import CallComponent  # noqa: PLC0415  # it would slow every worker's start
+
+        if os.getpid() != self._pid:
+            raise refuse_fork("context.state")
+        return self.ask(attempts, CallComponent(call)).result()
+
+    def answered(self, answer: Answer) -> None:
+        """Complete a request."""
+        if (waiting := self._open.pop(answer.id, None)) is not None:
+            answer.settle(*waiting)
+
+    def _done(self, number: int, _: object) -> None:
+        if self._open.pop(number, None) is not None:
+            self._send(DropRequest(number))
+
+
+class ForwardedRequests:
+    """The lane's side: the open requests of one worker process. Use it on the event loop."""
+
+    def __init__(self, send: Callable[[Answer], None]) -> None:
+        self._send = send
+        self._open: dict[int, asyncio.Future[Any]] = {}
+
+    def receive(self, message: CallRequest | DropRequest, owner: Owner) -> None:
+        """Pass a request on to `owner`, or stop waiting for one."""
+        if isinstance(message, DropRequest):
+            if (dropped := self._open.get(message.id)) is not None:
+                dropped.cancel()
+            return
+        try:
+            future = asyncio.wrap_future(owner.ask(message.rows, decoded_request(message.request)))
+        except WsaiosError as error:
+            self._send(Answer.failed(message.id, error))
+            return
+        self._open[message.id] = future
+        future.add_done_callback(partial(self._answer, message.id))
+
+    def close(self) -> None:
+        """Stop waiting for all answers."""
+        for future in self._open.values():
+            future.cancel()
+
+    def _answer(self, number: int, future: "asyncio.Future[Any]") -> None:
+        del self._open[number]
+        if future.cancelled():
+            return
+        error = future.exception()
+        self._send(Answer.failed(number, error) if error else Answer(number, msgspec.msgpack.encode(future.result())))

@@ -1,0 +1,157 @@
+"""`Channel`: the `Owner` of a worker's calls. It repeats each request until the ledger's owner has answered it."""
+
+import secrets
+import threading
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, wait
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from msgspec.structs import replace
+
+from wsaios.engines.invoke.owner import Answer, encoded_request
+from wsaios.engines.local.plain_waits import PlainWaits
+from wsaios.engines.local.tracker import Tracker
+from wsaios.engines.remote.request_messages import Answers, CallRequest, Poll, Requests
+from wsaios.kernel.errors import NotPossible, NotRunning, Unacknowledged
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.engine import Attempt
+from wsaios.scheduler.api.requests import A, CallComponent, Request
+
+_KEEP_ALIVE_S: Final = 0.05
+_BLOCKED_LIMIT_S: Final = 60.0
+"""How long a coroutine may block the worker's event loop while no scheduler answers."""
+
+
+class _Open(NamedTuple):
+    future: "Future[Any]"
+    request: Request[Any]
+    message: CallRequest
+    session: int
+
+
+class Channel:
+    """Sends the requests of one engine's calls. Create it on the event loop; any thread may use it.
+
+    Args:
+        send: Sends a message in the worker's current session.
+        keep_alive: Does the worker's part in its session while a coroutine blocks the event loop here. It returns
+            whether a scheduler answers.
+    """
+
+    in_process = False
+
+    def __init__(self, tracker: Tracker, send: Callable[[Requests], None], keep_alive: Callable[[], bool]) -> None:
+        self._tracker = tracker
+        self._plain_waits = PlainWaits(tracker)
+        self._send = send
+        self._keep_alive = keep_alive
+        self._thread = threading.get_ident()
+        self._name = secrets.token_hex(8)
+        self._lock = threading.Lock()
+        self._open: dict[int, _Open] = {}
+        self._last = self._session = self._receipts = 0
+        self._free_receipts: list[str] = []
+        self._polls = False
+        self._served = True
+
+    def ask(self, attempts: Sequence[Attempt], request: Request[A]) -> "Future[A]":
+        """Send a request."""
+        self._tracker.check_usable("this call's context")
+        if not self._served:
+            raise _old_scheduler()
+        if request.deduplicated and not getattr(request, "token", ""):
+            request = replace(request, token=secrets.token_hex(16))
+        data, future = encoded_request(request), Future[Any]()
+        keys = [(each.task, each.fence) for each in attempts]
+        with self._lock:
+            self._last += 1
+            message = CallRequest(self._last, keys, data, self._receipt_for(request))
+            self._open[message.id] = _Open(future, request, message, self._session)
+            self._polls = True
+        future.add_done_callback(partial(self._forget, message))
+        self._send(Requests([message]))
+        if request.waits:
+            self._plain_waits.release_slot(keys[0], future)
+        return future
+
+    def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
+        """Send a call of the state or the relations, and wait for its answer, which follows its commit."""
+        future = self.ask(attempts, CallComponent(call))
+        answered_s = time.monotonic()
+        while threading.get_ident() == self._thread and not future.done():
+            if self._keep_alive():
+                answered_s = time.monotonic()
+            elif time.monotonic() - answered_s > _BLOCKED_LIMIT_S and future.cancel():
+                raise Unacknowledged(f"no scheduler has answered this worker for {_BLOCKED_LIMIT_S:g} s")
+            wait((future,), _KEEP_ALIVE_S)
+        return future.result()
+
+    def receive(self, answers: Answers | None) -> None:
+        """Take the answers in a command of the current session. Schedulers up to release 0.2.0 send None."""
+        self._served = answers is not None
+        if answers is None:
+            self._fail_all(_old_scheduler())
+            return
+        for answer in answers.answers:
+            self._settle(answer)
+        self._resend(answers.missing)
+
+    def poll(self) -> None:
+        """Tell the owner which answers are still awaited. Call it at each heartbeat."""
+        with self._lock:
+            poll = Poll(self._last, list(self._open)) if self._polls else None
+            self._polls = bool(self._open)
+        if poll is not None:
+            self._send(Requests(poll=poll))
+
+    def new_session(self) -> None:
+        """Send the open requests to a new owner."""
+        self._session += 1
+        self._resend(list(self._open))
+
+    def close(self) -> None:
+        """Fail the open requests."""
+        self._fail_all(NotRunning("the worker", stopped=True))
+
+    def _resend(self, numbers: Sequence[int]) -> None:
+        messages = []
+        for each in filter(None, map(self._open.get, numbers)):
+            if each.session == self._session or each.message.receipt or each.request.may_resend():
+                messages.append(replace(each.message, request=encoded_request(each.request.resent()), again=True))
+            else:
+                self._settle(Answer.failed(each.message.id, Unacknowledged("the scheduler changed before it answered")))
+        if messages:
+            self._send(Requests(messages))
+
+    def _settle(self, answer: Answer) -> None:
+        with self._lock:
+            waiting = self._open.pop(answer.id, None)
+        if waiting is not None:
+            answer.settle(waiting.future, type(waiting.request))
+
+    def _fail_all(self, error: Exception) -> None:
+        for number in list(self._open):
+            self._settle(Answer.failed(number, error))
+
+    def _receipt_for(self, request: Request[Any]) -> str:
+        """Return a key that no open request has, so that the ledger holds only as many as there are threads."""
+        if not (isinstance(request, CallComponent) and request.call.writes):
+            return ""
+        if self._free_receipts:
+            return self._free_receipts.pop()
+        self._receipts += 1
+        return f"{self._name}-{self._receipts}"
+
+    def _forget(self, message: CallRequest, future: "Future[Any]") -> None:
+        with self._lock:
+            self._open.pop(message.id, None)
+            # A write that was given up may still arrive, and would replace a later one's receipt.
+            if message.receipt and not future.cancelled():
+                self._free_receipts.append(message.receipt)
+
+
+def _old_scheduler() -> NotPossible:
+    state = "on a worker whose scheduler is of release 0.2.0 or older"
+    return NotPossible("use the scheduler from", "this call", state, "upgrade the scheduler")

@@ -1,0 +1,186 @@
+"""The requests that a running call may make, and how each is kept inside the call's tenant.
+
+A call of the tenant ``default`` is the installation's own work: it may also act for other tenants. The state, the
+relations and locks without a tenant are shared by all handlers, as they are in the scheduler's process.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Final, Literal
+
+from msgspec.structs import replace
+
+from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownBatch, UnknownRun, UnknownTask
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.engine import Attempt
+from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.requests import Request
+from wsaios.scheduler.service.service import Service
+
+MODEL_CACHE: Final = "model_cache"
+"""The collection of records with the cached answers of models. Each key is a hash that includes the tenant."""
+Kind = Literal["task", "batch", "run"]
+_UNKNOWN: Final = {"task": UnknownTask, "batch": UnknownBatch, "run": UnknownRun}
+
+
+class Caller:
+    """A running call. `attempts` are those of its rows that are still current; a micro-batch may span tenants."""
+
+    def __init__(self, service: Service, attempts: Sequence[Attempt]) -> None:
+        self._service = service
+        self.attempts = attempts
+        self._tenants = {attempt.tenant for attempt in attempts}
+        self.confined = self._tenants != {DEFAULT_TENANT}
+
+    def tenant(self, named: object) -> Any:
+        """Return the tenant that a request names, or else the call's. Raises `Forbidden` for another tenant."""
+        own = self.attempts[0].tenant
+        if named and self.confined and isinstance(named, str) and named not in self._tenants:
+            raise Forbidden(f"a call of the tenant {own!r} cannot act for the tenant {named!r:.80}")
+        if not named and len(self._tenants) > 1:
+            raise Forbidden("the rows of this call belong to several tenants; pass one of context.tenants as tenant")
+        return named or own
+
+    async def check(self, kind: Kind, number: int) -> None:
+        """Check that a task, batch or run is of the call's tenant. Those of other tenants seem not to exist."""
+        if self.confined and await self._tenant_of(kind, number) not in self._tenants:
+            raise _UNKNOWN[kind](encode(number, kind))
+
+    async def _tenant_of(self, kind: Kind, number: int) -> str:
+        if kind == "task":
+            return (await self._service.inspector.status(number)).tenant
+        return (await (self._service.batch(number) if kind == "batch" else self._service.workflows.view(number))).tenant
+
+
+Rule = Callable[[Caller, Any], Awaitable[Request[Any]]]
+"""Returns the request to execute in place of the given one, or raises."""
+
+
+async def unchanged(_: Caller, request: Request[Any]) -> Request[Any]:
+    """Allow a request that names nothing of a tenant."""
+    return request
+
+
+def owned(kind: Kind) -> Rule:
+    """Return the rule for a request whose field `kind` is the id of a task, batch or run."""
+
+    async def rule(caller: Caller, request: Request[Any]) -> Request[Any]:
+        await caller.check(kind, getattr(request, kind))
+        return request
+
+    return rule
+
+
+async def of_tenant(caller: Caller, request: Any) -> Any:
+    """Set the field `tenant`, in which an empty value would mean all tenants, to the call's."""
+    return replace(request, tenant=caller.tenant(request.tenant)) if caller.confined else request
+
+
+async def _submitted(caller: Caller, request: Any) -> Any:
+    if not caller.confined:
+        return request
+    for parent in request.options.get("depends_on") or ():
+        try:
+            number = decode(parent)
+        except ValueError as error:
+            raise InvalidInput("depends_on", str(error)) from None
+        await caller.check("task", number)
+    return replace(request, options={**request.options, "tenant": caller.tenant(request.options.get("tenant"))})
+
+
+async def _keyed(caller: Caller, request: Any) -> Any:
+    """Keep the batch keys of each tenant's calls apart from all others."""
+    return replace(request, key=f"call:{caller.attempts[0].tenant}:{request.key}") if caller.confined else request
+
+
+async def _opened(caller: Caller, request: requests.BatchOpen) -> Any:
+    return await _keyed(caller, await _submitted(caller, request))
+
+
+async def _acted(caller: Caller, request: requests.ActOn) -> requests.ActOn:
+    kind = request.scope.kind
+    if kind == "all" or kind == "lane":  # noqa: PLR1714  # narrows the type
+        return await _only_default(caller, request)  # type: ignore[no-any-return]
+    await caller.check(kind, request.scope.number)
+    return request
+
+
+async def _followed(caller: Caller, request: requests.FollowOpen) -> requests.FollowOpen:
+    # A range is one task or a part of one batch.
+    for first, length in request.ranges if caller.confined else ():
+        for number in {first, first + length - 1}:
+            await caller.check("task", number)
+    return request
+
+
+async def _locked(caller: Caller, request: requests.LockAct) -> requests.LockAct:
+    if request.tenant not in {"", DEFAULT_TENANT}:
+        caller.tenant(request.tenant)
+    return request
+
+
+async def _cached(_: Caller, request: requests.GetRecords | requests.PutRecords) -> Request[Any]:
+    named = request.edits if isinstance(request, requests.PutRecords) else [request]
+    if any(each.collection != MODEL_CACHE for each in named):
+        raise Forbidden("a call can use no records but the cached answers of models")
+    return request
+
+
+async def _only_default(caller: Caller, request: Any) -> Any:
+    if caller.confined:
+        name, tenant = request.__struct_config__.tag, caller.attempts[0].tenant
+        raise Forbidden(f"the operation {name!r} concerns all tenants, and this call is of the tenant {tenant!r}")
+    return request
+
+
+_RULES: Final[dict[type, Rule]] = {
+    requests.SubmitOne: _submitted,
+    requests.ResultOf: owned("task"),
+    requests.StatusOf: owned("task"),
+    requests.HistoryOf: owned("task"),
+    requests.ArgumentsOf: owned("task"),
+    requests.WhyOf: owned("task"),
+    requests.ListTasks: of_tenant,
+    requests.ActOn: _acted,
+    requests.FollowOpen: _followed,
+    requests.FollowNext: unchanged,
+    requests.FollowEnd: unchanged,
+    requests.BatchOpen: _opened,
+    requests.BatchRows: unchanged,
+    requests.BatchSeal: unchanged,
+    requests.BatchAbort: unchanged,
+    requests.BatchFind: _keyed,
+    requests.BatchLookUp: _keyed,
+    requests.BatchResume: _keyed,
+    requests.BatchStatusOf: owned("batch"),
+    requests.BatchProgressOf: owned("batch"),
+    requests.BatchDefine: owned("batch"),
+    requests.BatchEnd: owned("batch"),
+    requests.BatchResults: owned("batch"),
+    requests.BatchRowsOf: owned("batch"),
+    requests.ListBatches: of_tenant,
+    requests.PutBlob: of_tenant,
+    requests.HandlerOf: unchanged,
+    requests.RunStart: _submitted,
+    requests.RunStatus: owned("run"),
+    requests.RunEnd: owned("run"),
+    requests.RunResult: owned("run"),
+    requests.RunSteps: owned("run"),
+    requests.ListRuns: of_tenant,
+    requests.PublishedOf: unchanged,
+    requests.SignalOn: of_tenant,
+    requests.EmitEvent: of_tenant,
+    requests.GetUsage: of_tenant,
+    requests.OverviewOf: of_tenant,
+    requests.LockAct: _locked,
+    requests.CallComponent: unchanged,
+    requests.StateHistory: unchanged,
+    requests.GetRecords: _cached,
+    requests.PutRecords: _cached,
+    requests.Flush: unchanged,
+}
+
+
+def rule_of(request: Request[Any]) -> Rule:
+    """Return the rule for a request. One that is not listed is only for calls of the tenant ``default``."""
+    return _RULES.get(type(request), _only_default)

@@ -1,0 +1,89 @@
+"""Answer the requests of running calls, from any lane, for as long as their attempts are current."""
+
+import asyncio
+import secrets
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final
+
+from wsaios.kernel.clock import Clock
+from wsaios.kernel.errors import NotPossible
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.component_calls import ComponentCall
+from wsaios.kernel.ports.engine import Attempt
+from wsaios.kernel.states import State
+from wsaios.scheduler.api.call_rules import Caller, rule_of
+from wsaios.scheduler.api.dispatcher import Dispatcher
+from wsaios.scheduler.api.requests import A, BatchOpen, FollowOpen, Request
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.receipts import Receipts
+from wsaios.scheduler.service.service import Service
+
+Key = tuple[int, int]
+Holds = Callable[[Key], bool]
+"""Returns whether an engine is running the attempt (task, fence) and has not reported its outcome."""
+_SWEEP_S: Final = 1.0
+
+
+def stale(task: int) -> NotPossible:
+    """Return the error for a request of an attempt that is over."""
+    state = "from an attempt that has ended, timed out or been replaced"
+    return NotPossible("answer", f"a request of task {encode(task)}", state)
+
+
+class CallDispatcher:
+    """Checks a call's fence and tenant, and passes its request to a `Dispatcher`. Use it on the event loop.
+
+    A call that was cancelled is answered until it ends, so that it can release its locks and cancel its subtasks.
+    """
+
+    def __init__(self, service: Service, loop: Loop, clock: Clock) -> None:
+        self._service = service
+        self._receipts = Receipts(loop, service.component_calls, service.records, clock)
+        self._loop = loop
+        self._shared = Dispatcher(service)
+        self._own: dict[Key, Dispatcher] = {}
+
+    def caller(self, attempts: Sequence[Attempt], holds: Holds) -> Caller:
+        """Return the call with those of `attempts` that are current. Raises `NotPossible` if none is."""
+        current = [each for each in attempts if holds((each.task, each.fence)) and not self._replaced(each)]
+        if not current:
+            raise stale(attempts[0].task)
+        return Caller(self._service, current)
+
+    async def ask(self, attempts: Sequence[Attempt], holds: Holds, request: Request[A]) -> A:
+        """Execute a request of the call that runs `attempts`, and return its answer.
+
+        Raises:
+            NotPossible: the attempts are over.
+            Forbidden, WsaiosError: the call may not make this request, or the service refused it.
+        """
+        caller = self.caller(attempts, holds)
+        allowed = await rule_of(request)(caller, request)
+        # The rule may have waited for the ledger.
+        self.caller(caller.attempts, holds)
+        key = attempts[0].task, attempts[0].fence
+        if key not in self._own and isinstance(request, BatchOpen | FollowOpen):
+            # A handle that an earlier owner gave out must not be valid here.
+            self._own[key] = Dispatcher(self._service, first_handle=1 + secrets.randbits(48))
+            self._close_when_over(key, holds)
+        answer: A = await self._own.get(key, self._shared).ask(allowed)
+        return answer
+
+    async def write_once(
+        self, attempts: Sequence[Attempt], holds: Holds, call: ComponentCall, receipt: tuple[str, int], *, again: bool
+    ) -> bytes:
+        """Apply a worker's write of the state or the relations; see `Receipts.write`."""
+        return await self._receipts.write(call, *receipt, partial(self.caller, attempts, holds), again=again)
+
+    def _replaced(self, attempt: Attempt) -> bool:
+        core = self._loop.core
+        task: Any = None if core is None else core.table.tasks.get(attempt.task)
+        return task is not None and task.state == State.RUNNING and task.fence > attempt.fence
+
+    def _close_when_over(self, key: Key, holds: Holds) -> None:
+        """Abort the uploads and stop the completion streams that a call leaves open."""
+        if holds(key):
+            asyncio.get_running_loop().call_later(_SWEEP_S, self._close_when_over, key, holds)
+        else:
+            self._own.pop(key).close()

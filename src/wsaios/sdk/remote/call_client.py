@@ -1,0 +1,178 @@
+"""The client that a `Scheduler` becomes in a handler that runs on a worker or in a worker process.
+
+There the handler's module has made a `Scheduler` that is never started. Its operations go to the ledger's owner as
+requests of the running call.
+"""
+
+import asyncio
+import secrets
+from collections.abc import AsyncGenerator
+from contextlib import nullcontext, suppress
+from functools import cache
+from typing import Any, Final
+
+from wsaios.engines.invoke.owner import OWNER
+from wsaios.engines.local.slot_release import CALL, releasing_slot
+from wsaios.kernel.blobs import MAX_MODEL_BYTES
+from wsaios.kernel.errors import (
+    Fenced,
+    Interrupted,
+    InvalidInput,
+    LedgerUnavailable,
+    NotPossible,
+    NotRunning,
+    Unacknowledged,
+    WsaiosError,
+)
+from wsaios.kernel.task import Batch
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.requests import A, Ranges, Request
+from wsaios.scheduler.planning.calls import TaskBuilder
+from wsaios.scheduler.service.id_set import IdSet
+from wsaios.sdk.remote.client import AsyncClient
+from wsaios.sdk.transport.connect import Transport
+
+_PAGE: Final = 10_000
+_RETRY_S: Final = 0.2
+_OWNER_AWAY: Final = (Fenced, Interrupted, LedgerUnavailable, NotRunning, Unacknowledged)
+
+
+def away_from_owner() -> bool:
+    """Return whether this code belongs to a call that runs outside the scheduler's process."""
+    return not OWNER.get().in_process and CALL.get() is not None
+
+
+async def ask_owner(request: Request[A]) -> A:
+    """Send a request in the name of the current call. A coroutine releases its slot if the request waits for work."""
+    if (call := CALL.get()) is None:
+        raise NotPossible("use", "this scheduler", "on a worker, where only a running handler can use it")
+    with releasing_slot() if request.waits else nullcontext():
+        return await asyncio.wrap_future(OWNER.get().ask(call[1].attempts, request))
+
+
+def _was_lost(error: WsaiosError) -> bool:
+    """Return whether an upload or a stream failed only because its owner was replaced or lost its ledger."""
+    return isinstance(error, _OWNER_AWAY) or (isinstance(error, InvalidInput) and error.field == "handle")
+
+
+class _Upload:
+    """A batch upload that keeps its rows, and sends them again if the owner is replaced."""
+
+    def __init__(self, opening: requests.BatchOpen) -> None:
+        self._opening = opening
+        self._chunks: list[list[bytes]] = []
+        self._handle = self._sent = 0
+
+    async def add(self, rows: list[bytes]) -> None:
+        """Send rows."""
+        self._chunks.append(rows)
+        await self._send_all()
+
+    async def seal(self) -> Batch:
+        """Complete the upload and return the accepted batch."""
+        while True:
+            await self._send_all()
+            try:
+                return await ask_owner(requests.BatchSeal(self._handle))
+            except WsaiosError as error:
+                await self._start_over(error)
+            if (found := await ask_owner(requests.BatchLookUp(self._opening.key))) is not None:
+                return found.batch
+
+    async def abort(self) -> None:
+        """Discard the upload."""
+        with suppress(WsaiosError):
+            await ask_owner(requests.BatchAbort(self._handle))
+
+    async def _send_all(self) -> None:
+        while not self._handle or self._sent < len(self._chunks):
+            if not self._handle:
+                self._handle = await ask_owner(self._opening)
+                continue
+            try:
+                await ask_owner(requests.BatchRows(self._handle, self._chunks[self._sent]))
+                self._sent += 1
+            except WsaiosError as error:
+                await self._start_over(error)
+
+    async def _start_over(self, error: WsaiosError) -> None:
+        if not _was_lost(error):
+            raise error
+        await self.abort()
+        self._handle = self._sent = 0
+        await asyncio.sleep(_RETRY_S)
+
+
+class _CallTransport:
+    """A `Transport` over the current call's `Owner`."""
+
+    @property
+    def session(self) -> str:
+        """A new name each time, since one transport serves all calls and their forks."""
+        return secrets.token_hex(12)
+
+    async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:  # noqa: ARG002  # it has none
+        """Send a request and return its answer."""
+        return await ask_owner(request)
+
+    async def upload(self, opening: requests.BatchOpen) -> _Upload:
+        """Start the upload of a batch."""
+        return _Upload(opening)
+
+    async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
+        """Yield pages of finished tasks, each task once, also if the owner is replaced."""
+        seen = IdSet(ranges)
+        while True:
+            handle = await ask_owner(requests.FollowOpen(ranges))
+            try:
+                while page := await ask_owner(requests.FollowNext(handle, _PAGE)):
+                    yield [each for each in page if seen.mark(each[0])]
+            except WsaiosError as error:
+                if not _was_lost(error):
+                    raise
+            else:
+                return
+            finally:
+                # The answer does not matter, and the end of the call closes the stream too.
+                with suppress(WsaiosError):
+                    if (call := CALL.get()) is not None:
+                        OWNER.get().ask(call[1].attempts, requests.FollowEnd(handle))
+            await asyncio.sleep(_RETRY_S)
+
+    async def flush(self) -> None:
+        """Wait until everything that the owner has received is committed."""
+        await ask_owner(requests.Flush())
+
+    async def close(self) -> None:
+        """Do nothing."""
+
+
+class CallClient(AsyncClient):
+    """An `AsyncClient` for whichever call uses it, on any event loop."""
+
+    def __init__(self) -> None:
+        self.url = "http://owner"
+        self._own: Any = _CallTransport()
+        # The owner applies its own limits.
+        self._calls = TaskBuilder(MAX_MODEL_BYTES)
+
+    @property
+    def _transport(self) -> Transport:
+        transport: Transport = self._own
+        return transport
+
+    def _token(self) -> str:
+        return self._transport.session
+
+    def _with_silent_owner(self, why: Any) -> Any:
+        return why
+
+    async def _pause(self, pause_s: float, /) -> None:
+        with releasing_slot():
+            await asyncio.sleep(pause_s)
+
+
+@cache
+def call_client() -> CallClient:
+    """Return this process's `CallClient`."""
+    return CallClient()
