@@ -20,7 +20,9 @@ _TRIES: Final = 5
 class RedisServer:
     """One server on a free port of 127.0.0.1, with an append-only file that is synced once a second."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *arguments: str) -> None:
+        """Prepare a server. `arguments` come first on its command line, as a configuration file must."""
+        self._arguments = arguments
         program = shutil.which("redis-server")
         if program is None:
             raise FileNotFoundError(MISSING)
@@ -88,7 +90,10 @@ class RedisServer:
         chosen = [word for name, value in settings.items() for word in (f"--{name}", value)]
         with (self._folder / "log").open("ab") as log:
             self._process = subprocess.Popen(
-                [*tied("TERM"), self._program, *chosen], stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                [*tied("TERM"), self._program, *self._arguments, *chosen],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
             )
         until = time.monotonic() + _START_S
         while self._process.poll() is None and time.monotonic() < until:
@@ -108,11 +113,11 @@ class RedisServer:
 
 
 @contextmanager
-def served_redis(folder: Path) -> Iterator[RedisServer]:
+def served_redis(folder: Path, *arguments: str) -> Iterator[RedisServer]:
     """Run a server during the block. Without the program, skip the test, or fail it in CI."""
     if shutil.which("redis-server") is None:
         lacking(MISSING)
-    server = RedisServer(folder)
+    server = RedisServer(folder, *arguments)
     server.start()
     try:
         yield server

@@ -5,13 +5,12 @@ An address may hold a password, so no error repeats it.
 
 import os
 from typing import Final
-from urllib.parse import urlsplit
 
+from wsaios.config.broker_address import AMQP, FILE_OPTIONS, Address, parse_address
+from wsaios.config.broker_address import REDIS as REDIS  # noqa: PLC0414
 from wsaios.config.convert import check_variable
 from wsaios.kernel.errors import InvalidInput
 
-REDIS: Final = ("redis", "rediss")
-AMQP: Final = ("amqp", "amqps")
 BROKERS: Final = REDIS + AMQP
 
 
@@ -27,23 +26,23 @@ def check_address(path: str, url: str, variable: str | None, schemes: tuple[str,
 def address_of(path: str, url: str, variable: str | None, schemes: tuple[str, ...] = BROKERS) -> str:
     """Return `url`, or else the address in `variable`. Raises `InvalidInput` if that is not set or is invalid."""
     if variable is None:
+        _check_files(path, _check(path, url, schemes))
         return url
     found = os.environ.get(variable, "").strip()
     if not found:
         raise InvalidInput(f"{path}_env", f"the environment variable {variable} is not set")
-    _check(f"{path}_env", found, schemes, f"the environment variable {variable} ")
+    _check_files(f"{path}_env", _check(f"{path}_env", found, schemes, f"the environment variable {variable} "))
     return found
 
 
-def _check(path: str, url: str, schemes: tuple[str, ...], subject: str = "") -> None:
+def _check(path: str, url: str, schemes: tuple[str, ...], subject: str = "") -> Address:
     try:
-        parts = urlsplit(url)
-        valid = parts.scheme in schemes and bool(parts.hostname) and parts.port != 0
-        # Celery would read a part of such a password as a host, and name it in its errors.
-        valid = valid and ";" not in url and url.count("@") == parts.netloc.count("@")
-    except ValueError:
-        valid = False
-    if not valid:
-        other = " or amqp://USER:PASSWORD@127.0.0.1:5672/VHOST" if "amqp" in schemes else ""
-        hint = "; percent-encode punctuation in the password" if "@" in url else ""
-        raise InvalidInput(path, f"{subject}must be an address such as redis://127.0.0.1:6379/0{other}{hint}")
+        return parse_address(url, schemes)
+    except ValueError as error:
+        raise InvalidInput(path, f"{subject}{error}") from None
+
+
+def _check_files(path: str, address: Address) -> None:
+    for name in FILE_OPTIONS:
+        if name in address.options and not os.access(address.options[name], os.R_OK):
+            raise InvalidInput(path, f"cannot read {address.options[name]}, which the option {name} names")

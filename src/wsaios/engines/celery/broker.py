@@ -1,8 +1,7 @@
-"""What the Celery transport needs from Redis or RabbitMQ, and Celery's settings for each."""
+"""What the Celery transport needs from Redis or RabbitMQ."""
 
 import secrets
 import socket
-import ssl
 import threading
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
@@ -10,7 +9,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from wsaios.config.brokers import AMQP
+from wsaios.config.broker_address import AMQP
 from wsaios.engines.remote.transport import Deliver
 
 TASK: Final = "wsaios.command"
@@ -19,6 +18,8 @@ TIMEOUT_S: Final = 5.0
 State = Callable[[Exception | None], None]
 """Takes the error whenever a use of the broker has failed, and None whenever one has succeeded."""
 _KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 2, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 4, "TCP_USER_TIMEOUT": 10_000}
+KEEP_ALIVE: Final = {getattr(socket, name): value for name, value in _KEEP_ALIVE.items() if hasattr(socket, name)}
+"""A `solo` worker that waits for a command sends nothing, so only TCP can notice that the broker's host is gone."""
 
 
 class Broker(Protocol):
@@ -59,28 +60,3 @@ def task_of(message: bytes) -> tuple[bytes, dict[str, str]]:
 def is_amqp(url: str) -> bool:
     """Return whether the address is that of RabbitMQ."""
     return urlsplit(url).scheme in AMQP
-
-
-def broker_settings(url: str, **redis_options: object) -> dict[str, Any]:
-    """Return Celery's settings for a broker, with time limits, and with certificates verified."""
-    address = urlsplit(url)
-    # A `solo` worker that waits for a command sends nothing, so only TCP can notice that the broker's host is gone.
-    probes = {getattr(socket, name): value for name, value in _KEEP_ALIVE.items() if hasattr(socket, name)}
-    options: dict[str, object] = {"socket_timeout": TIMEOUT_S, "socket_connect_timeout": TIMEOUT_S, **redis_options}
-    options |= {"socket_keepalive": True, "socket_keepalive_options": probes}
-    if is_amqp(url):
-        # Without confirms, a publisher never learns that the broker refuses its messages.
-        options = {"confirm_publish": True, "socket_settings": probes}
-    # By default, Celery accepts any certificate from Redis, and one for any host from RabbitMQ.
-    tls = {
-        "amqps": {"cert_reqs": ssl.CERT_REQUIRED, "server_hostname": address.hostname},
-        "rediss": {"ssl_cert_reqs": ssl.CERT_REQUIRED},
-    }
-    return {
-        # These take precedence over CELERY_BROKER_URL, which may be set for another application.
-        "broker_read_url": url,
-        "broker_write_url": url,
-        "broker_use_ssl": tls.get(address.scheme, False),
-        "broker_connection_timeout": TIMEOUT_S,
-        "broker_transport_options": {**options, "max_retries": 0},
-    }

@@ -11,14 +11,15 @@ from typing import Any, Final
 
 from amqp import AMQPError, NotFound
 from amqp.exceptions import MessageNacked
-from celery import Celery, states
+from celery import states
 from kombu.exceptions import DecodeError, OperationalError
 from redis import RedisError
 
 from wsaios.config.brokers import REDIS, address_of
 from wsaios.config.celery_apps import CeleryApp
 from wsaios.config.convert import key_path
-from wsaios.engines.celery.broker import TIMEOUT_S, broker_settings, is_amqp
+from wsaios.engines.celery.app import new_app
+from wsaios.engines.celery.broker import is_amqp
 from wsaios.engines.celery.rabbitmq import Line
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
@@ -52,7 +53,7 @@ class ExistingTasks:
         broker = address_of(f"{path}.broker", config.broker, config.broker_env)
         backend = address_of(f"{path}.backend", config.backend, config.backend_env, REDIS)
         # With a backend, the sender would subscribe to each result, and nothing would read the subscription.
-        self._sender, self._reader = _app(broker, "disabled"), _app(broker, backend)
+        self._sender, self._reader = _app(broker, None), _app(broker, backend)
         self._line = Line(self._sender) if is_amqp(broker) else None
         if self._line is not None:
             weakref.finalize(self, self._line.discard)
@@ -150,15 +151,7 @@ class ExistingTasks:
             self._warn("cannot revoke a Celery task; it may still run", id=celery_id, reason=str(error))
 
 
-def _app(broker: str, backend: str) -> Any:
-    app = Celery("wsaios", backend=backend, set_as_current=False, fixups=[])
-    timeouts = {"socket_timeout": TIMEOUT_S, "socket_connect_timeout": TIMEOUT_S}
-    app.conf.update(
-        broker_settings(broker),
-        task_publish_retry=False,
-        task_serializer="json",
-        result_serializer="json",
-        accept_content=["json"],
-        **{f"redis_{name}": seconds for name, seconds in timeouts.items()},
-    )
+def _app(broker: str, backend: str | None) -> Any:
+    app = new_app(broker, backend)
+    app.conf.update(task_publish_retry=False, task_serializer="json", result_serializer="json", accept_content=["json"])
     return app

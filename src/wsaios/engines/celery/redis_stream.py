@@ -1,6 +1,7 @@
 """A lane on Redis. Reports go through a stream, which keeps only the latest few heartbeat intervals."""
 
 import threading
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -8,10 +9,10 @@ from typing import Any, Final
 import msgspec
 import redis
 from kombu import Exchange, Queue
-from redis.backoff import NoBackoff
-from redis.retry import Retry
 
-from wsaios.engines.celery.broker import CONTENT_TYPE, TIMEOUT_S, State, queue_of, task_of
+from wsaios.config.broker_address import parse_address
+from wsaios.engines.celery.broker import CONTENT_TYPE, State, queue_of, task_of
+from wsaios.engines.celery.redis_pool import pool_of
 from wsaios.engines.remote.transport import Deliver
 
 _BLOCK_MS: Final = 1000
@@ -27,11 +28,8 @@ class RedisStream:
         self._lane = lane
         self._key = f"wsaios.{lane}.reports"
         self._kept_ms = int(kept_s * 1000)
-        # A timeout is not retried, so that a silent broker is noticed before its workers seem lost.
-        retry = Retry(NoBackoff(), 1, supported_errors=(redis.ConnectionError,))
-        self._client: Any = redis.Redis.from_url(
-            url, socket_timeout=TIMEOUT_S, socket_connect_timeout=TIMEOUT_S, retry=retry
-        )
+        self._address = parse_address(url)
+        self._client: Any = redis.Redis.from_pool(pool_of(self._address, retries=1))
         self._latest_ms = 0
 
     def queue(self, worker: str) -> Any:
@@ -60,29 +58,39 @@ class RedisStream:
 
     def follow(self, deliver: Deliver, closed: threading.Event, state: State) -> None:
         """Deliver the recent messages and then each new one, until `closed`."""
-        after, block_ms = None, None
-        while not closed.is_set():
-            try:
-                after = after or f"{max(0, self._client.time()[0] * 1000 - self._kept_ms)}-0"
-                found = self._client.xread({self._key: after}, count=_PAGE, block=block_ms)
-            except (redis.RedisError, OSError) as error:
-                state(error)
-                # The clock of a new server may be behind.
-                after, block_ms = None, None
-                closed.wait(_RETRY_S)
-                continue
-            entries = found[0][1] if found else ()
-            for after, fields in entries:  # noqa: B007  # the next read continues after the last entry
-                deliver(fields.get(_FIELD, b""))
-            if len(entries) < _PAGE:
-                block_ms = _BLOCK_MS
-                state(None)
-        self.close()
+        # Every new connection must be noticed here, since the clock of a new server may be behind.
+        with redis.Redis.from_pool(pool_of(self._address)) as client:
+            while not closed.is_set():
+                try:
+                    self._read(client, deliver, closed, state)
+                except (redis.RedisError, OSError) as error:
+                    state(error)
+                    closed.wait(_RETRY_S)
 
     def close(self) -> None:
         """Close the connections."""
         with suppress(redis.RedisError, OSError):
             self._client.close()
+
+    def _read(self, client: Any, deliver: Deliver, closed: threading.Event, state: State) -> None:
+        after = f"{max(0, client.time()[0] * 1000 - self._kept_ms)}-0"
+        # Only a write trims the stream otherwise, and it may be what has filled the server's memory.
+        client.xtrim(self._key, minid=after, approximate=False)
+        # Short enough for a refusal to be noticed before any worker seems lost.
+        interval_ms = max(1, min(_BLOCK_MS, self._kept_ms // 4))
+        block_ms, probe_at_s = None, 0.0
+        while not closed.is_set():
+            if time.monotonic() >= probe_at_s:
+                # A full server or a replica still answers reads, while it refuses the workers' heartbeats.
+                client.set(f"{self._key}.probe", b"", px=_BLOCK_MS)
+                probe_at_s = time.monotonic() + interval_ms / 1000
+            found = client.xread({self._key: after}, count=_PAGE, block=block_ms)
+            entries = found[0][1] if found else ()
+            for after, fields in entries:  # noqa: B007  # the next read continues after the last entry
+                deliver(fields.get(_FIELD, b""))
+            if len(entries) < _PAGE:
+                block_ms = interval_ms
+                state(None)
 
 
 def _entry(queue: str, message: bytes) -> bytes:

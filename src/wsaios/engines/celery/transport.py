@@ -9,14 +9,14 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from celery import Celery
 from celery.bootsteps import CLOSE
 from celery.worker.consumer import Consumer
 
 from wsaios.config.brokers import address_of
 from wsaios.config.convert import key_path
 from wsaios.config.lanes import RemoteLane
-from wsaios.engines.celery.broker import TASK, Broker, broker_settings, is_amqp
+from wsaios.engines.celery.app import new_app
+from wsaios.engines.celery.broker import TASK, TIMEOUT_S, Broker, is_amqp
 from wsaios.engines.celery.pieces import joining, split
 from wsaios.engines.celery.rabbitmq import RabbitMq
 from wsaios.engines.celery.redis_stream import RedisStream
@@ -31,10 +31,9 @@ _HEALTHY_S: Final = 30.0
 
 
 def _app(url: str) -> Any:
-    app = Celery("wsaios", set_as_current=False, fixups=[])
+    # Both ends repeat what was lost, so Redis need not keep unacknowledged messages.
+    app = new_app(url, ack_emulation=False)
     app.conf.update(
-        # Both ends repeat what was lost, so Redis need not keep unacknowledged messages.
-        broker_settings(url, ack_emulation=False),
         task_serializer="msgpack",
         accept_content=["msgpack"],
         task_ignore_result=True,
@@ -55,13 +54,14 @@ class _End:
         self._url = address_of(f"{key_path('lanes', lane)}.broker", config.broker, config.broker_env)
         self._warn = warn
         self._failing = False
+        self._used_s = 0.0
 
     def _state(self, error: Exception | None) -> None:
         if error is not None and not self._failing:
             self._warn("cannot reach the broker; retrying", lane=self._lane, reason=str(error) or repr(error))
         elif error is None and self._failing:
             self._warn("the broker is reachable again", lane=self._lane)
-        self._failing = error is not None
+        self._failing, self._used_s = error is not None, time.monotonic()
 
     def _connect(self, app: Any) -> Broker:
         kept_s = self._config.heartbeat_s * (self._config.missed_heartbeats + 1)
@@ -73,8 +73,8 @@ class CelerySchedulerTransport(_End):
 
     @property
     def connected(self) -> bool:
-        """Whether the last use of the broker succeeded."""
-        return not self._failing
+        """Whether the last use of the broker succeeded, and was recent. The address may set a long timeout."""
+        return not self._failing and time.monotonic() - self._used_s < TIMEOUT_S
 
     async def open(self, deliver: Deliver) -> None:
         """Start to follow the reports, and wait until the recent ones are delivered or the broker has failed."""

@@ -1,0 +1,90 @@
+"""A Redis that fails over or is full, and the environment of another Celery application."""
+
+import asyncio
+from contextlib import ExitStack
+
+import pytest
+import redis
+
+from tests.integration.cluster.helpers import Cluster, joined, until
+from tests.servers.redis import served_redis
+from wsaios.engines.celery.app import new_app
+from wsaios.engines.celery.redis_stream import RedisStream
+
+FOREIGN = {
+    **dict.fromkeys(("CELERY_BROKER_URL", "CELERY_BROKER_READ_URL", "CELERY_BROKER_WRITE_URL"), "memory://"),
+    "CELERY_RESULT_BACKEND": "absent://",
+    "CELERY_CONFIG_MODULE": "absent",
+    "CELERY_LOADER": "absent",
+}
+
+
+@pytest.fixture
+def start(tmp_path_factory):
+    """Return a function that starts a server, and returns it with a client."""
+    with ExitStack() as stack:
+
+        def start_server(*arguments):
+            server = stack.enter_context(served_redis(tmp_path_factory.mktemp("redis"), *arguments))
+            return server, stack.enter_context(redis.Redis(host="127.0.0.1", port=server.port))
+
+        yield start_server
+
+
+def test_another_applications_variables_have_no_effect(start, tmp_path, monkeypatch):
+    for name, value in FOREIGN.items():
+        monkeypatch.setenv(name, value)
+    path = tmp_path.parent / "redis.sock"
+    server, client = start("--unixsocket", str(path))
+    with new_app(f"redis+socket://{path}?client_name=ours") as app:
+        app.send_task("add", queue="jobs")
+    assert client.llen("jobs") == 1
+    client.set("celery-task-meta-a", '{"status": "SUCCESS", "result": 3}')
+    with new_app(server.url, f"{server.url}?health_check_interval=5") as app:
+        assert app.backend.get_task_meta("a")["result"] == 3
+
+
+def test_a_connection_to_a_demoted_primary_is_replaced(start):
+    (server, client), (other, _) = start(), start()
+    stream = RedisStream(server.url, "lane", 1.0)
+    stream.report("worker", b"before")
+    client.replicaof("127.0.0.1", other.port)
+    before = client.info("stats")["total_connections_received"]
+    with pytest.raises(redis.ConnectionError, match="now a replica"):
+        stream.report("worker", b"refused")
+    assert client.info("stats")["total_connections_received"] > before
+    stream.close()
+
+
+@pytest.mark.slow
+async def test_running_calls_outlast_a_full_redis_and_a_sentinel_failover(start, tmp_path):
+    old, old_client = start("--repl-diskless-sync-delay", "0")
+    new, new_client = start()
+    settings = tmp_path / "sentinel.conf"
+    settings.write_text(f"sentinel monitor main 127.0.0.1 {old.port} 1\n")
+    sentinel, sentinel_client = start(str(settings), "--sentinel")
+    broker = f"sentinel://127.0.0.1:1;sentinel://127.0.0.1:{sentinel.port}/0?master_name=main&socket_timeout=9"
+    with Cluster(tmp_path, broker, "remote") as cluster:
+        cluster.configure(missed=20)
+        cluster.worker(env=FOREIGN)
+        async with cluster.scheduler() as scheduler:
+            await joined(scheduler)
+            task = await scheduler.submit("hold", {"name": "go"}, delivery="at_most_once")
+            await until(cluster.calls)
+
+            old_client.config_set("maxmemory", 1)
+            # Longer than the 21 intervals after which a silent worker is lost.
+            await asyncio.sleep(5)
+            assert (await task.status()).state == "running"
+            old_client.config_set("maxmemory", 0)
+            assert await (await scheduler.submit("double", {"number": 1})).result() == 2
+
+            # Sentinel's own election would take many seconds. The old primary keeps its connections.
+            sentinel_client.sentinel_remove("main")
+            sentinel_client.sentinel_monitor("main", "127.0.0.1", new.port, 1)
+            old_client.replicaof("127.0.0.1", new.port)
+            cluster.release("go")
+            await task.result()
+            assert await (await scheduler.submit("double", {"number": 2})).result() == 4
+            assert new_client.exists("wsaios.remote.reports")
+        assert cluster.calls() == ["go"]
