@@ -4,6 +4,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from wsaios.kernel.cascade import AGREEMENT, CONFIDENCE
 from wsaios.kernel.stage import Meta, queues
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.kernel.usage import Cap
@@ -49,6 +50,9 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
         provider_batch: Whether the rows of models go through their providers' batch APIs.
         finish_within_s: The time after its submission by which such a batch should have finished. Rows that the
             provider is too slow for are then sent online.
+        cheap_model: The model that answers every row first. Its most confident answers are kept.
+        agreement, confidence: With this confidence, at least this share of the answers equal the first model's.
+        expensive_handler: With a cheap model, the batch's first handler, whose system text and schema it gets too.
     """
 
     hold: bool | None = None
@@ -67,6 +71,15 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     reuse: bool = False
     provider_batch: bool = False
     finish_within_s: float | None = None
+    cheap_model: str | None = None
+    agreement: float = AGREEMENT
+    confidence: float = CONFIDENCE
+    expensive_handler: str = ""
+
+    @property
+    def cheap_handler(self) -> str | None:
+        """The handler of the cheap model, if there is one."""
+        return None if self.cheap_model is None else MODEL + self.cheap_model
 
     @property
     def shared(self) -> dict[str, Any]:
@@ -77,7 +90,8 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def renders(self) -> bool:
         """Whether the batch stores rows, from which the scheduler builds the arguments of each call."""
-        return bool(self.prompt or self.then_prompts or self.id_column or self.store_columns or self.shared)
+        needs_columns = self.prompt or self.then_prompts or self.id_column or self.store_columns
+        return bool(needs_columns or self.shared or self.cheap_model)
 
     def split(self) -> tuple["BatchDefinition", "BatchDefinition"]:
         """Return the part that says how the batch runs, which can change, and the part that says what it asks."""
@@ -99,8 +113,8 @@ class Stop(msgspec.Struct, frozen=True):
     """Why a batch stopped by itself.
 
     Attributes:
-        reason: ``outage``, ``account``, ``refused``, ``unusable``, ``cap``, ``uncounted``, ``reuse`` or
-            ``provider_batch``.
+        reason: ``outage``, ``account``, ``refused``, ``unusable``, ``cap``, ``uncounted``, ``reuse``,
+            ``provider_batch`` or ``cheap_model``.
         message: The provider's last error, or the cap that was reached.
     """
 
@@ -120,6 +134,7 @@ _REASONS: Final = {
     "unusable": "all of the first rows were paid for, and none gave a usable answer",
     "reuse": "the answers of earlier batches could not be read",
     "provider_batch": "the provider's batch API cannot be used",
+    "cheap_model": "the cheap model cannot be used",
 }
 _DEFAULT: Final = BatchDefinition()
 

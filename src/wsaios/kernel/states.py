@@ -33,7 +33,7 @@ WAITING: Final = frozenset({State.PENDING, State.READY, State.RETRYING, State.PA
 TRANSITIONS: Final[dict[State, frozenset[State]]] = {
     State.NEW: frozenset({State.PENDING, State.READY}),
     State.PENDING: frozenset({State.READY, State.PAUSED, State.FAILED, State.CANCELLED, State.EXPIRED}),
-    State.READY: frozenset({State.RUNNING, State.PAUSED, State.FAILED, State.CANCELLED, State.EXPIRED}),
+    State.READY: frozenset({State.RUNNING, State.PENDING, State.PAUSED, State.FAILED, State.CANCELLED, State.EXPIRED}),
     State.RUNNING: frozenset(
         {
             State.SUCCEEDED,
@@ -42,12 +42,13 @@ TRANSITIONS: Final[dict[State, frozenset[State]]] = {
             State.LOST,
             State.RETRYING,
             State.READY,
+            State.PENDING,
             State.PAUSED,
         }
     ),
     State.RETRYING: frozenset({State.READY, State.PAUSED, State.CANCELLED}),
     State.PAUSED: frozenset({State.PENDING, State.READY, State.RETRYING, State.CANCELLED, State.EXPIRED}),
-    State.FAILED: frozenset({State.READY}),
+    State.FAILED: frozenset({State.PENDING, State.READY}),
     State.LOST: frozenset({State.READY}),
     State.SUCCEEDED: frozenset(),
     State.CANCELLED: frozenset({State.PENDING, State.READY}),

@@ -6,6 +6,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from wsaios.kernel.cascade import CascadeRow
 from wsaios.kernel.limit import Amounts, Limit
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.stage import Stage
@@ -117,7 +118,7 @@ LaneKind = Literal["async", "thread", "process"]
 
 
 class ModelSpec(msgspec.Struct, frozen=True):
-    """Whether a model computes vectors rather than texts, and the JSON Schema in its settings.
+    """Whether a model computes vectors rather than texts, and the JSON Schema and system text in its settings.
 
     `unsupported` has the parameters that its API lacks, each with the value that asks for nothing and so is allowed.
     `batch_api` says that the scheduler itself can send its rows to a provider's batch API, and `limits_answers` that
@@ -129,6 +130,7 @@ class ModelSpec(msgspec.Struct, frozen=True):
     unsupported: dict[str, Any] = {}
     batch_api: bool = False
     limits_answers: bool = False
+    system: str | None = None
 
 
 class HandlerSpec(msgspec.Struct, frozen=True):
@@ -236,6 +238,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
         due_us: The due time of a task that was cancelled before it was due.
         spend: The tokens and cost of all its attempts and stages so far.
         thinking: What a model wrote before its latest answer.
+        cascade: Set for a row of a batch with a cheap model.
         worker_deaths: The workers of remote lanes that died while running it, alone or not, since an attempt ended.
     """
 
@@ -264,6 +267,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
     spend: Spend | None = None
     thinking: str = ""
     worker_deaths: int = 0
+    cascade: CascadeRow | None = None
 
 
 class Task(msgspec.Struct, array_like=True, gc=False):

@@ -6,6 +6,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.batch_definition import BatchDefinition, Stop
+from wsaios.kernel.cascade import CascadeView
 from wsaios.kernel.limit import Rate
 from wsaios.kernel.stage import Queue
 from wsaios.kernel.task import Failure
@@ -110,6 +111,7 @@ class BatchView(msgspec.Struct, frozen=True):
         stopped: Why it has stopped by itself; None once it is resumed, or its failed rows are replayed.
         reused: Number of rows that took the answer of another batch instead of making a call.
         stores_columns: Whether the ledger has the columns of its input, and not only the arguments of its calls.
+        cascade: What its cheap model has done; None if it has none.
     """
 
     id: str
@@ -127,6 +129,7 @@ class BatchView(msgspec.Struct, frozen=True):
     stopped: Stop | None = None
     reused: int = 0
     stores_columns: bool = False
+    cascade: CascadeView | None = None
 
     @property
     def done(self) -> int:
@@ -150,6 +153,7 @@ class RowResult(msgspec.Struct, frozen=True):
         input_id: Its value in the id column of an upload. Only `BatchRowsOf` gives it.
         arguments: Its arguments as JSON, if `BatchRowsOf` asked for them and the ledger has them; otherwise empty.
         thinking: As in `Status`.
+        model: In a batch with a cheap model, the one of the two whose answer the row has; otherwise empty.
     """
 
     row: int
@@ -161,6 +165,7 @@ class RowResult(msgspec.Struct, frozen=True):
     input_id: str | int | None = None
     arguments: bytes = b""
     thinking: str = ""
+    model: str = ""
 
 
 class RunView(msgspec.Struct, frozen=True):

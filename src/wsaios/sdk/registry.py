@@ -295,7 +295,7 @@ def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
         unsupported = unsupported_params() if isinstance(model.backend, AnthropicModel) else {}
         batch_api = isinstance(model.backend, OpenAiModel) and not on_workers
         limited = isinstance(model.backend, AnthropicModel) or any(map(model.config.params.get, ANSWER_LIMITS))
-        return ModelSpec(model.embeds, schema, unsupported, batch_api, limits_answers=limited or model.embeds)
+        return ModelSpec(model.embeds, schema, unsupported, batch_api, limited or model.embeds, model.config.system)
     return ModelSpec(embeds=True) if handler.name == MODEL + MINILM else None
 
 

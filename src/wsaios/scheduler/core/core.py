@@ -19,6 +19,7 @@ from wsaios.kernel.trigger import TriggerSpec
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.cascade.cascades import STARTING, Cascades
 from wsaios.scheduler.core.degraded_mode import DegradedMode
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.limits import LimitSettings
@@ -43,6 +44,8 @@ from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.runs import Runs
 
 _REFILL_QUERIES: Final = (ReadyAfter, DueAfter, ExpiringAfter)
+_REFILLED: Final = frozenset({"", "fill", "key", "limit", "stopped", "cap", STARTING})
+"""The reasons for which a window can be parked and still load its next rows."""
 _MAX_DUE_PER_STEP: Final = 4096
 _STOPPING: Final = ("owner", "stops")
 """Key of the fact that the owner was asked to stop. If it is killed then, its running tasks are not to blame."""
@@ -91,9 +94,11 @@ class Core:
         self._reports = Reports(table, rng, self.cycle.breakers, self.cycle.first_rows, self.cycle.caps)
         self.spending = self._reports.spending
         self._reuse = Reuse(table, self.cycle.stops, self.cycle.wake)
-        self.cycle.awaits_answers = self._reuse.holds
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
+        self._cascades = Cascades(table, self.cycle, rng, self._control.is_sweeping)
+        table.cascade_rows = self._cascades.rows
+        self.cycle.awaits_answers = lambda shard: self._reuse.holds(shard) or self._cascades.holds(shard)
         self._shard_cleanup = ShardCleanup(table)
         self._catalog = Catalog(table, opening.facts)
         self.runs = Runs(table, self._admission, self._control, serves=recover)
@@ -312,6 +317,8 @@ class Core:
         if self.table.callbacks_due:
             self._callbacks.run()
         self.cycle.run()
+        if self._cascades.rows.active:
+            self._cascades.run()
         # The cycle may have expired tasks that have callbacks.
         if self.table.callbacks_due:
             self._start()
@@ -344,6 +351,7 @@ class Core:
         self._dependencies.recover(opening.releases)
         self.reordering.recover(opening.facts)
         self._reuse.recover(opening.facts)
+        self._cascades.recover()
         # A stored pause may never have reached the engine.
         table.effects.recalls |= bool(table.paused)
         self._control.recover()
@@ -462,7 +470,7 @@ class Core:
         touched = executor.touched()
         room = executor.room() if touched else 0
         for window in touched:
-            wants = window.needs_refill(room) and window.parked in {"", "fill", "key", "limit", "stopped", "cap"}
+            wants = window.needs_refill(room) and window.parked in _REFILLED
             if wants and not self._control.empties(window):
                 window.asked = True
                 query = ReadyAfter(window.shard.id, *window.bound, room // 2)

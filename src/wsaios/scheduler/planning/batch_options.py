@@ -7,6 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.kernel.batch_definition import CHANGEABLE, DEFINITION, STOP, BatchDefinition, OnStop, put_definition
+from wsaios.kernel.cascade import CASCADE
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.reuse import REUSED
@@ -14,6 +15,7 @@ from wsaios.kernel.stage import Meta
 from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
 from wsaios.kernel.usage import BILLION
 from wsaios.scheduler.planning.calls import check_integer, seconds
+from wsaios.scheduler.planning.cascade_options import NEEDS_WAIT, cascade_fields, model_name, share
 from wsaios.scheduler.planning.json_schema import check_schema
 from wsaios.scheduler.planning.model_inputs import check_params, check_text
 from wsaios.scheduler.planning.provider_batch_options import check_provider_batch, time_limit_s
@@ -70,6 +72,9 @@ _CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
     "reuse": _boolean,
     "provider_batch": _boolean,
     "finish_within_s": time_limit_s,
+    "cheap_model": model_name,
+    "agreement": share,
+    "confidence": share,
 }
 
 
@@ -115,7 +120,8 @@ def changed(
         for name in ("outage_timeout_s", "on_stop"):
             if name in options and not (options[name] == "pause" and found.cap is not None):
                 raise InvalidInput(name, "has no effect on a batch that does not hold; set hold to true")
-    for spec in map(specs, handlers if "max_cost" in options else ()):
+    called = [*handlers, found.cheap_handler] if found.cheap_handler else handlers
+    for spec in map(specs, called if "max_cost" in options else ()):
         if spec is not None and spec.unpriced:
             raise InvalidInput("max_cost", f"{spec.name} has no price; give it one, or use token_budget")
     caps = options.keys() & {"max_cost", "token_budget"}
@@ -132,10 +138,12 @@ def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, s
     Raises:
         InvalidInput: an option could have no effect.
     """
-    kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP, REUSED}}
+    kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP, REUSED, CASCADE}}
     handlers = [template.handler, *(stage.handler for stage in template.then)]
     if options.get("provider_batch") and any(stage.overflow != "wait" for stage in template.then):
         raise InvalidInput("provider_batch", "its answers arrive all at once, so each stage's overflow must be wait")
+    if "cheap_model" in options and any(stage.overflow != "wait" for stage in template.then):
+        raise InvalidInput("cheap_model", NEEDS_WAIT)
     put_definition(kept, new_definition(options, handlers, specs))
     return kept
 
@@ -166,6 +174,7 @@ def new_definition(options: Mapping[str, Any], handlers: Sequence[str], specs: S
     if fields.get("reuse") and handlers[1:]:
         # Otherwise each stage would replace the row, and no later batch could tell what was asked.
         fields["store_columns"] = True
+    fields |= cascade_fields(fields, handlers, specs)
     prompts = stage_prompts("then_prompt", fields.pop("then_prompt", ()), handlers[1:])
     definition = changed(BatchDefinition(then_prompts=prompts), fields, handlers, specs)
     return replace(definition, embeds=embeds) if definition.renders else definition

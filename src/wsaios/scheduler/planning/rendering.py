@@ -12,6 +12,7 @@ import msgspec
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.scheduler.planning.cascade_options import WHOLE_REQUEST
 from wsaios.scheduler.planning.model_inputs import GENERATION_ARGUMENTS, check_params
 from wsaios.scheduler.planning.template import path_from, template_of
 
@@ -45,6 +46,8 @@ def render_row(
         embeds = definition.embeds if spec is None or spec.model is None else spec.model.embeds
         return {"text" if embeds else "prompt": template_of(definition.prompt).render(row), **definition.shared}
     own, shared = _own_arguments(definition, row, handler, spec), definition.shared
+    if definition.cheap_model is not None and own.keys() == {"url", "body"}:
+        raise InvalidInput("cheap_model", WHOLE_REQUEST)
     if not shared:
         return own
     if own.keys() == {"url", "body"}:
@@ -64,8 +67,16 @@ def render_stage(template: str, row: Mapping[str, Any], result: object) -> str:
     return template_of(template).render({**row, RESULT: result})
 
 
-def render_payload(definition: BatchDefinition, stored: bytes, handler: str, spec: HandlerSpec | None) -> bytes:
+def render_payload(
+    definition: BatchDefinition,
+    stored: bytes,
+    handler: str,
+    spec: HandlerSpec | None,
+    expensive: HandlerSpec | None = None,
+) -> bytes:
     """Return the JSON payload with which a stored row calls the handler of its current stage.
+
+    A cheap model also gets the system text and the schema in the settings of the `expensive` one.
 
     Raises:
         InvalidInput: see `render_row` and `render_stage`.
@@ -77,6 +88,8 @@ def render_payload(definition: BatchDefinition, stored: bytes, handler: str, spe
             return b"[%b]" % result
         return msgspec.json.encode([render_stage(template, decode_row(row), msgspec.json.decode(result))])
     arguments = render_row(definition, decode_row(row), handler, spec)
+    if handler == definition.cheap_handler:
+        return msgspec.json.encode(_for_cheap_model(arguments, expensive))
     if definition.prompt is not None and len(arguments) == 1 and (spec is None or spec.model is None):
         # Only a worker knows whether this model takes `prompt` or `text`, and both kinds take a bare string.
         return msgspec.json.encode(list(arguments.values()))
@@ -125,6 +138,15 @@ def row_with_arguments(
 def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
     """Return the input's columns in a stored row."""
     return {name: value for name, value in row.items() if name != ARGUMENTS}
+
+
+def _for_cheap_model(arguments: dict[str, Any], expensive: HandlerSpec | None) -> dict[str, Any]:
+    """Return the arguments with the expensive model's defaults, and with a request for logprobs."""
+    params = check_params("params", arguments.get("params") or {})
+    model = None if expensive is None else expensive.model
+    settings = {} if model is None else {"system": model.system, "schema": model.schema}
+    defaults = {name: value for name, value in settings.items() if value is not None}
+    return defaults | arguments | {"params": params | {"logprobs": True}}
 
 
 def _is_same(first: object, second: object) -> bool:

@@ -19,7 +19,7 @@ def render_calls(
         for attempt in work.attempts:
             try:
                 if (definition := definitions.get(attempt.batch)) is not None:
-                    _render(attempt, definition, work.handler, specs.get(work.handler))
+                    _render(attempt, definition, work.handler, specs)
                 complete.append(attempt)
             except InvalidInput as error:
                 failure = Failure("InvalidInput", f"no request could be made for {work.handler}: {error}")
@@ -30,8 +30,10 @@ def render_calls(
     return [work for work in works if work.attempts], failed
 
 
-def _render(attempt: Attempt, definition: BatchDefinition, handler: str, spec: HandlerSpec | None) -> None:
+def _render(attempt: Attempt, definition: BatchDefinition, handler: str, specs: Mapping[str, HandlerSpec]) -> None:
     if attempt.codec == Codec.RAW:
-        attempt.payload, attempt.codec = render_payload(definition, attempt.payload, handler, spec), Codec.JSON.value
+        spec, expensive = specs.get(handler), specs.get(definition.expensive_handler)
+        attempt.payload = render_payload(definition, attempt.payload, handler, spec, expensive)
+        attempt.codec = Codec.JSON.value
     elif handler in definition.then_prompts:
         raise InvalidInput("row", "an earlier release has replaced its columns by the previous result")

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.blobs import MARK
+from wsaios.kernel.cascade import is_kept
 from wsaios.kernel.errors import NotPossible, UnknownTask
 from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.ports.ledger import Payload
@@ -38,13 +39,16 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
     window = list(_window(batch, after, limit))
     found: dict[int, tuple[str, bytes, Failure | None, bool]] = {}
     thinking: dict[int, str] = {}
-    size_bytes, last = 0, 0
+    models: dict[int, str] = {}
+    size_bytes, last, cheap_model = 0, 0, definition_of(batch.meta).cheap_model
     async for outcome, result in waits.outcomes([(part.first, part.length) for part in window]):
         state = State(outcome.state)
         failure = None if state == State.SUCCEEDED else outcome.failure or Failure("", outcome.body.reason or "")
         truncated = failure is None and outcome.body.spend is not None and outcome.body.spend.truncated > 0
         found[outcome.id] = (state.word, result, failure, truncated)
         thinking[outcome.id] = outcome.body.thinking
+        if cheap_model is not None and failure is None:
+            models[outcome.id] = cheap_model if is_kept(outcome.body.cascade) else batch.handler.removeprefix(MODEL)
         size_bytes += len(result) + len(outcome.body.thinking)
         if size_bytes > _PAGE_BYTES:
             last = outcome.id
@@ -52,7 +56,8 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
     absent = ("pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished", b"", None, False)
     page = []
     for row, number in enumerate(walk(window), after + 1):
-        page.append(RowResult(row, encode(number), *found.get(number, absent), thinking=thinking.get(number, "")))
+        thought, model = thinking.get(number, ""), models.get(number, "")
+        page.append(RowResult(row, encode(number), *found.get(number, absent), thinking=thought, model=model))
         if number == last:
             break
     return page

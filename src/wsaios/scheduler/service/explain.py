@@ -37,6 +37,7 @@ _PARKED: Final = {
     "only": ("pause", "this process is restricted to another batch"),
     "provider": ("pause", "its batch is held because the provider fails"),
     "reuse": ("order", "its batch is looking for answers to reuse"),
+    "cascade": ("order", "its batch is about to try the cheap model"),
     "stopped": ("pause", "its batch has stopped"),
     "fill": ("order", "its micro-batch is still filling"),
 }

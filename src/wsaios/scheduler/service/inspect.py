@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.batch_definition import DEFINITION, DIGEST, STOP, definition_of, stop_of
+from wsaios.kernel.cascade import CASCADE, WAITS, cascade_of, is_held, view_of
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import UnknownBatch, UnknownTask
 from wsaios.kernel.ids import IdRange, encode
@@ -319,7 +320,7 @@ class Inspector:
             )
         if await self._staged(view):
             return "seal", "its batch is not sealed yet"
-        return self._why_queued(view, task)
+        return ("order", WAITS) if is_held(body.cascade) else self._why_queued(view, task)
 
     def _runs(self, attempt: int) -> tuple[str, str]:
         if self._core() is None:
@@ -400,7 +401,9 @@ class Inspector:
 def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
     """Build the public view of a batch. `paused` holds the pause keys in effect; a finished batch ignores them."""
     definition = definition_of(batch.meta)
-    meta = {name: value for name, value in batch.meta.items() if name not in {THEN, DEFINITION, DIGEST, STOP, REUSED}}
+    internal = {THEN, DEFINITION, DIGEST, STOP, REUSED, CASCADE}
+    meta = {name: value for name, value in batch.meta.items() if name not in internal}
+    cheap, targets = definition.cheap_model, (definition.agreement, definition.confidence)
     return BatchView(
         id=encode(batch.id, "batch"),
         state=BatchState(batch.state).name.lower(),
@@ -418,6 +421,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         stopped=stop_of(batch.meta),
         reused=batch.meta.get(REUSED, 0),
         stores_columns=definition.renders,
+        cascade=None if cheap is None else view_of(cheap, *targets, cascade_of(batch.meta)),
     )
 
 

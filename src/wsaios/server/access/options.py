@@ -5,6 +5,7 @@ from typing import Any
 
 from wsaios.kernel.errors import Forbidden, UnknownHandler
 from wsaios.scheduler.planning.calls import check_name, stages_of
+from wsaios.scheduler.planning.cascade_options import cheap_handlers
 from wsaios.server.access.caller import Caller
 
 
@@ -18,7 +19,7 @@ def call_options(caller: Caller, handler: str, options: Mapping[str, Any]) -> di
     then = options.get("then")
     handlers = [handler] if then is None else [handler, *(stage.handler for stage in stages_of(handler, then))]
     found = run_options(caller, options)
-    check_call(caller, handlers, found)
+    check_call(caller, [*handlers, *cheap_handlers(options)], found)
     return found
 
 

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.batch_definition import Stop, definition_of
+from wsaios.kernel.cascade import cascade_of
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.retry import wait_us
 from wsaios.kernel.states import State
@@ -245,7 +246,9 @@ class Breakers:
 
     def _only_failed_rows_remain(self, batch: Batch) -> bool:
         failed = sum(len(breaker.rows) for breaker in self.active.values() if breaker.shard.batch == batch.id)
-        return failed >= batch.rows - sum(batch.ended.values())
+        # The rows that a cascade holds wait for the failed ones.
+        held = 0 if (cascade := cascade_of(batch.meta)) is None else cascade.held
+        return failed >= batch.rows - sum(batch.ended.values()) - held
 
     def _blame(self, breaker: _Breaker) -> None:
         self._blamed = {batch: rows for batch, rows in self._blamed.items() if batch in self._table.batches}
@@ -267,7 +270,8 @@ class Breakers:
 
 def _rows_are_at_fault(batch: Batch, breaker: _Breaker, served_us: int, most: int) -> bool:
     """Return whether any row has succeeded, and all but `most` failed rows first failed before `served_us`."""
-    if not batch.ended.get(State.SUCCEEDED):
+    cascade = cascade_of(batch.meta)
+    if not (batch.ended.get(State.SUCCEEDED) or (cascade is not None and cascade.asked)):
         return False
     return sum(row.first_us >= served_us for row in breaker.rows.values()) <= most
 

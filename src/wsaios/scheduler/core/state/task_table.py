@@ -1,11 +1,12 @@
 """Task state changes: each is checked against the transition table, recorded in the history and fenced."""
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, STOP, definition_of
+from wsaios.kernel.cascade import is_held
 from wsaios.kernel.errors import IllegalTransition
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Resumed
@@ -30,6 +31,19 @@ _STARTED: Final = Flag.STARTED
 _TRANSIENT: Final = Flag.TRANSIENT
 
 
+class CascadeHooks(Protocol):
+    """Follows the tasks whose body has a `cascade`."""
+
+    def succeeded(self, task: Task, result: bytes) -> bool:
+        """Take the result of a running row, and return True if nothing else must be done with it."""
+
+    def closing(self, task: Task, state: State, failure: Failure | None) -> bool:
+        """Note that a row is about to finish, and return True if it must not."""
+
+    def replayed(self, task: Task) -> None:
+        """Note that a finished row is unfinished again."""
+
+
 class TaskTable(WorkingSet):
     """In-memory tasks; validates and records every state transition.
 
@@ -37,6 +51,7 @@ class TaskTable(WorkingSet):
     """
 
     key_freed: Callable[[Key], None]
+    cascade_rows: CascadeHooks
 
     def __init__(self, executor: Executor, opening: RecoveryState) -> None:
         super().__init__(executor, opening)
@@ -159,13 +174,34 @@ class TaskTable(WorkingSet):
             self.requeued_steps.append(advanced)
         return advanced
 
+    def transfer(self, task: Task, shard: Shard, state: State, reason: str) -> Task:
+        """Move a stored row that is not ready to the shard of another handler, and return its new record.
+
+        It keeps its payload and its sort key, and gets a new fence. Its attempt, loss and crash counters are reset.
+        """
+        body = task.body
+        body.attempts = body.losses = body.deaths = body.cap = 0
+        body.flags &= ~Flag.ONCE
+        moved = Task(
+            task.id, shard.id, int(state), task.fence + 1, task.key, None, task.expires_us, body, task.stored_fence
+        )
+        if task.expires_us is not None:
+            self.executor.expiring.leave(task)
+        # As in `pass_on`, whatever still refers to the old record must take it for finished.
+        task.state = State.SUCCEEDED
+        self.tasks[task.id] = self._dirty[task.id] = moved
+        self.executor.expiring.add(moved)
+        self.commit.passed.append(StageAdvance(task.id, task.stored_fence, task.shard, shard.id, Codec.RAW, b""))
+        self._record_state(moved, reason)
+        return moved
+
     def has_only_outcomes(self) -> bool:
         """Return whether the commit holds only task outcomes, with nothing else to write, query or dispatch."""
         if self._dirty or self._touched_batches or self._asked or self.effects.works or self.effects.cancels:
             return False
         return self.commit.writes_only_ends()
 
-    def close(
+    def close(  # noqa: C901  # every task ends here, so it calls no helper for the common case
         self,
         task: Task,
         state: State,
@@ -179,6 +215,8 @@ class TaskTable(WorkingSet):
         was = task.state
         if (was, state) not in ALLOWED:
             raise IllegalTransition(encode(task.id), State(was).word, state.word)
+        if task.body.cascade is not None and self.cascade_rows.closing(task, state, failure):
+            return
         stored = task.stored_fence
         if not stored:
             # The task is created and finished in the same commit, so first insert its row as it was until now.
@@ -293,7 +331,7 @@ class TaskTable(WorkingSet):
             self.commit.releases_done.append(outcome.id)
         body.reason = None
         due_us = body.due_us if body.due_us > self.now_us else None
-        state = State.READY if due_us is None else State.PENDING
+        state = State.READY if due_us is None and not is_held(body.cascade) else State.PENDING
         body.due_us = body.resume_to = 0
         fence = outcome.fence + 1
         body.history.append((state, self.now_us, fence, reason))
@@ -309,6 +347,8 @@ class TaskTable(WorkingSet):
             self._count(shard, State(outcome.state), -1)
             if f"batch:{shard.batch}" not in self.paused:
                 self.batches[shard.batch].meta.pop(STOP, None)
+            if body.cascade is not None:
+                self.cascade_rows.replayed(task)
         return task
 
     def _withdraw(self, ref: AttemptRef) -> bool:

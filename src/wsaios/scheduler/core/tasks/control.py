@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.batch_definition import STOP
+from wsaios.kernel.cascade import is_held
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
 from wsaios.kernel.ids import IdRange, encode, of_ledger
 from wsaios.kernel.ports.events import Act, Scope, Token
@@ -86,6 +87,10 @@ class TaskControl:
             self._pause_or_resume(event)
         else:
             self._sweep(event.token, event.verb, scope, event.reason)
+
+    def is_sweeping(self) -> bool:
+        """Return whether a cancel or a replay of many tasks is in progress."""
+        return bool(self._sweeps)
 
     def recover(self) -> None:
         """Resume the sweeps that the previous owner left unfinished."""
@@ -283,7 +288,7 @@ class TaskControl:
         table, body = self._table, task.body
         target = State(body.resume_to or State.READY)
         over = task.due_us is None or task.due_us <= table.now_us
-        if target in {State.PENDING, State.RETRYING} and over and not body.dependencies_left:
+        if target in {State.PENDING, State.RETRYING} and over and not (body.dependencies_left or is_held(body.cascade)):
             target = State.READY
         body.resume_to = 0
         if target == State.READY:

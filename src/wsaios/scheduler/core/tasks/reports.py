@@ -104,7 +104,7 @@ class Reports:
         self._jitter = SharedJitter(rng)
         self.sizes: dict[AttemptRef, int] = {}
 
-    def take(self, reports: Sequence[Report]) -> None:
+    def take(self, reports: Sequence[Report]) -> None:  # noqa: C901  # a success takes no further call
         """Apply reports. A slot is freed exactly once, and an outcome counts only under the task's current fence."""
         table, breakers = self._table, self._breakers
         for report in reports:
@@ -124,6 +124,8 @@ class Reports:
                     continue
                 if breakers.active:
                     breakers.answered(task, succeeded=True)
+                if task.body.cascade is not None and table.cascade_rows.succeeded(task, report.result):
+                    continue
                 if task.body.then:
                     self._first_rows.clear(table.shards[task.shard])
                     self._stages.pass_on(task, report.result)

@@ -100,7 +100,8 @@ class Reuse:
         if batch is not None and self._searches.get(batch.id) == event.search:
             found, later_stages = {each.task: each for each in event.answers}, len(queues(batch.meta))
             for task in table.adopt(loaded.tasks):
-                if task.state not in {State.RUNNING, State.PAUSED} and len(task.body.then) == later_stages:
+                is_free = task.state not in {State.RUNNING, State.PAUSED} and task.body.cascade is None
+                if is_free and len(task.body.then) == later_stages:
                     self._give(batch, task, found[task.id])
         table.reply(event.token)
 

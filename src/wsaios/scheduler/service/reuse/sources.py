@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, definition_of, handlers_of
+from wsaios.kernel.cascade import is_kept
 from wsaios.kernel.ports.filters import ID_MAX, BatchFilter
 from wsaios.kernel.ports.ledger import ById, FactOf, Reads
 from wsaios.kernel.reuse import MODEL_HISTORY, History
@@ -60,7 +61,9 @@ class Source:
             return {
                 outcome.id: [Answered(1, result, _ending(outcome.body.spend), outcome.body.thinking)]
                 for outcome, result, _ in ended
-                if outcome.state == _SUCCEEDED and self._is_reusable(outcome, result)
+                if outcome.state == _SUCCEEDED
+                and not is_kept(outcome.body.cascade)
+                and self._is_reusable(outcome, result)
             }
         live = reads.asked(ById(tuple(ids))).tasks
         rows: dict[int, tuple[Body, bytes | None]] = {task.id: (task.body, None) for task in live}
@@ -93,7 +96,7 @@ class Source:
         done = at + (final is not None)
         starts = [time_us for state, time_us, *_ in body.history if state == _RUNNING]
         ends = [time_us for state, time_us, _, why in body.history if state == _SUCCEEDED or PASSED_ON in (why or "")]
-        if not (starts and ends) or body.spilled:
+        if not (starts and ends) or body.spilled or is_kept(body.cascade):
             return
         cut_off = body.spend is not None and body.spend.truncated > 0
         for stages in range(min(done, len(self.periods)), 0, -1):

@@ -1,0 +1,188 @@
+"""What is stored about a cascade: a batch in which a cheap model answers first, and its confident answers are kept."""
+
+from collections.abc import Iterator
+from typing import Any, Final, Literal
+
+import msgspec
+
+from wsaios.kernel.usage import BILLION, format_money
+
+CASCADE: Final = "cascade"
+"""The key of the `Cascade` in a batch's metadata."""
+AGREEMENT: Final = 0.95
+CONFIDENCE: Final = 0.9
+WAITS: Final = "waiting for its batch to choose between the cheap and the expensive model"
+Phase = Literal["starting", "pilot", "scoring", "sampling", "decided"]
+
+
+class Place:
+    """Where a row of a cascade is. A row that has finished keeps its last place."""
+
+    HELD: Final = 0
+    CHEAP: Final = 1
+    EXPENSIVE: Final = 2
+    KEPT: Final = 3
+
+
+class CascadeRow(msgspec.Struct, array_like=True, gc=False):
+    """The part of a task's body that belongs to its cascade.
+
+    Attributes:
+        asked: Whether the cheap model has answered the row, or has failed to.
+        score: The log probability of the cheap answer; None if there is none that could be kept.
+        answer: That answer as JSON, until it has been kept or compared.
+        agrees: Whether it equals the expensive model's answer; None until both are known.
+        tokens, nanocost: What the cheap model has used for the row.
+        error: Why the cheap model gave no answer with a score, if the cause may apply to all rows.
+    """
+
+    place: int = Place.HELD
+    asked: bool = False
+    score: float | None = None
+    answer: str = ""
+    agrees: bool | None = None
+    tokens: int = 0
+    nanocost: int = 0
+    error: str = ""
+
+
+class Cascade(msgspec.Struct):
+    """The progress of a cascade, stored by the commits that move its rows.
+
+    Attributes:
+        seed: Fixes the order in which rows are sampled.
+        held: The unfinished rows that are at neither model.
+        cutoff: Once decided, the score and id of the last row that keeps its cheap answer; None if none does.
+        abandoned: Why the cheap model was not used after the pilot.
+        asked, kept: The rows that the cheap model was asked for, and those that have kept its answer.
+        sampled, agreed: The rows that both models answered before the decision, and those with equal answers.
+        cheap_nanocost: What the cheap model has cost.
+        kept_tokens, compared_tokens: Its tokens for the kept rows, and for those that both models answered.
+        compared_nanocost: What the expensive model has cost for the latter.
+        cheap_unpriced: Whether the cost of a cheap call is unknown.
+        usd: Whether the expensive model's cost is known to be in US dollars.
+    """
+
+    seed: int
+    phase: Phase = "starting"
+    held: int = 0
+    cutoff: tuple[float, int] | None = None
+    abandoned: str = ""
+    asked: int = 0
+    kept: int = 0
+    sampled: int = 0
+    agreed: int = 0
+    cheap_nanocost: int = 0
+    kept_tokens: int = 0
+    compared_tokens: int = 0
+    compared_nanocost: int = 0
+    cheap_unpriced: bool = False
+    usd: bool = False
+
+    def expensive_nanocost(self, tokens: int) -> float | None:
+        """Estimate the expensive model's cost for rows that took the cheap one this many tokens; None if unknown."""
+        return self.compared_nanocost * tokens / self.compared_tokens if self.compared_nanocost else None
+
+
+class CascadeView(msgspec.Struct, frozen=True):
+    """What the cheap model of a batch has done so far.
+
+    Attributes:
+        phase: ``starting``; ``pilot`` while a few rows are tried; ``scoring`` while the cheap model answers the others;
+            ``sampling`` while both models are compared; then ``decided``.
+        asked, kept: The rows that the cheap model was asked for, and those that have kept its answer.
+        sampled, agreed: The sampled rows that both models answered, and those with equal answers.
+        cheap_cost: What the cheap model has cost; None if it has no price.
+        saved: What the kept rows would have cost with the expensive model, less `cheap_cost`. It is an estimate, can be
+            negative, and is None if the expensive model has no price.
+        usd: Whether both amounts are known to be in US dollars.
+        abandoned: Why the cheap model was not used after the pilot; otherwise empty.
+    """
+
+    cheap_model: str
+    agreement: float
+    confidence: float
+    phase: str = "starting"
+    asked: int = 0
+    kept: int = 0
+    sampled: int = 0
+    agreed: int = 0
+    cheap_cost: float | None = None
+    saved: float | None = None
+    usd: bool = False
+    abandoned: str = ""
+
+
+def cascade_of(meta: dict[str, Any]) -> Cascade | None:
+    """Return the progress of a batch's cascade, to be changed in place; None if none has begun."""
+    found = meta.get(CASCADE)
+    if found is not None and type(found) is not Cascade:
+        found = meta[CASCADE] = msgspec.convert(found, Cascade)
+    return found
+
+
+def is_held(row: CascadeRow | None) -> bool:
+    """Return whether a task, given the `cascade` of its body, waits for its cascade."""
+    return row is not None and row.place == Place.HELD
+
+
+def is_kept(row: CascadeRow | None) -> bool:
+    """Return whether a task, given the `cascade` of its body, has kept the answer of a cheap model."""
+    return row is not None and row.place == Place.KEPT
+
+
+def view_of(cheap_model: str, agreement: float, confidence: float, cascade: Cascade | None) -> CascadeView:
+    """Return the public form of a cascade."""
+    if cascade is None:
+        return CascadeView(cheap_model, agreement, confidence)
+    avoided = cascade.expensive_nanocost(cascade.kept_tokens)
+    return CascadeView(
+        cheap_model,
+        agreement,
+        confidence,
+        phase=cascade.phase,
+        asked=cascade.asked,
+        kept=cascade.kept,
+        sampled=cascade.sampled,
+        agreed=cascade.agreed,
+        cheap_cost=None if cascade.cheap_unpriced else cascade.cheap_nanocost / BILLION,
+        saved=None if avoided is None else round(avoided - cascade.cheap_nanocost) / BILLION,
+        usd=cascade.usd,
+        abandoned=cascade.abandoned,
+    )
+
+
+def describe_cascade(view: CascadeView, rows: int) -> Iterator[str]:
+    """Yield the lines of a summary, for a finished batch of this many rows."""
+    cheap = view.cheap_model
+    if view.kept:
+        share = f"{view.kept:,} of {rows:,} rows, so {view.kept / rows:.0%} of the expensive calls were avoided"
+        yield f"cheap model: {cheap} answered {share}"
+        promise = f"at least {view.agreement * 100:g}% of all answers equal the expensive model's"
+        yield f"guarantee: with a confidence of {view.confidence * 100:g}%, {promise}"
+    elif not view.asked:
+        yield f"cheap model: {cheap} was not needed"
+        return
+    elif view.abandoned:
+        yield f"cheap model: {cheap} was dropped after {view.asked:,} of {rows:,} rows, because {view.abandoned}"
+    else:
+        yield f"cheap model: no answer of {cheap} was kept, because the sample was too small or agreed too rarely"
+    if view.sampled:
+        agreed = f"{view.agreed:,} of {view.sampled:,} rows ({view.agreed / view.sampled:.0%})"
+        yield f"sample: the two models agreed on {agreed}"
+    yield f"saved: {_saving(view)}"
+
+
+def _saving(view: CascadeView) -> str:
+    def money(cost: float) -> str:
+        return format_money(cost, cost if view.usd else 0.0)
+
+    if not view.kept:
+        return f"nothing; {view.cheap_model} cost {money(view.cheap_cost)}" if view.cheap_cost else "nothing"
+    if view.saved is None:
+        return "no amount is known, because the expensive model has no price"
+    if view.cheap_cost is None:
+        return f"about {money(max(view.saved, 0))}, before the cost of {view.cheap_model}, which has no price"
+    if view.saved <= 0:
+        return f"nothing; {view.cheap_model} cost about {money(-view.saved)} more than the calls that it avoided"
+    return f"about {money(view.saved)}, after paying {money(view.cheap_cost)} for {view.cheap_model}"

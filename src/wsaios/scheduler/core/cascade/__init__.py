@@ -1,0 +1,1 @@
+"""Batches in which a cheap model answers first, and a sample decides which of its answers are kept."""

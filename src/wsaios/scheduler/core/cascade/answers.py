@@ -1,0 +1,63 @@
+"""Read the cheap model's answer and its score from a result, and compare the answers of the two models."""
+
+from math import fsum, isfinite
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+NO_LOGPROBS: Final = "its answers have no logprobs"
+_MAX_ANSWER_BYTES: Final = 1 << 16
+"""Longer answers are not kept. They would be stored with each change of the row, and two models never give the same."""
+_decode: Final = msgspec.json.Decoder().decode
+
+
+class Scored(NamedTuple):
+    """An answer as JSON, and its log probability. Without a `score` it cannot be kept, and `error` may say why."""
+
+    answer: str = ""
+    score: float | None = None
+    error: str = ""
+
+
+def read_answer(result: bytes) -> Scored:
+    """Return the answer in the result of a call that asked for logprobs."""
+    message = _decoded(result)
+    if not _is_message(message):
+        return Scored(error=NO_LOGPROBS)
+    answer = msgspec.json.encode(message["content"])
+    if message.get("tool_calls") or message["content"] is None or len(answer) > _MAX_ANSWER_BYTES:
+        return Scored()
+    score = _score(message.get("logprobs"))
+    return Scored(error=NO_LOGPROBS) if score is None else Scored(answer.decode(), score)
+
+
+def answers_agree(cheap: str, result: bytes, *, has_schema: bool) -> bool:
+    """Return whether a cheap answer equals a result: as JSON under a schema, or after trimming and case folding."""
+    first, second = _decoded(cheap.encode()), _decoded(result)
+    if _is_message(second) and not second.get("tool_calls"):
+        second = second["content"]
+    if not has_schema and isinstance(first, str) and isinstance(second, str):
+        return first.strip().casefold() == second.strip().casefold()
+    return bool(first == second)
+
+
+def _decoded(result: bytes) -> Any:
+    try:
+        return _decode(result)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return None
+
+
+def _is_message(value: Any) -> bool:
+    is_answer = isinstance(value, dict) and value.get("role") == "assistant" and "content" in value
+    return is_answer and ("logprobs" in value or "tool_calls" in value)
+
+
+def _score(logprobs: Any) -> float | None:
+    """Return the sum over all tokens, in the shape of the chat API or of the completions API."""
+    try:
+        values = logprobs.get("token_logprobs") or [each["logprob"] for each in logprobs["content"]]
+        total = fsum(values)
+    except (AttributeError, KeyError, TypeError, ValueError, OverflowError):
+        return None
+    return total if values and isfinite(total) else None

@@ -1,0 +1,160 @@
+"""Start, continue and interrupt the cascades of all batches."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.batch_definition import DEFINITION
+from wsaios.kernel.cascade import CASCADE, Cascade, cascade_of
+from wsaios.kernel.clock import Rng
+from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.task import Batch, Failure, Shard
+from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
+from wsaios.scheduler.core.cascade.rows import CascadeRows
+from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.state.working_set import over
+
+STARTING: Final = "cascade"
+"""Why a window is parked while its rows are being taken out of it and held."""
+_SEEDS: Final = 1 << 52
+_NO_ANSWER: Final = Answer()
+
+
+class _Run(msgspec.Struct):
+    """A procedure in progress. It waits for `condition`, or without one for the answer to a query."""
+
+    batch: Batch
+    steps: Steps
+    failure: Failure | None
+    condition: Condition | None = None
+
+
+class Cascades:
+    """Holds the rows of a batch with a cheap model when the first is about to start, and then runs its `Procedure`.
+
+    `is_sweeping` says whether a cancel or a replay of many rows is in progress. No procedure runs meanwhile, since it
+    would decide on only some of the rows.
+    """
+
+    def __init__(self, table: TaskTable, cycle: Cycle, rng: Rng, is_sweeping: Callable[[], bool]) -> None:
+        self._table = table
+        self._cycle = cycle
+        self._rng = rng
+        self._is_sweeping = is_sweeping
+        self._runs: dict[int, _Run] = {}
+        self._starting: dict[int, set[int]] = {}
+        self.rows = CascadeRows(table)
+
+    def recover(self) -> None:
+        """Continue the cascades that the previous core has begun."""
+        self.rows.active.update(batch.id for batch in self._table.batches.values() if CASCADE in batch.meta)
+
+    def holds(self, shard: Shard) -> bool:
+        """Return whether the ready rows of a batch's shard have yet to be held. If so, the next `run` does that."""
+        batch = self._table.batches.get(shard.batch)
+        if batch is None or DEFINITION not in batch.meta or not batch.meta[DEFINITION].get("cheap_model"):
+            return False
+        cascade = cascade_of(batch.meta)
+        if cascade is None:
+            cascade = batch.meta[CASCADE] = Cascade(int(self._rng.random() * _SEEDS))
+            self._table.touch_batch(batch)
+        if cascade.phase != "starting" or shard.handler != batch.handler:
+            return False
+        self._starting.setdefault(batch.id, set()).add(shard.id)
+        self.rows.active.add(batch.id)
+        return True
+
+    def run(self) -> None:
+        """Take each cascade as far as it can go now."""
+        rows = self.rows
+        for number in sorted(rows.active):
+            batch = self._table.batches.get(number)
+            cascade = None if batch is None or over(batch) else cascade_of(batch.meta)
+            if batch is None or cascade is None or (cascade.phase == "decided" and not cascade.held):
+                rows.active.discard(number)
+                self._runs.pop(number, None)
+                self._starting.pop(number, None)
+            else:
+                self._continue(batch, cascade)
+        rows.changed.clear()
+
+    def _continue(self, batch: Batch, cascade: Cascade) -> None:
+        run = self._runs.get(batch.id)
+        if run is not None and not self._is_current(run):
+            del self._runs[batch.id]
+            run = None
+        if run is None and self._may_run(batch):
+            run = self._begin(batch, cascade)
+        if run is not None and run.condition is not None and run.condition():
+            self._advance(run, _NO_ANSWER)
+
+    def _begin(self, batch: Batch, cascade: Cascade) -> _Run | None:
+        procedure = Procedure(self._table, self.rows, self._cycle.stops, batch, cascade)
+        failure = self._cycle.stops.failing.get(batch.id)
+        if cascade.phase == "starting":
+            self._hold_rows(batch)
+            if procedure.is_idle():
+                self._open(batch, cascade)
+            elif failure is None:
+                return None
+        steps = procedure.steps() if failure is None else procedure.fail(failure)
+        run = self._runs[batch.id] = _Run(batch, steps, failure)
+        self._advance(run, None)
+        return run
+
+    def _hold_rows(self, batch: Batch) -> None:
+        """Hold the ready rows that are in memory. Their windows then load the next ones."""
+        table = self._table
+        for window in map(table.executor.windows.get, sorted(self._starting.get(batch.id, ()))):
+            if window is not None and window.parked not in {"handler", "lane"}:
+                while tasks := window.take(1, table.now_us):
+                    self.rows.hold(tasks[0])
+                window.parked = STARTING
+                table.executor.touch(window)
+
+    def _open(self, batch: Batch, cascade: Cascade) -> None:
+        """Let the rows that become ready from now on start."""
+        cascade.phase = "pilot"
+        self._table.touch_batch(batch)
+        self._starting.pop(batch.id, None)
+        for window in list(self._table.executor.windows.values()):
+            if window.shard.batch == batch.id and window.parked == STARTING:
+                self._table.executor.unpark(window)
+
+    def _advance(self, run: _Run, answer: Answer | None) -> None:
+        """Run a procedure until it needs the ledger or has to wait. The first call has no `answer`."""
+        try:
+            step = next(run.steps) if answer is None else run.steps.send(answer)
+            while not isinstance(step, ById) and step():
+                step = run.steps.send(_NO_ANSWER)
+        except StopIteration:
+            del self._runs[run.batch.id]
+            run.condition = None
+            return
+        if isinstance(step, ById):
+            run.condition = None
+            self._table.ask(step, partial(self._answered, run))
+        else:
+            run.condition = step
+
+    def _answered(self, run: _Run, answer: Answer) -> None:
+        if self._runs.get(run.batch.id) is not run:
+            return
+        if self._is_current(run):
+            self._advance(run, answer)
+        else:
+            del self._runs[run.batch.id]
+
+    def _is_current(self, run: _Run) -> bool:
+        batch = run.batch
+        if self._table.batches.get(batch.id) is not batch or batch.id in self.rows.changed:
+            return False
+        return self._may_run(batch) and self._cycle.stops.failing.get(batch.id) == run.failure
+
+    def _may_run(self, batch: Batch) -> bool:
+        paused, cycle = self._table.paused, self._cycle
+        is_paused = "all:*" in paused or f"batch:{batch.id}" in paused
+        return not (is_paused or cycle.held or cycle.only not in {0, batch.id} or self._is_sweeping())

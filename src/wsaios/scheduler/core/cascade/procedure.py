@@ -1,0 +1,204 @@
+"""The steps of one cascade: try a few rows, score the others, draw the sample, and give each row to a model.
+
+Each step reads what it needs from the ledger, and skips what has been done. So a new `Procedure` continues where an
+earlier one was interrupted, and draws the same rows.
+"""
+
+from collections.abc import Callable, Generator, Iterable
+from heapq import nsmallest
+from itertools import islice
+from typing import Final
+
+from wsaios.kernel.batch_definition import Stop, definition_of
+from wsaios.kernel.cascade import Cascade, CascadeRow, Phase, Place
+from wsaios.kernel.ids import IdRange, walk
+from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.stage import queues
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, Failure, Task
+from wsaios.scheduler.core.cascade.rows import CascadeRows
+from wsaios.scheduler.core.cascade.sampling import allowed_errors, count_to_keep, pays_off, pilot_size, sample_key
+from wsaios.scheduler.core.dispatch.stops import Stops
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+PROBE_ROWS: Final = 5
+"""The cheap model is refused if it fails this many first rows, or answers them without logprobs."""
+_CHUNK_ROWS: Final = 1000
+_SAMPLED: Final = "it is in the sample that both models answer"
+Condition = Callable[[], bool]
+Steps = Generator[ById | Condition, Answer, None]
+"""Yields a query, which is sent back its answer, or a condition to wait for."""
+
+
+class Procedure:
+    """Takes one batch from the moment at which all its rows are held to the one at which none is."""
+
+    def __init__(self, table: TaskTable, rows: CascadeRows, stops: Stops, batch: Batch, cascade: Cascade) -> None:
+        self._table = table
+        self._rows = rows
+        self._stops = stops
+        self._batch = batch
+        self._cascade = cascade
+        self._definition = definition_of(batch.meta)
+
+    def steps(self) -> Steps:
+        """Run the steps that are left."""
+        cascade = self._cascade
+        if cascade.phase == "pilot":
+            yield from self._pilot()
+        if cascade.phase in {"scoring", "sampling"}:
+            yield from self._ask_cheap(self._all())
+            self._enter("sampling")
+            yield from self._sample()
+        if cascade.phase == "decided":
+            yield from self._distribute()
+
+    def fail(self, failure: Failure) -> Steps:
+        """Fail the held rows, because the batch has stopped."""
+
+        def fail(task: Task, _: CascadeRow) -> None:
+            if task.state != State.PAUSED:
+                self._table.close(task, State.FAILED, str(failure), failure=failure)
+
+        held = self._cascade.held
+        yield from self._change(self._all(), fail)
+        yield lambda: self._cascade.held != held  # or else only paused rows are left
+
+    def is_idle(self) -> bool:
+        """Return whether no row is at either model, or on its way there."""
+        batch = self._batch
+        at_later_stages = sum(queue.rows for queue in queues(batch.meta))
+        return sum(batch.ended.values()) + at_later_stages + self._cascade.held >= batch.rows
+
+    def _pilot(self) -> Steps:
+        seed, keys, found = self._cascade.seed, list[tuple[int, int]](), dict[int, CascadeRow]()
+        yield from self._read(self._all(), lambda number, _: keys.append((sample_key(seed, number), number)))
+        pilot = [number for _, number in nsmallest(pilot_size(len(keys)), keys)]
+        yield from self._ask_cheap(pilot[:PROBE_ROWS])
+        yield from self._read(pilot[:PROBE_ROWS], found.__setitem__)
+        if found and all(row.error for row in found.values()):
+            yield from self._refuse(found)
+            return
+        yield from self._ask_cheap(pilot)
+        yield from self._ask_expensive(pilot, found)
+        self._judge_pilot([row for row in found.values() if row.asked], len(keys) - len(pilot))
+
+    def _refuse(self, probed: dict[int, CascadeRow]) -> Steps:
+        """Stop the batch. If it is resumed, the cheap model is asked for the same rows again."""
+
+        def forget(task: Task, row: CascadeRow) -> None:
+            self._cascade.asked -= row.asked
+            row.asked, row.error = False, ""
+            self._table.touch(task)
+
+        error = next(iter(probed.values())).error
+        yield from self._change(probed, forget)
+        self._stops.stop(self._batch, Stop("cheap_model", f"{self._definition.cheap_model}: {error}"))
+
+    def _judge_pilot(self, pilot: list[CascadeRow], remaining: int) -> None:
+        cascade, definition = self._cascade, self._definition
+        compared = sorted((row for row in pilot if row.agrees is not None), key=lambda row: -(row.score or 0.0))
+        ranked = [*(row.agrees for row in compared), *(None for row in pilot if row.score is None)]
+        expensive = cascade.expensive_nanocost(sum(row.tokens for row in pilot))
+        price_ratio = sum(row.nanocost for row in pilot) / expensive if expensive else 0.0
+        if pays_off(ranked, remaining, definition.agreement, definition.confidence, price_ratio):
+            self._enter("scoring")
+            return
+        if price_ratio >= 1:
+            cascade.abandoned = "it is not cheaper"
+        elif not pays_off([True] * len(ranked), remaining, definition.agreement, definition.confidence, price_ratio):
+            cascade.abandoned = "the batch is too small for it to pay for itself"
+        elif not compared:
+            cascade.abandoned = "no row got a usable answer from both models"
+        else:
+            cascade.abandoned = "it agrees too rarely to pay for itself"
+        self._enter("decided")
+
+    def _sample(self) -> Steps:
+        seed, definition = self._cascade.seed, self._definition
+        ranked, known = list[tuple[float, int, int]](), dict[int, CascadeRow]()
+
+        def note(number: int, row: CascadeRow) -> None:
+            if row.score is not None:
+                ranked.append((-row.score, number, sample_key(seed, number)))
+                if row.place == Place.EXPENSIVE:
+                    known[number] = row
+
+        yield from self._read(self._all(), note)
+        ranked.sort()
+        order = sorted(range(len(ranked)), key=lambda rank: ranked[rank][2])
+        # A sampled row without an expensive answer counts as a disagreement, which can only lower the savings.
+        agrees = {rank: bool(known[number].agrees) for rank, (_, number, _) in enumerate(ranked) if number in known}
+        errors = allowed_errors(self._batch.rows, definition.agreement)
+        search = count_to_keep(order, agrees, errors, definition.confidence)
+        while True:
+            try:
+                wanted = {ranked[rank][1]: rank for rank in next(search)}
+            except StopIteration as end:
+                count = end.value
+                break
+            yield from self._ask_expensive(list(wanted), known)
+            agrees |= {rank: number in known and bool(known[number].agrees) for number, rank in wanted.items()}
+        self._cascade.cutoff = (-ranked[count - 1][0], ranked[count - 1][1]) if count else None
+        self._enter("decided")
+
+    def _distribute(self) -> Steps:
+        cutoff, held, ids = self._cascade.cutoff, self._cascade.held, iter(self._all())
+        later = next(iter(queues(self._batch.meta)), None)
+
+        def give(task: Task, row: CascadeRow) -> None:
+            is_confident = cutoff and row.score is not None and (-row.score, task.id) <= (-cutoff[0], cutoff[1])
+            if is_confident and task.state != State.PAUSED:
+                self._rows.keep(task, row)
+            else:
+                self._rows.ask_expensive(task, row, "the cheap model's answer is not kept")
+
+        while self._cascade.held:
+            if later is not None:
+                yield lambda: later.room > 0
+            if not (chunk := list(islice(ids, _CHUNK_ROWS if later is None else min(_CHUNK_ROWS, later.room)))):
+                break
+            yield from self._change(chunk, give)
+        yield lambda: self._cascade.held != held  # a wrong count must not cause one pass after another
+
+    def _ask_cheap(self, ids: Iterable[int]) -> Steps:
+        """Get the cheap model's answers for those of these rows that it has not been asked for."""
+        yield from self._change(ids, lambda task, row: None if row.asked else self._rows.ask_cheap(task, row))
+        yield self.is_idle
+
+    def _ask_expensive(self, ids: list[int], found: dict[int, CascadeRow]) -> Steps:
+        """Get the expensive model's answers for these rows, and add the rows to `found`."""
+        yield from self._change(ids, lambda task, row: self._rows.ask_expensive(task, row, _SAMPLED))
+        yield self.is_idle
+        yield from self._read(ids, found.__setitem__)
+
+    def _read(self, ids: Iterable[int], take: Callable[[int, CascadeRow], None]) -> Steps:
+        """Call `take` for each of these rows that belongs to the cascade, finished or not."""
+        for query in _queries(ids):
+            answer = yield query
+            for number, body in (
+                *((each.id, each.body) for each in answer.tasks),
+                *((each.id, each.body) for each in answer.outcomes),
+            ):
+                if body.cascade is not None:
+                    take(number, body.cascade)
+
+    def _change(self, ids: Iterable[int], change: Callable[[Task, CascadeRow], None]) -> Steps:
+        """Call `change` for each of these rows that is held."""
+        for query in _queries(ids):
+            answer = yield query
+            for task in self._table.adopt(answer.tasks):
+                if (row := task.body.cascade) is not None and row.place == Place.HELD:
+                    change(task, row)
+
+    def _all(self) -> Iterable[int]:
+        return walk([IdRange(*part) for part in self._batch.ranges])
+
+    def _enter(self, phase: Phase) -> None:
+        self._cascade.phase = phase
+        self._table.touch_batch(self._batch)
+
+
+def _queries(ids: Iterable[int]) -> Iterable[ById]:
+    numbers = iter(ids)
+    return map(ById, iter(lambda: tuple(islice(numbers, _CHUNK_ROWS)), ()))

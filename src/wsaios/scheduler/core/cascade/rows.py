@@ -1,0 +1,162 @@
+"""Move the rows of a cascade between its two models, and keep its counts.
+
+Between calls a row is held: it is pending in the queue of the expensive model, with the cheap answer in its body.
+"""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from wsaios.kernel.batch_definition import definition_of
+from wsaios.kernel.cascade import WAITS, Cascade, CascadeRow, Place, cascade_of
+from wsaios.kernel.ports.model import UnusableAnswer
+from wsaios.kernel.states import State
+from wsaios.kernel.task import MODEL, Batch, Failure, NewTask, Shard, Task
+from wsaios.kernel.usage import NOTHING
+from wsaios.scheduler.core.cascade.answers import Scored, answers_agree, read_answer
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.stages import Stages
+
+_FAILURES_OF_ONE_ROW: Final = frozenset({UnusableAnswer.__name__, "SchemaMismatch"})
+_ERROR_CHARS: Final = 500
+
+
+class CascadeRows:
+    """Changes single rows, each together with the counts of its batch.
+
+    Attributes:
+        active: The batches whose cascade may have something left to do.
+        changed: Those in which a row was replayed, so that what is known about their rows is out of date.
+    """
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self._stages = Stages(table)
+        self.active: set[int] = set()
+        self.changed: set[int] = set()
+
+    def hold(self, task: Task) -> None:
+        """Hold a ready row that no model has been asked for."""
+        task.body.cascade = CascadeRow()
+        self._table.move(task, State.PENDING, WAITS)
+        self._count_held(task, 1)
+
+    def ask_cheap(self, task: Task, row: CascadeRow) -> None:
+        """Let a held row call the cheap model."""
+        batch, _ = self._cascade(task)
+        self._release(task, row, Place.CHEAP)
+        shard = self._shard(task, f"{MODEL}{definition_of(batch.meta).cheap_model}")
+        is_paused = task.state == State.PAUSED
+        moved = self._table.transfer(task, shard, State(task.state) if is_paused else State.READY, "its turn has come")
+        if not is_paused:
+            self._table.executor.offer(moved, shard)
+
+    def ask_expensive(self, task: Task, row: CascadeRow, reason: str) -> None:
+        """Let a held row call the expensive model."""
+        self._release(task, row, Place.EXPENSIVE)
+        task.body.thinking = ""
+        if task.state != State.PAUSED:
+            self._table.move(task, State.READY, reason)
+            self._table.executor.offer(task, self._table.shards[task.shard])
+
+    def keep(self, task: Task, row: CascadeRow) -> None:
+        """Finish a held row's first stage with its cheap answer. The history shows an attempt that took no time."""
+        table, (batch, cascade) = self._table, self._cascade(task)
+        reason = f"kept the answer of {definition_of(batch.meta).cheap_model}"
+        self._release(task, row, Place.KEPT)
+        cascade.kept += 1
+        cascade.kept_tokens += row.tokens
+        result, row.answer = row.answer.encode(), ""
+        table.move(task, State.READY)
+        table.move(task, State.RUNNING, reason, fence=True)
+        if task.body.then:
+            table.stage_counts.add_incoming(table.shards[task.shard], 1)
+            self._stages.pass_on(task, result)
+        else:
+            table.close(task, State.SUCCEEDED, reason, result=result)
+
+    def succeeded(self, task: Task, result: bytes) -> bool:
+        """Take the result of a running row. Return True if it is the cheap model's, which does not finish the row."""
+        row, spend = task.body.cascade, task.body.spend or NOTHING
+        assert row is not None
+        if row.place == Place.CHEAP:
+            found = read_answer(result)
+            self._take_back(task, row, Scored(error=found.error) if spend.truncated else found, "has answered")
+            return True
+        if row.place == Place.EXPENSIVE and row.answer:
+            batch, cascade = self._cascade(task)
+            row.agrees, row.answer = answers_agree(row.answer, result, has_schema=self._has_schema(batch)), ""
+            if cascade.phase != "decided":
+                cascade.sampled += 1
+                cascade.agreed += row.agrees
+            if row.tokens and spend.nanocost > row.nanocost:
+                cascade.compared_tokens += row.tokens
+                cascade.compared_nanocost += spend.nanocost - row.nanocost
+                cascade.usd = spend.nanodollars == spend.nanocost
+        return False
+
+    def closing(self, task: Task, state: State, failure: Failure | None) -> bool:
+        """Note that a row is about to finish. Return True if it must not, because only the cheap model has failed."""
+        row = task.body.cascade
+        assert row is not None
+        if row.place == Place.HELD:
+            self._count_held(task, -1)
+        elif row.place == Place.CHEAP and task.state == State.RUNNING and state in {State.FAILED, State.LOST}:
+            error = f"{failure!s:.{_ERROR_CHARS}}"
+            is_general = failure is not None and failure.kind not in _FAILURES_OF_ONE_ROW
+            self._take_back(task, row, Scored(error=error if is_general else ""), f"has failed ({error})")
+            return True
+        return False
+
+    def replayed(self, task: Task) -> None:
+        """Note that a finished row is unfinished again, in the place where it was."""
+        assert task.body.cascade is not None
+        self._count_held(task, int(task.body.cascade.place == Place.HELD))
+        self.changed.add(self._table.shards[task.shard].batch)
+
+    def _take_back(self, task: Task, row: CascadeRow, found: Scored, what: str) -> None:
+        """Hold a row that the cheap model is done with."""
+        table, body, (batch, cascade) = self._table, task.body, self._cascade(task)
+        before, spend = table.shards[task.shard], body.spend or NOTHING
+        cascade.asked += 1
+        cascade.cheap_nanocost += spend.nanocost - row.nanocost
+        cascade.cheap_unpriced |= spend.unpriced > 0
+        # The guarantee does not cover an answer that arrives after the decision.
+        row.answer, row.score, row.error = Scored() if cascade.phase == "decided" else found
+        row.place, row.asked, row.tokens, row.nanocost = Place.HELD, True, spend.tokens, spend.nanocost
+        if spend.truncated:
+            body.spend = replace(spend, truncated=0)
+        table.stage_counts.add_incoming(before, -1)
+        table.transfer(task, self._shard(task, batch.handler), State.PENDING, f"{before.handler} {what}; {WAITS}")
+        self._count_held(task, 1)
+
+    def _release(self, task: Task, row: CascadeRow, place: int) -> None:
+        row.place = place
+        if task.state == State.PAUSED:
+            task.body.resume_to = State.READY
+            self._table.touch(task)
+        self._count_held(task, -1)
+
+    def _count_held(self, task: Task, by: int) -> None:
+        batch, cascade = self._cascade(task)
+        cascade.held += by
+        self._table.touch_batch(batch)
+        self.active.add(batch.id)
+
+    def _shard(self, task: Task, handler: str) -> Shard:
+        """Return the row's queue for one of the two models. Its lane and its concurrency key apply to both."""
+        before = self._table.shards[task.shard]
+        template = NewTask(handler, b"", lane=before.lane, tenant=before.tenant, priority=task.body.priority)
+        template.concurrency_key = before.concurrency_key
+        return self._table.shard(template, before.batch)
+
+    def _has_schema(self, batch: Batch) -> bool:
+        spec = self._table.executor.handlers.get(batch.handler)
+        in_settings = spec is not None and spec.model is not None and spec.model.schema is not None
+        return in_settings or definition_of(batch.meta).schema is not None
+
+    def _cascade(self, task: Task) -> tuple[Batch, Cascade]:
+        batch = self._table.batches[self._table.shards[task.shard].batch]
+        cascade = cascade_of(batch.meta)
+        assert cascade is not None
+        return batch, cascade

@@ -1,0 +1,135 @@
+"""Decide from a random sample how many of the cheap model's most confident answers can be kept.
+
+The candidates are tried in ascending order, and the first that fails ends the search, so the chance of an error need
+not be divided among them (BARGAIN, arXiv 2509.02896). Each is tested by betting against it, which is valid for sampling
+without replacement and for any stopping rule (Waudby-Smith and Ramdas, arXiv 2010.09686).
+"""
+
+from collections.abc import Generator, Mapping, Sequence
+from hashlib import blake2b
+from itertools import islice
+from math import ceil, floor, inf, log, sqrt
+from typing import Final
+
+_CANDIDATES: Final = 20
+_MAX_STAKE: Final = 0.75
+_MIN_DRAWS: Final = 30
+"""A candidate gets this many draws before its chances are judged."""
+_PATIENCE: Final = 3
+"""A candidate is given up if it is likely to need this many times more new draws than the rows that it would add."""
+_MIN_SAVING: Final = 0.05
+"""The share of the expensive model's cost that the pilot must promise to save."""
+
+
+def sample_key(seed: int, row: int) -> int:
+    """Return a row's place in the random order. It must never change, or a resumed batch would draw other rows."""
+    return int.from_bytes(blake2b(b"%d/%d" % (seed, row), digest_size=7).digest())
+
+
+def allowed_errors(rows: int, agreement: float) -> int:
+    """Return how many of the final answers may differ from the expensive model's."""
+    return floor(round((1 - agreement) * rows, 9))
+
+
+def pilot_size(rows: int) -> int:
+    """Return how many rows both models answer before the cheap one is asked for the others."""
+    return min(50, max(10, rows // 10))
+
+
+def pays_off(
+    pilot: Sequence[bool | None], remaining: int, agreement: float, confidence: float, price_ratio: float
+) -> bool:
+    """Return whether the cheap model is likely to save more than it costs on the `remaining` rows.
+
+    `pilot` says, by falling score, whether the answers agreed; None for a row without a cheap answer. The estimate
+    allows one more error than the target does, since the sample is small. Only answers that agree count as savings.
+    """
+    errors_left, agreeing = ceil((1 - agreement) * len(pilot)) + 1, 0
+    for agrees in pilot:
+        if agrees is None or (errors_left := errors_left - (not agrees)) < 0:
+            break
+        agreeing += agrees
+    share = agreeing / max(1, len(pilot))
+    draws = -log(1 - confidence) * share / (1 - agreement) - agreeing
+    return share * remaining - max(0.0, draws) > (price_ratio + _MIN_SAVING) * remaining
+
+
+def count_to_keep(
+    order: Sequence[int], agrees: Mapping[int, bool], errors: int, confidence: float
+) -> Generator[list[int], None, int]:
+    """Return a number k such that, with this `confidence`, at most `errors` of the k most confident answers differ.
+
+    Rows are named by their rank, 0 for the most confident. Each list that is yielded has the rows that the caller must
+    add to `agrees` before it continues. The result does not depend on what `agrees` has at the start.
+
+    Args:
+        order: all ranks, in the random order.
+        agrees: by rank, whether the two models' answers are equal.
+        errors: see `allowed_errors`.
+        confidence: between 0 and 1.
+    """
+    rows, kept = len(order), min(errors, len(order))
+    at_once, drawn = min(200, max(10, rows // 1000)), set[int]()
+    for count in sorted({ceil(rows * step / _CANDIDATES) for step in range(1, _CANDIDATES + 1)}):
+        if count <= kept:
+            continue
+        test, draws = _Test(count, errors, confidence), (rank for rank in order if rank < count)
+        budget = len(drawn) + _PATIENCE * max(count - kept, _MIN_DRAWS)
+        while not test.passed:
+            ranks = list(islice(draws, at_once))
+            if not ranks or test.draws_needed() > budget - len(drawn):
+                return kept
+            if missing := [rank for rank in ranks if rank not in agrees]:
+                yield missing
+            drawn.update(ranks)
+            for rank in ranks:
+                test.add(agrees=agrees[rank])
+        kept = count
+    return kept
+
+
+class _Test:
+    """Bets against the hypothesis that more than `errors` of `rows` rows disagree. Winning enough refutes it."""
+
+    def __init__(self, rows: int, errors: int, confidence: float) -> None:
+        self._rows = rows
+        self._errors = errors
+        self._goal = -log(1 - confidence)
+        self._draws = self._agreed = 0
+        self._log_wealth = 0.0
+        self.passed = False
+
+    def add(self, *, agrees: bool) -> None:
+        """Settle the bet on the next draw. The stake depends only on earlier draws."""
+        if self.passed:
+            return
+        limit, mean = self._limit(), self._mean()
+        if 0 < limit < 1:
+            # Kelly's stake for a somewhat hopeful estimate, limited so that no draw loses everything.
+            hope = max(mean, (1 + limit) / 2)
+            stake = min((hope - limit) / (limit * (1 - limit)), _MAX_STAKE / limit)
+            self._log_wealth += log(1 + stake * (agrees - limit))
+        self._draws += 1
+        self._agreed += agrees
+        self.passed = self._log_wealth >= self._goal or self._agreed >= self._rows - self._errors
+
+    def draws_needed(self) -> float:
+        """Estimate how many more draws the test needs to pass, if the agreement is at the upper end of its range."""
+        if self._draws - self._agreed > self._errors:
+            return inf
+        limit = self._limit()
+        if self._draws < _MIN_DRAWS or limit <= 0:
+            return 0.0
+        mean = self._mean()
+        mean = min(mean + sqrt(mean * (1 - mean) / self._draws), 1 - 1e-9)
+        if mean <= limit:
+            return inf
+        growth = mean * log(mean / limit) + (1 - mean) * log((1 - mean) / (1 - limit))
+        return (self._goal - self._log_wealth) / max(growth, 1e-12)
+
+    def _limit(self) -> float:
+        """Return the highest agreement that the undrawn rows can have under the hypothesis."""
+        return (self._rows - self._errors - 1 - self._agreed) / (self._rows - self._draws)
+
+    def _mean(self) -> float:
+        return (self._agreed + 0.5) / (self._draws + 1)

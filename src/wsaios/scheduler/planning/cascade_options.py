@@ -1,0 +1,68 @@
+"""Validate the options of a batch in which a cheap model answers first."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.scheduler.planning.calls import check_name
+
+WHOLE_REQUEST: Final = "does not apply to whole requests, whose responses name their model and never compare equal"
+NEEDS_WAIT: Final = "the kept answers arrive all at once, so each stage's overflow must be wait"
+
+
+def model_name(field: str, value: object) -> str:
+    """Return the name of a model, which may be given as that of its handler. Raises `InvalidInput`."""
+    name = check_name(field, value).removeprefix(MODEL)
+    if not name:
+        raise InvalidInput(field, "must be the name of a model")
+    return check_name(field, MODEL + name).removeprefix(MODEL)
+
+
+def share(field: str, value: object) -> float:
+    """Return a number between 0 and 1, both excluded. Raises `InvalidInput`."""
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < 1:
+        raise InvalidInput(field, f"must be a number above 0 and below 1, such as 0.95, not {value!r:.80}")
+    return float(value)
+
+
+def cheap_handlers(options: Mapping[str, Any]) -> list[str]:
+    """Return the handler of the cheap model that a batch's options name, if they name one. Raises `InvalidInput`."""
+    name = options.get("cheap_model")
+    return [] if name is None else [MODEL + model_name("cheap_model", name)]
+
+
+def cascade_fields(
+    options: Mapping[str, Any], handlers: Sequence[str], specs: Callable[[str], HandlerSpec | None]
+) -> dict[str, Any]:
+    """Return the fields of a definition that follow from its cheap model. `handlers` are those of the batch's stages.
+
+    Raises:
+        InvalidInput: the validated `options` cannot work with these handlers.
+    """
+    if "cheap_model" not in options:
+        if given := options.keys() & {"agreement", "confidence"}:
+            raise InvalidInput(min(given), "applies only with cheap_model")
+        return {}
+    if reason := why_no_cascade(MODEL + options["cheap_model"], handlers, specs, options.get("params", {})):
+        raise InvalidInput("cheap_model", reason)
+    return {"expensive_handler": handlers[0]}
+
+
+def why_no_cascade(
+    cheap: str, handlers: Sequence[str], specs: Callable[[str], HandlerSpec | None], params: Mapping[str, Any]
+) -> str:
+    """Return why the handler `cheap` cannot answer before the first of `handlers`; empty if no reason is known."""
+    if not handlers[0].startswith(MODEL):
+        return f"applies only to a model, and {handlers[0]} is not one"
+    if cheap in handlers:
+        return f"must differ from the batch's other models, and {cheap.removeprefix(MODEL)} is one of them"
+    for name in (handlers[0], cheap):
+        model = None if (spec := specs(name)) is None else spec.model
+        if model is not None and model.embeds:
+            return f"compares the texts of two models, and {name.removeprefix(MODEL)} is an embedding model"
+        if model is not None and name == cheap and "logprobs" in model.unsupported:
+            return f"needs logprobs to judge its answers, and the API of {name.removeprefix(MODEL)} has none"
+    if used := [name for name in ("logprobs", "top_logprobs", "tools") if params.get(name) not in (None, False)]:
+        return f"compares only the texts of answers, so it cannot be combined with the parameter {used[0]}"
+    return ""
