@@ -12,7 +12,8 @@ from wsaios.server.app import Server
 
 try:
     import uvicorn
-    from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+
+    from wsaios.server.slow_clients import TimedProtocol
 except ModuleNotFoundError as error:
     raise MissingExtra("uvicorn, which the server needs,", "server") from error
 
@@ -38,7 +39,7 @@ class _Uvicorn(uvicorn.Server):
         yield
 
 
-class _WithClientCertificate(HttpToolsProtocol):
+class _WithClientCertificate(TimedProtocol):
     """Adds the client certificate to each request, in ASGI's TLS extension, which uvicorn lacks."""
 
     def connection_made(self, transport: Any) -> None:
@@ -63,7 +64,7 @@ class HttpListener:
         self._config = uvicorn.Config(
             server.app,
             lifespan="off",
-            http=_WithClientCertificate if tls and tls.client_ca else "auto",
+            http=_WithClientCertificate if tls and tls.client_ca else TimedProtocol,
             ws="none",
             log_config=None,
             access_log=False,

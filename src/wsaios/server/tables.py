@@ -6,6 +6,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import IO, Any, Final
 
+import msgspec
 from msgspec.structs import replace
 
 from wsaios.engines.invoke.annotations import arguments_taken, row_type
@@ -24,13 +25,15 @@ from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
 from wsaios.tables.content import Content
 from wsaios.tables.formats.mapping import ColumnMapping
-from wsaios.tables.formats.rows import Findings
+from wsaios.tables.formats.rows import Findings, Row
 from wsaios.tables.options import TableOptions
 from wsaios.tables.table import Table
 
 MAX_ROWS: Final = 1_000_000
 MAX_ID_LENGTH: Final = 256
 MAX_EXPANDED_BYTES: Final = 256 << 20
+MAX_JSON_BYTES: Final = 512 << 20
+"""The limit on all rows as JSON, in which each row repeats the names of the columns."""
 
 
 class UploadedRows:
@@ -40,6 +43,7 @@ class UploadedRows:
 
     Attributes:
         id_column: the column that was asked for, or ``custom_id`` in a file in the OpenAI Batch format.
+        count: the number of rows, once they have been read.
     """
 
     def __init__(  # the fields of the form
@@ -70,13 +74,15 @@ class UploadedRows:
                 if unfit := asked.keys() & {"system", "schema"}:
                     raise InvalidInput(min(unfit), "does not apply to a file in the OpenAI Batch format")
                 id_column = id_column or ID_FIELD
-        self.id_column = id_column
+        self.id_column, self.count = id_column, 0
         self._stages, self._store_columns = stages, asked.get("store_columns")
         self._findings = Findings()
         accepted = found.accepts if prompts is None else prompts.accepted
         required = frozenset(() if found.batched else found.required)
         wanted = wanted_columns(mapping, id_column, required, found.accepts, prompts, then_prompts.values())
-        self._table = Table(content, name, options, wanted=wanted, text_column=text_column(wanted, id_column))
+        self._table = Table(
+            content, name, options, wanted, text_column(wanted, id_column), max_bytes=MAX_EXPANDED_BYTES
+        )
         self._selection = RowSelection(
             name,
             self._table.kind,
@@ -114,7 +120,7 @@ class UploadedRows:
 
     def _entries(self) -> Iterator[InputEntry]:
         name, count = self._table.name, 0
-        for count, entry in enumerate(entries(self._table.rows(), self._selection, self._findings), 1):
+        for count, entry in enumerate(entries(self._rows(), self._selection, self._findings), 1):
             if count > MAX_ROWS:
                 raise InputError(name, "", f"an upload may have at most {MAX_ROWS:,} rows")
             try:
@@ -124,6 +130,19 @@ class UploadedRows:
             yield replace(entry, arguments=typed)
         if not count:
             raise InputError(name, "", "the file has no data rows")
+        self.count = count
+
+    def _rows(self) -> Iterator[Row]:
+        if self.count:
+            yield from self._table.rows()
+            return
+        size_bytes = 0
+        for row in self._table.rows():
+            size_bytes += len(msgspec.json.encode(row.values))
+            if size_bytes > MAX_JSON_BYTES:
+                reason = f"the rows of an upload may have at most {MAX_JSON_BYTES >> 20} MiB as JSON"
+                raise InputError(self._table.name, "", reason)
+            yield row
 
     def ids(self) -> list[str | int]:
         """Return each row's value in the id column, which must be unique."""

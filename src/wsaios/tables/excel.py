@@ -19,6 +19,7 @@ from wsaios.tables.options import TableOptions
 
 MAX_UNPACKED_BYTES: Final = 512 << 20
 _MAX_CELLS: Final = 50_000_000
+_CELL_BYTES: Final = 64
 _MAX_LINES: Final = 1 << 20
 _EXACT_INTEGERS: Final = 2**53
 _ESCAPED_CONTROL: Final = re.compile(r"_x(00[01][0-9A-F])_")
@@ -26,18 +27,24 @@ _Line = tuple[int, list[Any]]
 
 
 def sheet_rows(
-    stream: IO[bytes], source: str, options: TableOptions, wanted: Collection[str], findings: Findings
+    stream: IO[bytes],
+    source: str,
+    options: TableOptions,
+    wanted: Collection[str],
+    findings: Findings,
+    max_bytes: int | None = None,
 ) -> list[Row]:
     """Return the rows of the chosen sheet, or else of the first visible one that has the most wanted columns.
 
     Formulas give their stored results. Dates become ISO 8601 text, durations seconds, and empty cells "".
+    `max_bytes` limits the sheet's text, with 64 bytes added for each cell.
 
     Raises:
         InputError: the workbook is damaged or too large, the sheet does not exist, or a row does not fit the header.
     """
     try:
         with warnings.catch_warnings(action="ignore"):  # about styles and extensions, which hold no values
-            lines = _read(stream, source, options, wanted, findings)
+            lines = _read(stream, source, options, wanted, findings, max_bytes)
     except InputError:
         raise
     except Exception as error:  # openpyxl passes on whatever its parsers raise
@@ -57,6 +64,8 @@ def sheet_rows(
     header = Header(Record(line, names + [""] * (width - len(names))), source, wanted, findings)
     if width * len(lines) > _MAX_CELLS:
         raise _too_many_cells(source)
+    if max_bytes is not None and width * len(lines) * _CELL_BYTES > max_bytes:
+        raise _too_large(source, max_bytes)
     rows: list[Row] = []
     for line, cells in lines[index + 1 :]:
         if (values := header.values(cells + [""] * (width - len(cells)), len(rows) + 1, line)) is not None:
@@ -67,7 +76,12 @@ def sheet_rows(
 
 
 def _read(
-    stream: IO[bytes], source: str, options: TableOptions, wanted: Collection[str], findings: Findings
+    stream: IO[bytes],
+    source: str,
+    options: TableOptions,
+    wanted: Collection[str],
+    findings: Findings,
+    max_bytes: int | None,
 ) -> list[_Line]:
     with zipfile.ZipFile(stream) as archive:
         if sum(each.file_size for each in archive.infolist()) > MAX_UNPACKED_BYTES:
@@ -76,7 +90,7 @@ def _read(
     first = options.header_line or 1
 
     def rank(sheet: Any) -> tuple[bool, bool, int]:
-        with closing(_lines(sheet, source, first)) as lines:
+        with closing(_lines(sheet, source, first, max_bytes)) as lines:
             records = _records(list(islice(lines, SAMPLE_ROWS)))
         hits = matches(records[find_header(records, wanted)].cells, wanted) if records else 0
         return sheet.sheet_state == "visible", len(records) > 1, hits
@@ -90,20 +104,24 @@ def _read(
                 findings.add("sheet", f"read the sheet {name!r}, not {listed(others)} (choose with --sheet)")
         elif name not in sheets:
             raise InputError(source, "", f"no sheet {name!r:.80}; give --sheet one of {listed(sheets)}")
-        return list(_lines(sheets[name], source, first))
+        return list(_lines(sheets[name], source, first, max_bytes))
 
 
-def _lines(sheet: Any, source: str, first: int) -> Generator[_Line, None, None]:
+def _lines(sheet: Any, source: str, first: int, max_bytes: int | None) -> Generator[_Line, None, None]:
     """Yield the rows that are not empty, from row `first` on, without the empty cells at their end."""
     sheet.reset_dimensions()  # some programs store a wrong size, which would cut the table off
-    count = 0
+    count = text_bytes = 0
     for line, stored in enumerate(sheet.iter_rows(values_only=True), 1):
         count += len(stored)
         if count > _MAX_CELLS or line > _MAX_LINES:
             raise _too_many_cells(source)
-        cells = list(map(_value, stored))
-        if sum(len(cell) for cell in cells if type(cell) is str) > MAX_ROW_BYTES:
+        row_bytes = sum(len(cell) for cell in stored if type(cell) is str)
+        if row_bytes > MAX_ROW_BYTES:
             raise InputError(source, f"line {line}", ROW_TOO_LONG)
+        text_bytes += row_bytes
+        if max_bytes is not None and text_bytes + count * _CELL_BYTES > max_bytes:
+            raise _too_large(source, max_bytes)
+        cells = list(map(_value, stored))
         while cells and not str(cells[-1]).strip():
             cells.pop()
         if cells and line >= first:
@@ -126,6 +144,11 @@ def _value(cell: object) -> object:
     if isinstance(cell, timedelta):
         return cell.total_seconds()
     return "" if cell is None else cell
+
+
+def _too_large(source: str, max_bytes: int) -> InputError:
+    reason = f"the sheet may expand to at most {max_bytes >> 20} MiB, or {max_bytes // _CELL_BYTES:,} cells; use CSV"
+    return InputError(source, "", reason)
 
 
 def _too_many_cells(source: str) -> InputError:

@@ -11,20 +11,23 @@ import pyarrow.parquet as pq
 from wsaios.kernel.errors import InputError
 from wsaios.tables.formats.json_values import decode_row
 from wsaios.tables.formats.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings, Row
+from wsaios.tables.parquet_size import expands_beyond
 
 _BATCH_ROWS: Final = 1024
+_SLICE_BYTES: Final = 4 << 20
 _BUFFER_BYTES: Final = 1 << 20
 _PANDAS_INDEX: Final = "__index_level_"
 
 
-def parquet_rows(stream: IO[bytes], source: str, findings: Findings) -> Iterator[Row]:
+def parquet_rows(stream: IO[bytes], source: str, findings: Findings, max_bytes: int | None = None) -> Iterator[Row]:
     """Yield the rows with JSON values: times as ISO 8601, decimals as text, bytes as base64 and NaN as None.
 
     Raises:
-        InputError: the file is damaged, two columns have one name, or a row is too large or nested too deeply.
+        InputError: the file is damaged, two columns have one name, a row is too large or nested too deeply, or
+            the file expands to more than `max_bytes`.
     """
     encode = msgspec.json.Encoder(enc_hook=_encodable).encode
-    for number, values in enumerate(_records(stream, source, findings), 1):
+    for number, values in enumerate(_records(stream, source, findings, max_bytes), 1):
         try:
             data = encode(values)
             row = Row(number, 0, decode_row(data))
@@ -35,20 +38,33 @@ def parquet_rows(stream: IO[bytes], source: str, findings: Findings) -> Iterator
         yield row
 
 
-def _records(stream: IO[bytes], source: str, findings: Findings) -> Iterator[dict[str, Any]]:
+def _records(stream: IO[bytes], source: str, findings: Findings, max_bytes: int | None) -> Iterator[dict[str, Any]]:
     try:
+        if max_bytes is not None:
+            _check_size(stream, source, max_bytes)
         # Without threads and read-ahead, no other thread is left holding the stream when the reader stops early.
         file = pq.ParquetFile(stream, buffer_size=_BUFFER_BYTES, pre_buffer=False)
         names = [name for name in file.schema_arrow.names if not name.startswith(_PANDAS_INDEX)]
         if len(names) < len(file.schema_arrow.names):
             findings.add("index", "left out the index that pandas stored")
         for batch in file.iter_batches(_BATCH_ROWS, use_threads=False):
-            for cells in zip(*(_values(batch.column(name)) for name in names), strict=True):
-                yield dict(zip(names, cells, strict=True))
+            # Python's values are much larger than Arrow's, so long rows are converted a few at a time.
+            step = max(1, len(batch) * _SLICE_BYTES // max(1, batch.nbytes))
+            for first in range(0, len(batch), step):
+                part = batch.slice(first, step)
+                for cells in zip(*(_values(part.column(name)) for name in names), strict=True):
+                    yield dict(zip(names, cells, strict=True))
+    except InputError:
+        raise
     except KeyError as error:
         raise InputError(source, "", "two columns have the same name; give each its own") from error
     except (pa.ArrowException, OSError, ValueError, TypeError, OverflowError) as error:
         raise InputError(source, "", f"this is not a readable Parquet file: {error}") from error
+
+
+def _check_size(stream: IO[bytes], source: str, max_bytes: int) -> None:
+    if expands_beyond(stream, max_bytes):
+        raise InputError(source, "", f"it may expand to at most {max_bytes >> 20} MiB")
 
 
 def _values(column: Any) -> list[Any]:

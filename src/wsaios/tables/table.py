@@ -57,6 +57,8 @@ class Table:
         options: TableOptions = DETECT,
         wanted: Sequence[str] = (),
         text_column: str = "prompt",
+        *,
+        max_bytes: int | None = None,
     ) -> None:
         """Detect how the table is written.
 
@@ -67,12 +69,14 @@ class Table:
             wanted: the columns that the caller looks for. They identify the header, and columns that differ from them
                 only in letter case or spaces get these names.
             text_column: the column that holds the lines of a text file.
+            max_bytes: the most that a workbook or a Parquet file may expand to. A JSON object may have a quarter of it.
 
         Raises:
             InvalidInput: an option is invalid.
             InputError: the content is unreadable, or its format or encoding is not supported.
         """
         self.name = name
+        self._max_bytes = max_bytes
         self.options = options.checked()
         self.findings = Findings()
         self.is_document = False
@@ -122,9 +126,10 @@ class Table:
         Raises:
             InputError: it is longer than `MAX_DOCUMENT_BYTES`.
         """
-        data = self._head(MAX_DOCUMENT_BYTES)
-        if len(data) > MAX_DOCUMENT_BYTES:
-            reason = f"the JSON object is longer than {MAX_DOCUMENT_BYTES >> 20} MiB; write a table as one row a line"
+        most_bytes = MAX_DOCUMENT_BYTES if self._max_bytes is None else self._max_bytes // 4
+        data = self._head(most_bytes)
+        if len(data) > most_bytes:
+            reason = f"the JSON object is longer than {most_bytes >> 20} MiB; write a table as one row a line"
             raise InputError(self.name, "", f'{reason}, in pandas with orient="records", lines=True')
         return data
 
@@ -217,7 +222,7 @@ class Table:
             raise MissingExtra("openpyxl, which reads .xlsx files,", "excel") from error
         if self._sheet is None:
             with self._content.open() as stream:
-                self._sheet = sheet_rows(stream, self.name, self.options, self.wanted, self.findings)
+                self._sheet = sheet_rows(stream, self.name, self.options, self.wanted, self.findings, self._max_bytes)
         return self._sheet
 
     def _parquet_rows(self) -> Iterator[Row]:
@@ -226,7 +231,7 @@ class Table:
         except ModuleNotFoundError as error:
             raise MissingExtra("pyarrow, which reads .parquet files,", "parquet") from error
         with self._content.open() as stream:
-            yield from parquet_rows(stream, self.name, self.findings)
+            yield from parquet_rows(stream, self.name, self.findings, self._max_bytes)
 
 
 def _is_json(line: bytes) -> bool:

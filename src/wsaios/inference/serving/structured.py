@@ -10,9 +10,10 @@ from msgspec.structs import replace
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.formats.endings import Ending, ending_of
 from wsaios.inference.formats.response_format import response_formats
+from wsaios.inference.serving.answer_checks import TooCostly, checked_answer
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput
-from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer, with_correction
+from wsaios.scheduler.planning.json_schema import Mismatch, with_correction
 
 _REMEMBERED_SCHEMAS: Final = 1000
 _BAD_PARAMETER: Final = (400, 422, 501)
@@ -39,7 +40,7 @@ class Structured:
         while pending:
             again = {}
             for at in pending:
-                judged = self._judge(inputs[at], answers[at], asked)
+                judged = await self._judge(inputs[at], answers[at], asked)
                 if isinstance(judged, ModelInput):
                     again[at] = judged
                 else:
@@ -55,14 +56,16 @@ class Structured:
         except Exception as error:  # noqa: BLE001  # the rows that are already answered keep their answers
             return [error] * len(inputs)
 
-    def _judge(self, given: ModelInput, answer: Answer, asked: int) -> Answer | ModelInput:
+    async def _judge(self, given: ModelInput, answer: Answer, asked: int) -> Answer | ModelInput:
         """Return the row's final answer, or the input that asks for a correction."""
         if isinstance(answer, Exception) or given.schema is None or answer.tool_calls:
             return answer
         text = answer.value if isinstance(answer.value, str) else msgspec.json.encode(answer.value).decode()
         cut_off = ending_of(answer) == Ending.CUT_OFF
         try:
-            return replace(answer, value=parse_answer(text, given.schema, cut_off=cut_off))
+            return replace(answer, value=await checked_answer(text, given.schema, cut_off=cut_off))
+        except TooCostly as error:
+            return SchemaMismatch(f"{error}; simplify the schema\nAnswer: {text:.1000}")
         except Mismatch as mismatch:
             if cut_off:
                 # Another answer would meet the same limit.

@@ -7,13 +7,18 @@ from contextlib import suppress
 from functools import lru_cache
 from itertools import islice
 from typing import Any, Final, NoReturn
-from urllib.parse import unquote
 
 import msgspec
 
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.scheduler.planning.schema_cost import MAX_PARTS, SchemaCost, cost_of, pointed_at
 
+MAX_SCHEMA_BYTES: Final = 1 << 20
+_AUTOMATON_BYTES: Final = 10 << 20
+_ALL_AUTOMATA_BYTES: Final = 32 << 20
+_MAX_AUTOMATA: Final = 2000
+_MAX_OPENINGS: Final = 1000
 _COMBINATIONS: Final = ("allOf", "anyOf", "oneOf")
 _PROSE: Final = re.compile(r"\s*(?!true|false|null)[^\W\d]")
 _FENCED: Final = re.compile(r"```(?:json)?(.*?)```", re.DOTALL | re.IGNORECASE)
@@ -27,7 +32,11 @@ class Mismatch(Exception):
     """A text holds no JSON value that fits the schema. The message can be shown to the model."""
 
 
-def compile_schema(schema: Mapping[str, Any], refusal: str = "$ref can refer only to a part of the same schema") -> Any:
+def compile_schema(
+    schema: Mapping[str, Any],
+    refusal: str = "$ref can refer only to a part of the same schema",
+    automaton_bytes: int = _AUTOMATON_BYTES,
+) -> Any:
     """Return a validator. A reference to another document fails with `refusal`, which may have `{uri}`.
 
     Raises:
@@ -35,7 +44,7 @@ def compile_schema(schema: Mapping[str, Any], refusal: str = "$ref can refer onl
         MissingExtra: jsonschema-rs is not installed.
     """
     try:
-        from jsonschema_rs import ReferencingError, validator_for  # noqa: PLC0415  # an optional dependency
+        from jsonschema_rs import FancyRegexOptions, ReferencingError, validator_for  # noqa: PLC0415  # an optional dependency
     except ImportError as error:
         raise MissingExtra("jsonschema-rs, which validates structured output,", "schema") from error
 
@@ -44,7 +53,8 @@ def compile_schema(schema: Mapping[str, Any], refusal: str = "$ref can refer onl
         raise ValueError(refusal.format(uri=uri))
 
     try:
-        return validator_for(dict(schema), retriever=refuse)
+        patterns = FancyRegexOptions(size_limit=automaton_bytes)
+        return validator_for(dict(schema), retriever=refuse, pattern_options=patterns)
     except ReferencingError as error:
         raise ValueError(str(error)) from error
 
@@ -90,14 +100,16 @@ def with_correction(messages: list[dict[str, Any]], answer: str, mismatch: Misma
     return [*messages, {"role": "assistant", "content": answer or "(nothing)"}, {"role": "user", "content": request}]
 
 
-def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool) -> Any:
+def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool, explain: bool = True) -> Any:
     """Return the first JSON value in `text` that fits the schema. It may be in a code fence or among other words.
+
+    This has no limit on time or memory. Without `explain`, the error does not say what is wrong, which costs far less.
 
     Raises:
         Mismatch: there is none.
     """
     validator = _validator(msgspec.json.encode(schema))
-    problems = []
+    wrong: list[Any] = []
     # Prose that was cut off may be thinking whose closing tag never came, and JSON in it only a draft.
     for value in () if cut_off and _PROSE.match(text) else _values(text):
         # The start of a number is also a number.
@@ -105,8 +117,12 @@ def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool) -> Any:
             continue
         if validator.is_valid(value):
             return value
-        problems.append("; ".join(map(_describe, islice(validator.iter_errors(value), _SHOWN_ERRORS))))
-    raise Mismatch(problems[0] if problems else "it contains no complete JSON value")
+        wrong = wrong or [value]
+    if not wrong:
+        raise Mismatch("it contains no complete JSON value")
+    if not explain:
+        raise Mismatch("a part of it does not fit the schema")
+    raise Mismatch("; ".join(map(_describe, islice(validator.iter_errors(wrong[0]), _SHOWN_ERRORS))))
 
 
 def _values(text: str) -> Iterator[Any]:
@@ -114,7 +130,9 @@ def _values(text: str) -> Iterator[Any]:
         with suppress(msgspec.MsgspecError, ValueError, RecursionError):
             yield msgspec.json.decode(piece)
     at = 0
-    while start := _OPENING.search(text, at):
+    for _ in range(_MAX_OPENINGS):
+        if (start := _OPENING.search(text, at)) is None:
+            return
         try:
             _, at = json.JSONDecoder().raw_decode(text, start.start())
             yield msgspec.json.decode(text[start.start() : at])  # unlike json, it rejects NaN and lone surrogates
@@ -128,8 +146,23 @@ def _values(text: str) -> Iterator[Any]:
 
 
 @lru_cache(maxsize=64)
+def schema_cost(schema: bytes) -> SchemaCost:
+    """Return the cost of a schema that is given as JSON."""
+    return cost_of(msgspec.json.decode(schema))
+
+
+@lru_cache(maxsize=64)
 def _validator(schema: bytes) -> Any:
-    return compile_schema(msgspec.json.decode(schema))
+    """Compile a schema that may come from a tenant. Raise `ValueError` if that could take long."""
+    if len(schema) > MAX_SCHEMA_BYTES:
+        raise ValueError(f"it has {len(schema):,} bytes, and the limit is {MAX_SCHEMA_BYTES:,}")
+    cost = schema_cost(schema)
+    if cost.unevaluated * cost.parts > MAX_PARTS:
+        raise ValueError("it is too complex for unevaluatedProperties and unevaluatedItems; use additionalProperties")
+    if cost.automata > _MAX_AUTOMATA:
+        raise ValueError(f"it has more than {_MAX_AUTOMATA:,} regular expressions, counting their assertions")
+    automaton_bytes = min(_AUTOMATON_BYTES, _ALL_AUTOMATA_BYTES // max(1, cost.automata))
+    return compile_schema(msgspec.json.decode(schema), automaton_bytes=automaton_bytes)
 
 
 def _describe(error: Any) -> str:
@@ -163,10 +196,7 @@ def schema_fields(schema: object) -> tuple[str, ...]:
 def _subschemas(part: dict[str, Any], root: object) -> Iterator[object]:
     reference = part.get("$ref")
     if isinstance(reference, str) and reference.startswith("#/"):
-        target = root
-        for step in unquote(reference).split("/")[1:]:
-            target = target.get(step.replace("~1", "/").replace("~0", "~")) if isinstance(target, dict) else None
-        yield target
+        yield pointed_at(root, reference)
     for keyword in _COMBINATIONS:
         if isinstance(alternatives := part.get(keyword), list):
             yield from alternatives

@@ -12,6 +12,7 @@ from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput, MissingColumn
 
+MAX_PROMPT_CHARS: Final = 64 << 20
 _TOKEN: Final = re.compile(r"(\{\{|\}\}|\{[^{}]+\}|[{}])")
 _STEP: Final = re.compile(r"""\.([^.\[\]]+)|\["([^"]*)"\]|\['([^']*)'\]|\[([^\[\]]+)\]""")
 _INDEX: Final = re.compile(r"-?[0-9]{1,9}")
@@ -58,13 +59,16 @@ class Template(msgspec.Struct, frozen=True):
         """Insert the row's values verbatim. Null is inserted as nothing, and any other non-string as JSON.
 
         Raises:
-            InvalidInput: the row lacks a path, or a column (`MissingColumn`).
+            InvalidInput: the row lacks a path, or a column (`MissingColumn`), or the result is too long.
         """
-        parts = [self.literals[0]]
+        parts, length = [self.literals[0]], 0
         for column, literal in zip(self.columns, self.literals[1:], strict=True):
             value = value_of(column, values)
             if not isinstance(value, str):
                 value = "" if value is None else msgspec.json.encode(value).decode()
+            length += len(value)
+            if length > MAX_PROMPT_CHARS:
+                raise InvalidInput("prompt", f"filled in, it has more than {MAX_PROMPT_CHARS:,} characters")
             parts += (value, literal)
         return "".join(parts)
 

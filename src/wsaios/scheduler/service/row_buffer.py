@@ -36,13 +36,17 @@ class RowBuffer:
 
     async def chunks(self, rows: Rows) -> AsyncGenerator[tuple[list[bytes], int], None]:
         """Read the rows, and yield each chunk with its size in bytes."""
+        clock = asyncio.get_running_loop().time
+        until_s = clock() + _YIELD_EVERY_S
         if isinstance(rows, AsyncIterable):
             async for row in rows:
                 if self.add(row):
                     yield self.take()
+                # Such a source need not wait between rows, and checking a row can take long.
+                if clock() > until_s:
+                    await asyncio.sleep(0)
+                    until_s = clock() + _YIELD_EVERY_S
         else:
-            clock = asyncio.get_running_loop().time
-            until_s = clock() + _YIELD_EVERY_S
             for row in rows:
                 if self.add(row):
                     yield self.take()

@@ -42,6 +42,7 @@ class Caller:
         forward: answers a request without any check. Only the rules may use it.
         uploads: the open batch uploads by handle. A responder may be shared, so other handles are refused.
         streams: the handles of the open completion streams.
+        expected: the rows and bytes that the next upload is known to have at least.
         online: whether this request is an online call, which stays in the interactive class under any quota.
     """
 
@@ -56,6 +57,7 @@ class Caller:
         self.uploads: dict[int, Any] = {}
         self.streams: set[int] = set()
         self.online = False
+        self.expected = 0, 0
         self._owners = owners
 
     def require(self, role: Role) -> None:
@@ -67,6 +69,10 @@ class Caller:
         """Raise `Forbidden` unless the caller may see and change what all tenants share."""
         if not self.is_global:
             raise Forbidden(f"this concerns all tenants, so it needs an admin of the tenant {DEFAULT_TENANT!r}")
+
+    def expect_upload(self, rows: int, size_bytes: int) -> None:
+        """Announce the next upload, so that its quota is reserved whole. Parallel uploads then cannot all fail."""
+        self.expected = rows, size_bytes
 
     def offers(self, handler: str) -> bool:
         """Return whether a handler may be named over the network."""

@@ -11,6 +11,7 @@ from wsaios.kernel.errors import InvalidInput, InvalidValues
 from wsaios.scheduler.planning.json_schema import compile_schema, shortened
 
 MAX_VIOLATIONS: Final = 100
+_MAX_LISTED_BYTES: Final = 64 << 10
 Location = tuple[str | int, ...]
 
 
@@ -41,9 +42,17 @@ class Schema:
             raise InvalidInput(field, f"is not a valid JSON Schema: {str(error).splitlines()[0]}") from error
 
     def violations(self, value: Any, at: Location = ()) -> Iterator[Violation]:
-        """Yield everything that is wrong with a value, which is located at `at`."""
-        if not self._validator.is_valid(value):
+        """Yield everything that is wrong with a value, which is located at `at`; of a large one, the first thing."""
+        if self._validator.is_valid(value):
+            return
+        if len(msgspec.json.encode(value)) <= _MAX_LISTED_BYTES:
+            # The validator collects all errors before it yields one.
             yield from _violations(self._validator.iter_errors(value), at)
+            return
+        try:
+            self._validator.validate(value)
+        except jsonschema_rs.ValidationError as error:
+            yield from _violations([error], at)
 
 
 def _violations(errors: Iterable[jsonschema_rs.ValidationError], at: Location) -> Iterator[Violation]:

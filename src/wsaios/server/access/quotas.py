@@ -1,71 +1,27 @@
-"""The quotas that are checked when work is submitted. The core applies limits and caps to accepted work."""
+"""The quotas that are checked when work is submitted or created. The core applies limits and caps to accepted work."""
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeVar
 
 from wsaios.config.access import Quota
 from wsaios.kernel.chunks import STORED, tenant_key
-from wsaios.kernel.errors import Forbidden, QuotaExceeded
+from wsaios.kernel.errors import Forbidden, WsaiosError
 from wsaios.kernel.limit import EACH
 from wsaios.kernel.states import State
 from wsaios.kernel.usage import period_of
 from wsaios.scheduler.api.records import Records
-from wsaios.scheduler.api.requests import A, GetUsage, OverviewOf, Responder
+from wsaios.scheduler.api.requests import A, Flush, GetUsage, OverviewOf, Responder
+from wsaios.server.access.meter import BYTES, RUNS, TASKS, Measurement, Meter, Reservation
 
 R = TypeVar("R")
-Measurement = tuple[float, float]
-"""The amount in use, and the seconds after which a refused caller should try again."""
 _PAGE: Final = 10_000
 _NONE: Final = Quota()
-_MAX_AGE_S: Final = 1.0
-_MAX_QUERY_SHARE: Final = 0.1
-"""The share of the time that one meter may spend on queries, which scan a table."""
-
-
-class Meter:
-    """Estimates a tenant's use of one quota: the last measurement plus what this process has accepted since.
-
-    Attributes:
-        pending: the amount that is being submitted, which the ledger may not show yet.
-        added: the amount accepted since the last measurement began.
-    """
-
-    def __init__(self, name: str, most: float, measure: Callable[[], Awaitable[Measurement]]) -> None:
-        self.name = name
-        self.pending = self.added = 0
-        self._most = most
-        self._measure = measure
-        self._measured = self._retry_after_s = 0.0
-        self._stale_s = self._next_s = 0.0
-        self._lock = asyncio.Lock()
-
-    async def reserve(self, tenant: str, amount: int) -> None:
-        """Add `amount` to `pending`, or raise `QuotaExceeded`. An amount of 0 needs the quota not to be used up."""
-        if self._due(amount):
-            async with self._lock:
-                if self._due(amount):
-                    await self._refresh()
-        if self._over(amount):
-            raise QuotaExceeded(tenant, self.name, self._most, self._retry_after_s)
-        self.pending += amount
-
-    def _over(self, amount: int) -> bool:
-        used = self._measured + self.added + self.pending
-        return used + amount > self._most or used >= self._most
-
-    def _due(self, amount: int) -> bool:
-        return time.monotonic() >= (self._next_s if self._over(amount) else self._stale_s)
-
-    async def _refresh(self) -> None:
-        began_s, added = time.monotonic(), self.added
-        self._measured, self._retry_after_s = await self._measure()
-        self.added -= added
-        self._next_s = began_s + (time.monotonic() - began_s) / _MAX_QUERY_SHARE
-        self._stale_s = max(self._next_s, began_s + _MAX_AGE_S)
+_REFRESH_S: Final = 0.05
+_MAX_AGES_S: Final = {TASKS: 1.0, RUNS: 5.0, BYTES: 60.0}
 
 
 class Quotas:
@@ -73,7 +29,7 @@ class Quotas:
 
     def __init__(self, responder: Responder, quotas: Mapping[str, Quota]) -> None:
         self._ask = responder.ask
-        self._meters: dict[str, list[Meter]] = {}
+        self._meters: dict[str, dict[str, Meter]] = {}
         self.replace(quotas)
 
     def replace(self, quotas: Mapping[str, Quota]) -> None:
@@ -97,48 +53,91 @@ class Quotas:
         if most is not None and rows > most:
             raise Forbidden(f"the batch has more than {most:,} rows, the most that may wait for the tenant {tenant!r}")
 
-    async def charge(self, tenant: str, tasks: int, size_bytes: int, ask: Callable[[R], Awaitable[A]], request: R) -> A:
-        """Forward a request that adds this many tasks and bytes, if the tenant's quotas have room for them.
+    def reservation(self, tenant: str) -> Reservation:
+        """Return an empty reservation, which the caller must accept or release."""
+        return Reservation(self._meters_of(tenant))
+
+    async def charge(
+        self, tenant: str, tasks: int, size_bytes: int, ask: Callable[[R], Awaitable[A]], request: R, *, runs: int = 0
+    ) -> A:
+        """Forward a request that adds this many tasks, bytes and runs, if the tenant's quotas have room for them.
 
         Raises:
             QuotaExceeded: nothing was forwarded.
         """
-        reserved: list[tuple[Meter, int]] = []
+        if not self._meters_of(tenant):
+            return await ask(request)
+        reservation = self.reservation(tenant)
         try:
-            for meter in self._meters_of(tenant):
-                amount = {"waiting": tasks, "stored_bytes": size_bytes}.get(meter.name, 0)
-                await meter.reserve(tenant, amount)
-                reserved.append((meter, amount))
+            await reservation.grow_to(tasks, size_bytes, runs)
             answer = await ask(request)
-            for meter, amount in reserved:
-                meter.added += amount
+            reservation.accept()
             return answer
         finally:
-            for meter, amount in reserved:
-                meter.pending -= amount
+            reservation.release()
+
+    async def count_bytes(self, tenant: str, size_bytes: int) -> None:
+        """Count bytes that are about to be stored without any task, or raise `QuotaExceeded`."""
+        reservation = Reservation({unit: each for unit, each in self._meters_of(tenant).items() if unit == BYTES})
+        await reservation.grow_to(0, size_bytes)
+        reservation.accept()
 
     async def check_usage(self, tenant: str) -> None:
         """Raise `QuotaExceeded` if the tenant has used up its tokens, its cost or its stored bytes."""
-        for meter in self._meters_of(tenant):
-            if meter.name != "waiting":
-                await meter.reserve(tenant, 0)
+        for unit, meter in self._meters_of(tenant).items():
+            if unit not in {TASKS, RUNS}:
+                await meter.reserve(0)
 
-    def _meters_of(self, tenant: str) -> list[Meter]:
+    def take(self, tenant: str, tasks: int, size_bytes: int, runs: int = 0) -> None:
+        """Count work that the scheduler is about to create by itself, or raise `QuotaExceeded`. It never waits."""
+        meters = self._meters_of(tenant)
+        amounts = ((BYTES, size_bytes), (TASKS, tasks), (RUNS, runs))
+        needed = [(meters[unit], amount) for unit, amount in amounts if amount and unit in meters]
+        for meter, amount in needed:
+            meter.wanted = True
+            meter.check(amount)
+        for meter, amount in needed:
+            meter.added += amount
+
+    async def keep_fresh(self) -> None:
+        """Keep the estimates current on which `take` relies, until cancelled."""
+        while True:
+            for meters in list(self._meters.values()):
+                for unit, max_age_s in _MAX_AGES_S.items():
+                    if unit in meters:
+                        with suppress(WsaiosError):  # the owner may be changing; the next round tries again
+                            await meters[unit].keep_fresh(max_age_s)
+            await asyncio.sleep(_REFRESH_S if any(self._meters.values()) else 1.0)
+
+    def _meters_of(self, tenant: str) -> dict[str, Meter]:
         meters = self._meters.get(tenant)
         if meters is None:
             quota = self.of(tenant)
             measures = {
-                "waiting": self._waiting,
-                "stored_bytes": self._stored,
-                "tokens": self._used,
-                "cost": self._used,
+                TASKS: ("waiting", self._waiting),
+                RUNS: ("waiting", self._runs),
+                BYTES: ("stored_bytes", self._stored),
+                "tokens": ("tokens", self._used),
+                "cost": ("cost", self._used),
             }
-            meters = self._meters[tenant] = [
-                Meter(name, getattr(quota, name), partial(measure, tenant, name))
-                for name, measure in measures.items()
+            meters = self._meters[tenant] = {
+                unit: Meter(tenant, name, getattr(quota, name), partial(self._measure, measure, tenant, unit))
+                for unit, (name, measure) in measures.items()
                 if getattr(quota, name) is not None
-            ]
+            }
         return meters
+
+    async def _measure(
+        self, measure: Callable[[str, str], Awaitable[Measurement]], tenant: str, unit: str
+    ) -> Measurement:
+        meter = self._meters_of(tenant).get(unit)
+        if meter is not None and meter.wanted:
+            # What `take` has counted may not be committed yet.
+            await self._ask(Flush())
+        return await measure(tenant, unit)
+
+    async def _runs(self, tenant: str, _: str) -> Measurement:
+        return sum((await self._ask(OverviewOf(tenant, sized=False))).runs.values()), 1.0
 
     async def _waiting(self, tenant: str, _: str) -> Measurement:
         live = (await self._ask(OverviewOf(tenant, live_only=True))).live

@@ -17,6 +17,7 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.planning.calls import set_option
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.identity import Role
+from wsaios.server.access.meter import Reservation
 from wsaios.server.access.options import call_options, run_options
 
 _MAX_CHECKED: Final = 10_000
@@ -32,7 +33,9 @@ _SHARED_CAUSES: Final = {
 class _Upload(msgspec.Struct):
     tenant: str
     key: str
+    reservation: Reservation
     rows: int = 0
+    size_bytes: int = 0
 
 
 async def submit(caller: Caller, request: requests.SubmitOne) -> int:
@@ -65,8 +68,18 @@ async def open_batch(caller: Caller, request: requests.BatchOpen) -> int:
         # The scheduler keeps a batch's stages and callback under these keys.
         if key in request.meta:
             raise InvalidInput("meta", f"the key {key!r} is reserved")
-    handle = await caller.forward(replace(request, options=options, key=caller.token(request.key)))
-    caller.uploads[handle] = _Upload(options["tenant"], request.key)
+    tenant, (rows, size_bytes) = options["tenant"], caller.expected
+    caller.expect_upload(0, 0)
+    caller.quotas.check_batch(tenant, rows)
+    reservation = caller.quotas.reservation(tenant)
+    try:
+        if rows:
+            await reservation.grow_to(rows, size_bytes)
+        handle = await caller.forward(replace(request, options=options, key=caller.token(request.key)))
+    except BaseException:
+        reservation.release()
+        raise
+    caller.uploads[handle] = _Upload(tenant, request.key, reservation)
     return handle
 
 
@@ -74,10 +87,11 @@ async def add_rows(caller: Caller, request: requests.BatchRows) -> None:
     """Add rows to an upload, or abort it if they are refused, so that a part of it cannot be sealed."""
     upload = _upload(caller, request.handle)
     upload.rows += len(request.rows)
+    upload.size_bytes += sum(map(len, request.rows))
     try:
         caller.quotas.check_batch(upload.tenant, upload.rows)
-        size = sum(map(len, request.rows))
-        await caller.quotas.charge(upload.tenant, len(request.rows), size, caller.forward, request)
+        await upload.reservation.grow_to(upload.rows, upload.size_bytes)
+        await caller.forward(request)
     except Exception:
         await abort_batch(caller, requests.BatchAbort(request.handle))
         raise
@@ -87,13 +101,15 @@ async def seal_batch(caller: Caller, request: requests.BatchSeal) -> Batch:
     """Complete an upload that this caller opened."""
     upload = _upload(caller, request.handle)
     batch = await caller.forward(request)
+    upload.reservation.accept()
     caller.uploads.pop(request.handle, None)
     return replace(batch, key=upload.key or None)
 
 
 async def abort_batch(caller: Caller, request: requests.BatchAbort) -> None:
     """Abort an upload, if this caller opened it."""
-    if caller.uploads.pop(request.handle, None) is not None:
+    if (upload := caller.uploads.pop(request.handle, None)) is not None:
+        upload.reservation.release()
         await caller.forward(request)
 
 

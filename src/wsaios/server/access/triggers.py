@@ -1,16 +1,21 @@
 """The rules for requests about triggers and events. A tenant's triggers are stored under ``TENANT:NAME``."""
 
-from typing import Any
+from typing import Any, Final
 
+import msgspec
 from msgspec.structs import replace
 
-from wsaios.kernel.errors import UnknownTrigger
-from wsaios.kernel.trigger import OnChange, Start, StartWorkflow, TriggerView
+from wsaios.engines.turns import turn
+from wsaios.kernel.errors import Forbidden, UnknownTrigger
+from wsaios.kernel.trigger import OnChange, Start, StartWorkflow, TriggerSpec, TriggerView
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.planning.calls import check_name
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.options import call_options, run_options
 from wsaios.server.access.workflows import stored_name
+
+MAX_TRIGGERS: Final = 1000
+MAX_TRIGGER_BYTES: Final = 32 << 20
 
 
 async def declare(caller: Caller, request: requests.DeclareTrigger) -> TriggerView:
@@ -26,7 +31,19 @@ async def declare(caller: Caller, request: requests.DeclareTrigger) -> TriggerVi
         start = replace(start, options=call_options(caller, start.handler, start.options))
     name = caller.prefix + check_name("trigger name", spec.name)
     checked = replace(spec, name=name, start=start, owner=caller.identity.tenant)
-    return _shown(caller, await caller.forward(requests.DeclareTrigger(checked)))
+    async with turn("triggers", caller.identity.tenant):
+        if not caller.is_global:
+            await _check_room(caller, checked)
+        return _shown(caller, await caller.forward(requests.DeclareTrigger(checked)))
+
+
+async def _check_room(caller: Caller, new: TriggerSpec) -> None:
+    """Limit the number and the size of a tenant's triggers, which the scheduler holds in memory."""
+    specs = [view.spec for view in await caller.forward(requests.ListTriggers())]
+    others = [spec for spec in specs if spec.owner == new.owner and spec.name != new.name]
+    if len(others) >= MAX_TRIGGERS or len(msgspec.json.encode([*others, new])) > MAX_TRIGGER_BYTES:
+        most = f"{MAX_TRIGGERS:,} triggers, of {MAX_TRIGGER_BYTES >> 20} MiB together"
+        raise Forbidden(f"a tenant may have at most {most}; remove one first")
 
 
 async def act(caller: Caller, request: requests.TriggerAct) -> TriggerView:

@@ -4,12 +4,13 @@ A tenant's workflows are stored under ``TENANT:NAME``, and shown to it as ``NAME
 published locally or by a global admin: every tenant can run them, and none can change them.
 """
 
-from contextlib import suppress
-from typing import Any
+from contextlib import nullcontext, suppress
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.engines.turns import turn
 from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownWorkflow
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.rollout import Rollout
@@ -21,6 +22,8 @@ from wsaios.scheduler.planning.workflow.commands import LOCAL_ONLY
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.options import check_call, run_options
 
+_SMALL_BYTES: Final = 16 << 10
+
 
 async def start(caller: Caller, request: requests.RunStart) -> int:
     """Start a run for the caller's tenant, of a definition or of a workflow that it can see."""
@@ -30,7 +33,10 @@ async def start(caller: Caller, request: requests.RunStart) -> int:
         checked = replace(checked, definition=_restricted(caller, request.definition))
     else:
         checked = replace(checked, name=await stored_name(caller, request.name))
-    number = await caller.quotas.charge(options["tenant"], 1, len(request.input), caller.forward, checked)
+    size_bytes = len(request.input) + len(request.definition)
+    # The scheduler checks a definition in one of the threads that all tenants share.
+    async with turn("definition", caller.identity.tenant) if len(request.definition) > _SMALL_BYTES else nullcontext():
+        number = await caller.quotas.charge(options["tenant"], 1, size_bytes, caller.forward, checked, runs=1)
     caller.remember("run", number)
     return number
 
@@ -39,7 +45,10 @@ async def publish(caller: Caller, request: requests.PublishOn) -> int:
     """Publish a definition in the tenant's namespace, with the credential as its author."""
     definition = _restricted(caller, request.definition)
     checked = replace(request, definition=definition, who=caller.identity.subject, by_tenant=not caller.is_global)
-    return await caller.forward(checked)
+    async with turn("definition", caller.identity.tenant):
+        if not caller.is_global:
+            await caller.quotas.count_bytes(caller.identity.tenant, len(definition))
+        return await caller.forward(checked)
 
 
 async def roll_out(caller: Caller, request: requests.StartRollout) -> Rollout:

@@ -1,5 +1,7 @@
 """Read request bodies within the limits on size and depth, and decode them."""
 
+import asyncio
+import time
 from collections.abc import AsyncGenerator
 from functools import cached_property
 from itertools import accumulate
@@ -18,24 +20,48 @@ from wsaios.server.access.catalog import Schema, refuse
 BODY_BYTES: Final = 2 << 20
 LARGE_BODY_BYTES: Final = 16 << 20
 UPLOAD_BYTES: Final = 256 << 20
+SMALL_BYTES: Final = 256 << 10
+"""A body up to this size is decoded on the event loop."""
+MAX_CONTAINERS: Final = 1_000_000
+MAX_VALUES: Final = 4_000_000
+PATIENCE_S: Final = 30.0
+MIN_BYTES_PER_S: Final = 8 << 10
 _MAX_FIELDS: Final = 200
 _NOT_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _DEPTH_CHANGE: Final = dict(zip(b"[{]}", (1, 1, -1, -1), strict=True))
 
 
 async def chunks(request: Request, limit_bytes: int) -> AsyncGenerator[bytes, None]:
-    """Yield the body. Raise a 413 as soon as its announced or its received size exceeds the limit."""
+    """Yield the body. Raise a 413 as soon as its announced or its received size exceeds the limit.
+
+    Raise a 408 once the client is `PATIENCE_S` behind a rate of `MIN_BYTES_PER_S`. Being ahead earns it nothing.
+    """
     announced = request.headers.get("content-length", "")
     size_bytes = 0
     if not announced.isdecimal() or int(announced) <= limit_bytes:
-        async for chunk in request.stream():
+        stream, left_s = request.stream(), PATIENCE_S
+        while size_bytes <= limit_bytes:
+            began_s = time.monotonic()
+            try:
+                async with asyncio.timeout(left_s):
+                    chunk = await anext(stream, b"")
+            except TimeoutError:
+                reason = f"the body arrives too slowly; send at least {MIN_BYTES_PER_S >> 10} KiB a second"
+                raise HTTPException(408, reason, {"Connection": "close"}) from None
+            if not chunk:
+                await anext(stream, None)
+                return
+            left_s = min(PATIENCE_S, left_s - (time.monotonic() - began_s) + len(chunk) / MIN_BYTES_PER_S)
             size_bytes += len(chunk)
-            if size_bytes > limit_bytes:
-                break
-            yield chunk
-        else:
-            return
+            if size_bytes <= limit_bytes:
+                yield chunk
     raise HTTPException(413, f"the body may have at most {limit_bytes:,} bytes", {"Connection": "close"})
+
+
+def is_small(request: Request) -> bool:
+    """Return whether a request announces a body of at most `SMALL_BYTES`."""
+    announced = request.headers.get("content-length", "")
+    return announced.isdecimal() and int(announced) <= SMALL_BYTES
 
 
 async def read(request: Request, limit_bytes: int) -> bytes:
@@ -75,7 +101,8 @@ class BodyType:
                 return self._decode(data)
             except msgspec.ValidationError as error:
                 # msgspec is fast, but stops at the first error.
-                refuse(self._schema.violations(msgspec.json.decode(data)))
+                if len(data) <= BODY_BYTES:
+                    refuse(self._schema.violations(msgspec.json.decode(data)))
                 raise InvalidInput("body", str(error)) from error
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise HTTPException(400, f"the body is not valid JSON: {error}") from error
@@ -86,10 +113,14 @@ class BodyType:
 
 
 def check_depth(data: bytes) -> None:
-    """Refuse deep nesting before any recursive code sees it."""
-    if data.count(b"[") + data.count(b"{") <= MAX_DEPTH:
+    """Refuse deep nesting before any recursive code sees it, and too many values before they fill the memory."""
+    if data.count(b"[") + data.count(b"{") <= MAX_DEPTH and (len(data) <= MAX_VALUES or data.count(b",") <= MAX_VALUES):
         return
     outside_strings = b"".join(data.replace(b"\\\\", b"").replace(b'\\"', b"").split(b'"')[::2])
+    if outside_strings.count(b"[") + outside_strings.count(b"{") > MAX_CONTAINERS:
+        raise InvalidInput("body", f"has more than {MAX_CONTAINERS:,} objects and lists")
+    if outside_strings.count(b",") > MAX_VALUES:
+        raise InvalidInput("body", f"has more than {MAX_VALUES:,} values")
     depths = accumulate(map(_DEPTH_CHANGE.__getitem__, outside_strings.translate(None, _NOT_BRACKETS)))
     if MAX_DEPTH + 1 in depths:
         raise InvalidInput("body", f"is nested more than {MAX_DEPTH} levels deep")

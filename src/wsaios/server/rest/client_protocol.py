@@ -31,7 +31,7 @@ from wsaios.server.access.admission import json_object
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.problems import headers_of, is_private, problem_of, status_of
-from wsaios.server.rest.routes.batch_uploads import check_rows, upload_once
+from wsaios.server.rest.routes.batch_uploads import check_rows, in_thread, upload_once
 from wsaios.server.rest.routing import Call, Routes
 
 _PAGE: Final = 2000
@@ -110,10 +110,17 @@ async def _upload(call: Call, opening: requests.BatchOpen, body: IO[bytes]) -> B
     call.guard.require(Role.SUBMITTER)
     rows = (json_object(row, "rows") for chunk in _decoded(body, _ROWS, 1) for row in chunk)
     await check_rows(call, opening.handler, rows, opening.options)
+    call.guard.expect_upload(*await in_thread(call, _size_of, _decoded(body, _ROWS, 1)))
     batch = await upload_once(call, opening, _decoded(body, _ROWS, 1))
     if batch.state == BatchState.STAGING:
         raise Unacknowledged("an earlier attempt is still being uploaded")
     return batch
+
+
+def _size_of(chunks: Iterator[list[bytes]]) -> tuple[int, int]:
+    """Return the number of rows, and their size in bytes."""
+    sizes = [(len(chunk), sum(map(len, chunk))) for chunk in chunks]
+    return sum(rows for rows, _ in sizes), sum(size_bytes for _, size_bytes in sizes)
 
 
 async def _pages(call: Call, opening: requests.FollowOpen) -> AsyncIterator[bytes]:

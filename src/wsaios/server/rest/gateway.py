@@ -46,6 +46,7 @@ class Upload(Protocol):
     """The rows of an uploaded file. Its methods read the file, and block."""
 
     id_column: str | None
+    count: int
 
     @property
     def notes(self) -> list[str]:

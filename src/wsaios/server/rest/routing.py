@@ -18,6 +18,7 @@ from starlette.responses import Response
 from starlette.routing import Route, compile_path
 from starlette.types import Message, Receive, Scope, Send
 
+from wsaios.engines.turns import in_turn, turn
 from wsaios.kernel.errors import WsaiosError
 from wsaios.server.access.catalog import Violation, refuse
 from wsaios.server.access.guard import Guard
@@ -196,10 +197,21 @@ class Endpoint:
         guard = access.guard(identity)
         guard.require(operation.role)
         arguments = operation.arguments(request)
+        call = Call(request, self._gateway, identity, guard, {})
+        if operation.body_bytes > bodies.BODY_BYTES and not operation.model_request and not bodies.is_small(request):
+            # The tenant's other large bodies wait unread, so that only one of them is in memory.
+            async with turn("large body", identity.tenant):
+                return await self._call(call, arguments)
+        return await self._call(call, arguments)
+
+    async def _call(self, call: Call, arguments: dict[str, Any]) -> Response:
+        operation = self.operation
         if operation.body is not None:
             limit_bytes = self._gateway.model_bytes if operation.model_request else operation.body_bytes
-            arguments["body"] = operation.body.decode(await bodies.read(request, limit_bytes))
-        call = Call(request, self._gateway, identity, guard, {})
+            data, decode = await bodies.read(call.request, limit_bytes), operation.body.decode
+            small = len(data) <= bodies.SMALL_BYTES
+            arguments["body"] = decode(data) if small else await in_turn(("body", call.identity.tenant), decode, data)
+            del data
         answer = await operation.function(call, **arguments)
         if isinstance(answer, Response):
             return answer

@@ -6,6 +6,7 @@ from contextlib import suppress
 from tempfile import TemporaryFile
 from typing import Final
 
+from wsaios.engines.turns import in_turn
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, QuotaExceeded, WsaiosError
 from wsaios.kernel.task import BULK_TO, MODEL, Batch
 from wsaios.scheduler.api import requests
@@ -38,7 +39,7 @@ async def submit(
         except NotPossible:
             return gone
         lines = InputLines(copy, job.batch.endpoint, line_bytes, lambda model: guard.offers(MODEL + model))
-        await asyncio.to_thread(lines.check)
+        await in_turn(("lines", job.creator.tenant), lines.check)
         if lines.errors:
             return lines.errors
         await jobs.save_custom_ids(job, [line.custom_id for line in lines.lines])
@@ -63,9 +64,10 @@ async def _upload(job: Job, guard: Guard, lines: InputLines, lock: LockHolder) -
     opening = requests.BatchOpen(
         f"{MODEL}{lines.model}", options, keep=True, meta={"name": job.batch.id}, key=batch_key(job)
     )
+    guard.expect_upload(len(lines.lines), 0)
     handle, chunks = await guard.ask(opening), lines.chunks()
     try:
-        while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
+        while (chunk := await in_turn(("lines", job.creator.tenant), next, chunks, None)) is not None:
             await guard.ask(requests.BatchRows(handle, chunk))
         await lock.confirm()
         return await guard.ask(requests.BatchSeal(handle))

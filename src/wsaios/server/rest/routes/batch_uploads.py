@@ -1,17 +1,16 @@
 """Submit a batch, from JSON rows or from an uploaded file."""
 
-import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from itertools import islice
-from typing import Annotated, Any, Final
-from weakref import WeakValueDictionary
+from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
 from starlette.datastructures import FormData, UploadFile
 
+from wsaios.engines.turns import in_turn, turn
 from wsaios.kernel.batch_definition import CHANGEABLE, OnStop, definition_of
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode
@@ -24,15 +23,16 @@ from wsaios.server.rest import bodies
 from wsaios.server.rest.models import Accepted, Seconds, TaskOptions
 from wsaios.server.rest.parameters import Name, idempotency_key, token_of
 from wsaios.server.rest.routing import Call, Routes
+from wsaios.server.rest.row_work import bounded_calls, paced
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
 
+T = TypeVar("T")
 routes: Final = Routes("batches")
 MAX_JSON_ROWS: Final = 100_000
 _CHUNK_ROWS: Final = 500
 _CHUNK_BYTES: Final = 1 << 20
 _DIGEST: Final = "request_digest"
-_KEY_LOCKS: Final["WeakValueDictionary[str, asyncio.Lock]"] = WeakValueDictionary()
 _IN_FORM: Final = {"prompt": "prompt", "system": "system", "id": "id_column"}
 """The fields of an upload's form that stand for an option."""
 _READING: Final = TableOptions.__struct_fields__
@@ -113,6 +113,8 @@ async def submit_batch(call: Call, body: NewBatch) -> AcceptedBatch:
     """Submit a batch. If any row is invalid, none is accepted."""
     options = body.given("handler", "rows", "name", "keep")
     await check_rows(call, body.handler, body.rows, options)
+    size_bytes = await in_thread(call, sum, map(len, map(msgspec.json.encode, body.rows)))
+    call.guard.expect_upload(len(body.rows), size_bytes)
     digest = partial(_digest, body.handler, body.rows, (), identity_of(options))
     return await _submit(call, body.handler, body, options, body.rows, digest)
 
@@ -135,15 +137,18 @@ async def upload_batch(call: Call) -> AcceptedBatch:
         options, mapping = _with_form(given.given("name", "keep"), form), ColumnMapping.parse(_texts(form, "map"))
         stages = [each if isinstance(each, str) else each.handler for each in given.then or ()]
         opened = partial(call.gateway.read_table, file.file, file.filename or "", handler, mapping, _reading(form))
-        rows = await asyncio.to_thread(opened, asked=options, stages=stages)
-        await asyncio.to_thread(call.gateway.catalog.check_rows, handler, rows)
-        ids = await asyncio.to_thread(rows.ids) if rows.id_column else []
-        digest = partial(_digest, handler, rows, ids, identity_of(given.given()))
-        options.pop("params", None)  # a file of whole requests has them in its rows
-        options |= await asyncio.to_thread(rows.definition)
-        if ids:
-            await call.gateway.input_ids.delete_pruned()
-        return await _submit(call, handler, given, options, rows.stored(), digest, rows.notes)
+        # A tenant's files are read one after the other, because some formats are held in memory.
+        async with turn("file", call.identity.tenant):
+            rows = await in_thread(call, partial(opened, asked=options, stages=stages))
+            await in_thread(call, call.gateway.catalog.check_rows, handler, bounded_calls(rows))
+            call.guard.expect_upload(rows.count, 0)
+            ids = await in_thread(call, rows.ids) if rows.id_column else []
+            digest = partial(_digest, handler, rows, ids, identity_of(given.given()))
+            options.pop("params", None)  # a file of whole requests has them in its rows
+            options |= await in_thread(call, rows.definition)
+            if ids:
+                await call.gateway.input_ids.delete_pruned()
+            return await _submit(call, handler, given, options, rows.stored(), digest, rows.notes)
     finally:
         await form.close()
 
@@ -154,7 +159,16 @@ async def check_rows(call: Call, handler: str, rows: Iterable[Mapping[str, Any]]
     def offered(name: str) -> HandlerSpec | None:
         return call.guard.specs[name] if call.guard.offers(name) else None
 
-    await asyncio.to_thread(call.gateway.catalog.check_rows, handler, first_calls(handler, rows, options, offered))
+    calls = bounded_calls(first_calls(handler, rows, options, offered))
+    await in_thread(call, call.gateway.catalog.check_rows, handler, calls)
+
+
+async def in_thread(call: Call, work: Callable[..., T], *arguments: Any) -> T:
+    """Call `work` in the tenant's turn. Its small requests have turns of their own, apart from its large ones."""
+    is_file = call.request.url.path.endswith("/upload")
+    return await in_turn(
+        ("rows", call.identity.tenant, bodies.is_small(call.request) and not is_file), work, *arguments
+    )
 
 
 def _with_form(options: dict[str, Any], form: FormData) -> dict[str, Any]:
@@ -196,7 +210,7 @@ async def _submit(
         meta["notes"] = list(notes)
     key = token_of(call, "batch")
     if key:
-        meta[_DIGEST] = await asyncio.to_thread(digest)
+        meta[_DIGEST] = await in_thread(call, digest)
     batch = await upload_once(call, requests.BatchOpen(handler, options, given.keep, meta, key), _chunks(rows))
     batch_id = encode(batch.id, "batch")
     if batch.meta.get(_DIGEST) != meta.get(_DIGEST):
@@ -221,14 +235,14 @@ async def upload_once(call: Call, opening: requests.BatchOpen, chunks: Iterator[
     """Upload a batch, or return the one that has the same key. The chunks are read in a thread."""
     if not opening.key:
         return await _upload(call, opening, chunks)
-    async with _KEY_LOCKS.setdefault(call.guard.token(opening.key), asyncio.Lock()):
+    async with turn("batch key", call.guard.token(opening.key)):
         return await call.guard.ask(requests.BatchFind(opening.key)) or await _upload(call, opening, chunks)
 
 
 async def _upload(call: Call, opening: requests.BatchOpen, chunks: Iterator[list[bytes]]) -> Batch:
     handle = await call.guard.ask(opening)
     try:
-        while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
+        while (chunk := await in_thread(call, next, chunks, None)) is not None:
             await call.guard.ask(requests.BatchRows(handle, chunk))
         return await call.guard.ask(requests.BatchSeal(handle))
     except BaseException:
@@ -253,7 +267,7 @@ def _chunks(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[bytes]]:
 
 def _digest(handler: str, rows: Iterable[Mapping[str, Any]], ids: Sequence[str | int], asked: str) -> str:
     found = sha256(msgspec.json.encode(handler) + asked.encode())
-    for row in rows:
+    for row in paced(rows):
         found.update(msgspec.json.encode(row, order="sorted"))
     if ids:
         found.update(msgspec.json.encode(ids))

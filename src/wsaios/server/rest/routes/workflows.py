@@ -1,11 +1,12 @@
 """Publish workflows, and start and inspect their runs."""
 
-import asyncio
+from functools import partial
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
 from starlette.responses import Response
 
+from wsaios.engines.turns import in_turn
 from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
 from wsaios.kernel.ids import encode
 from wsaios.kernel.run import Published
@@ -77,7 +78,7 @@ async def publish_workflow(call: Call, note: Filter = "") -> NewVersion:
     Publishing the same content again keeps its number.
     """
     form: Format = "yaml" if "yaml" in call.request.headers.get("content-type", "") else "json"
-    plan = await _plan(await bodies.read(call.request, bodies.BODY_BYTES), form)
+    plan = await _plan(call, await bodies.read(call.request, bodies.BODY_BYTES), form)
     number = await call.guard.ask(requests.PublishOn(plan.content, note, call.identity.subject))
     return NewVersion(plan.name, number, plan.version)
 
@@ -115,7 +116,9 @@ async def start_run(call: Call, body: NewRun) -> Accepted:
     """Start a workflow run, which is on disk when this answers."""
     if (body.workflow is None) == (body.definition is None):
         raise InvalidInput("workflow", "give either the name of a published workflow or a definition")
-    content = b"" if body.definition is None else (await _plan(msgspec.json.encode(body.definition), "json")).content
+    content = (
+        b"" if body.definition is None else (await _plan(call, msgspec.json.encode(body.definition), "json")).content
+    )
     options = keyed(call, body.given("workflow", "definition", "input"))
     request = requests.RunStart(content, msgspec.json.encode(body.input), options, "", name=body.workflow or "")
     run_id = encode(await call.guard.ask(request), "run")
@@ -175,5 +178,6 @@ async def _definition(call: Call, version: str) -> msgspec.Raw:
     return msgspec.Raw(content)
 
 
-async def _plan(data: bytes, form: Format) -> WorkflowPlan:
-    return await asyncio.to_thread(check_text, data, source="definition", form=form, language=Cel())
+async def _plan(call: Call, data: bytes, form: Format) -> WorkflowPlan:
+    check = partial(check_text, data, source="definition", form=form, language=Cel())
+    return await in_turn(("definition", call.identity.tenant), check)

@@ -1,0 +1,104 @@
+"""Check answers against their schemas without ever blocking the event loop for long.
+
+The validator cannot be interrupted, and a recursive schema or a regular expression can cost it minutes and gigabytes.
+So only checks that are known to be cheap run here. The others run in a helper process with limits on time and memory.
+"""
+
+import atexit
+import subprocess
+import sys
+from contextlib import suppress
+from hashlib import blake2b
+from typing import IO, Any, Final, cast
+
+import msgspec
+
+from wsaios.engines.turns import in_turn, turn
+from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer, schema_cost
+
+CHECK_CPU_S: Final = 2.0
+_EXPLAIN_CPU_S: Final = 0.25
+_INLINE_CHARS: Final = 1 << 16
+_INLINE_CHECK: Final = 2_000_000
+_INLINE_EXPLAIN: Final = 50_000
+"""Limits on the schema's parts times the answer's characters. Listing errors costs much more than finding one."""
+_HELPERS: Final = 4
+_idle: list["subprocess.Popen[bytes]"] = []
+
+
+class TooCostly(Exception):
+    """Checking an answer takes more time or memory than is allowed."""
+
+
+async def checked_answer(text: str, schema: dict[str, Any], *, cut_off: bool) -> Any:
+    """Return what `parse_answer` returns.
+
+    Raises:
+        Mismatch: no value in the text fits.
+        TooCostly: it is unknown whether one does.
+    """
+    encoded = msgspec.json.encode(schema)
+    cost = schema_cost(encoded)
+    steps = cost.parts * len(text) if cost.linear and len(text) <= _INLINE_CHARS else sys.maxsize
+    if steps <= _INLINE_EXPLAIN:
+        return parse_answer(text, schema, cut_off=cut_off)
+    try:
+        if steps <= _INLINE_CHECK:
+            return parse_answer(text, schema, cut_off=cut_off, explain=False)
+        return await _in_helper(text, encoded, CHECK_CPU_S, cut_off=cut_off, explain=False)
+    except Mismatch:
+        with suppress(TooCostly):
+            await _in_helper(text, encoded, _EXPLAIN_CPU_S, cut_off=cut_off, explain=True)
+        raise
+
+
+async def _in_helper(text: str, schema: bytes, cpu_s: float, *, cut_off: bool, explain: bool) -> Any:
+    request = msgspec.json.encode([text, msgspec.Raw(schema), cut_off, explain, cpu_s])
+    digest = blake2b(schema, digest_size=8).digest()
+    # Schemas take turns, so a batch with a costly one delays another schema by at most one check.
+    async with turn("schema", digest):
+        reply = await in_turn(("schema helper", digest[0] % _HELPERS), _ask, request)
+    if not reply.endswith(b"\n"):
+        raise TooCostly(f"checking the answer against the schema takes more than {cpu_s:g} s or too much memory")
+    fits, value = msgspec.json.decode(reply)
+    if not fits:
+        raise Mismatch(value)
+    return value
+
+
+def _ask(request: bytes) -> bytes:
+    """Return a helper's reply, which is incomplete if a limit has ended the helper."""
+    helper = _take_helper()
+    requests, replies = cast("IO[bytes]", helper.stdin), cast("IO[bytes]", helper.stdout)
+    reply = b""
+    with suppress(BrokenPipeError):
+        requests.write(request + b"\n")
+        requests.flush()
+        reply = replies.readline()
+    if reply.endswith(b"\n"):
+        _idle.append(helper)
+    else:
+        _end(helper)
+    return reply
+
+
+def _take_helper() -> "subprocess.Popen[bytes]":
+    with suppress(IndexError):
+        while (helper := _idle.pop()).poll() is not None:
+            _end(helper)
+        return helper
+    command = [sys.executable, "-P", "-m", "wsaios.inference.serving.answer_helper"]
+    pipe = subprocess.PIPE
+    # In a session of its own, it does not get the terminal's Ctrl-C while this process finishes its calls.
+    return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, start_new_session=True)  # noqa: S603
+
+
+def _end(helper: "subprocess.Popen[bytes]") -> None:
+    with suppress(BrokenPipeError), helper:
+        helper.kill()
+
+
+@atexit.register
+def _end_idle() -> None:
+    while _idle:
+        _end(_idle.pop())

@@ -1,0 +1,113 @@
+"""The estimate of how much of one quota a tenant uses, and the room that is reserved in it."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Final
+
+from wsaios.kernel.errors import QuotaExceeded
+
+Measurement = tuple[float, float]
+"""The amount in use, and the seconds after which a refused caller should try again."""
+TASKS: Final = "tasks"
+BYTES: Final = "bytes"
+RUNS: Final = "runs"
+_MAX_AGE_S: Final = 1.0
+_MAX_QUERY_SHARE: Final = 0.1
+"""The share of the time that one meter may spend on queries, which scan a table."""
+
+
+class Meter:
+    """Estimates a tenant's use of one quota: the last measurement plus what this process has accepted since.
+
+    Attributes:
+        name: the quota's key in the configuration.
+        pending: the amount that is being submitted, which the ledger may show wholly, partly or not at all.
+        added: the amount accepted since the last measurement began.
+        wanted: whether the scheduler has asked for room since then.
+    """
+
+    def __init__(self, tenant: str, name: str, most: float, measure: Callable[[], Awaitable[Measurement]]) -> None:
+        self.name = name
+        self.pending = self.added = 0
+        self.wanted = False
+        self._tenant = tenant
+        self._most = most
+        self._measure = measure
+        self._measured, self._retry_after_s = 0.0, 1.0
+        self._stale_s = self._next_s = 0.0
+        self._lock = asyncio.Lock()
+
+    async def reserve(self, amount: int) -> None:
+        """Add `amount` to `pending`, or raise `QuotaExceeded`. An amount of 0 needs the quota not to be used up."""
+        if self._due(amount):
+            async with self._lock:
+                if self._due(amount):
+                    await self._refresh()
+        self.check(amount)
+        self.pending += amount
+
+    def check(self, amount: int) -> None:
+        """Raise `QuotaExceeded` if the current estimate leaves no room for `amount`."""
+        if self._over(amount):
+            raise QuotaExceeded(self._tenant, self.name, self._most, self._retry_after_s)
+
+    async def keep_fresh(self, max_age_s: float) -> None:
+        """Measure again if the scheduler has asked for room, or if an estimate above 0 is older than `max_age_s`."""
+        now_s = time.monotonic()
+        is_old = self._measured + self.added > 0 and now_s >= self._stale_s + max_age_s
+        if is_old or (self.wanted and now_s >= self._next_s):
+            async with self._lock:
+                await self._refresh()
+
+    def _over(self, amount: int) -> bool:
+        used = self._measured + self.added + self.pending
+        return used + amount > self._most or used >= self._most
+
+    def _due(self, amount: int) -> bool:
+        return time.monotonic() >= (self._next_s if self._over(amount) else self._stale_s)
+
+    async def _refresh(self) -> None:
+        began_s, added, pending = time.monotonic(), self.added, self.pending
+        found, self._retry_after_s = await self._measure()
+        self.added -= added
+        self.wanted = self.wanted and self.added > 0
+        # Any part of the pending amount may be in the ledger already, and must not count twice. Within that range,
+        # the earlier estimate stands.
+        self._measured = min(found, max(found - pending, self._measured + added))
+        self._next_s = began_s + (time.monotonic() - began_s) / _MAX_QUERY_SHARE
+        self._stale_s = max(self._next_s, began_s + _MAX_AGE_S)
+
+
+class Reservation:
+    """Room in a tenant's quotas, which is held until the submission is durable or has failed."""
+
+    def __init__(self, meters: Mapping[str, Meter]) -> None:
+        self._meters = meters
+        self._held: dict[Meter, int] = {}
+
+    async def grow_to(self, tasks: int, size_bytes: int, runs: int = 0) -> None:
+        """Hold at least this much in all.
+
+        Raises:
+            QuotaExceeded: there is no room. What was held before is still held.
+        """
+        amounts = {TASKS: tasks, BYTES: size_bytes, RUNS: runs}
+        for unit, meter in self._meters.items():
+            held = self._held.get(meter, 0)
+            more = amounts.get(unit, 0) - held
+            if more > 0 or not (held or unit == RUNS):
+                await meter.reserve(more)
+                self._held[meter] = held + more
+
+    def accept(self) -> None:
+        """Count what is held as used."""
+        for meter, amount in self._held.items():
+            meter.added += amount
+        self.release()
+
+    def release(self) -> None:
+        """Give back what is held. Safe to call twice."""
+        for meter, amount in self._held.items():
+            meter.pending -= amount
+        self._held.clear()
