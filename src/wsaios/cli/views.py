@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from wsaios.cli.terminal.output import fields, plain, printable, table
+from wsaios.kernel.cascade import cascade_status
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.limit import LimitView
 from wsaios.kernel.policy import CriticalPath, Ordering
@@ -62,6 +63,7 @@ def batch_fields(view: BatchView) -> Iterator[str]:
             ("rows", view.rows),
             *((word, count) for word, count in view.ended.items()),
             ("reused", view.reused or None),
+            ("cheap model", view.cascade and cascade_status(view.cascade)),
             ("to go", view.rows - view.done),
             *((f"then {queue.handler}", _stage_counts(queue)) for queue in view.then),
             ("max cost", view.definition.max_cost),

@@ -152,6 +152,13 @@ def view_of(cheap_model: str, agreement: float, confidence: float, cascade: Casc
     )
 
 
+def cascade_status(view: CascadeView) -> str:
+    """Return one line that says how far a cascade has got."""
+    counts = f"{view.asked:,} asked, {view.agreed:,} of {view.sampled:,} sampled agree, {view.kept:,} kept"
+    state = f"dropped, because {view.abandoned}" if view.abandoned else view.phase
+    return f"{view.cheap_model} ({state}): {counts}"
+
+
 def describe_cascade(view: CascadeView, rows: int) -> Iterator[str]:
     """Yield the lines of a summary, for a finished batch of this many rows."""
     cheap = view.cheap_model

@@ -37,7 +37,7 @@ class Budget(msgspec.Struct, frozen=True, kw_only=True):
 
     def model_settings(self) -> dict[str, Any]:
         """Return the settings of ``--model`` that the options replace. Raises `InvalidInput`, naming the option."""
-        settings: dict[str, Any] = {} if self.price is None else {"price": _price(self.price)}
+        settings: dict[str, Any] = {} if self.price is None else {"price": parse_price("--price", self.price)}
         if self.requests_per_minute is not None:
             settings["requests_per_minute"] = seconds("--rpm", self.requests_per_minute, 0.01, _MAX_RATE, what="number")
         if self.tokens_per_minute is not None:
@@ -86,7 +86,8 @@ class Budget(msgspec.Struct, frozen=True, kw_only=True):
         return Stop(stop.reason, message)
 
 
-def _price(text: str) -> Price:
+def parse_price(flag: str, text: str) -> Price:
+    """Return the price that an option gives. Raises `InvalidInput`."""
     parts = [each.strip() for each in text.split(",")]
     given: dict[str, object] = {"currency": parts.pop().upper()} if _CURRENCY.fullmatch(parts[-1]) else {}
     try:
@@ -94,4 +95,4 @@ def _price(text: str) -> Price:
         return msgspec.convert(given | dict(zip(kinds, map(float, parts), strict=True)), Price)
     except (ValueError, msgspec.ValidationError):
         form = "INPUT,OUTPUT[,CACHED[,CACHE_WRITE]][,CURRENCY] per million tokens, such as 0.15,0.60,0.075,USD"
-        raise InvalidInput("--price", f"must be {form}, not {text!r:.80}") from None
+        raise InvalidInput(flag, f"must be {form}, not {text!r:.80}") from None

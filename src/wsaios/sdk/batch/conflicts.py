@@ -40,6 +40,7 @@ _META_LABELS: Final = (
     ("system", "--system"),
     ("params", "--param"),
     ("schema", "--schema"),
+    ("cheap", "--cheap-model, --agreement or --confidence"),
     ("models", "the model's settings"),
 )
 

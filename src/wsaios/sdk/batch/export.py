@@ -83,7 +83,9 @@ class BatchExport:
         if keep_columns:
             inputs = await (_input_names(ask, batch) if original is None else asyncio.to_thread(original.columns))
         names = free_names(inputs, own, INPUT_PREFIX)
-        layout = ResultLayout.of(own, tuple(names.values()), fields, keep_failed=keep_failed)
+        layout = ResultLayout.of(
+            own, tuple(names.values()), fields, keep_failed=keep_failed, names_model=batch.cascade is not None
+        )
         return cls(ask, batch, layout, names, original)
 
     async def lines(self) -> AsyncIterator[bytes]:
@@ -139,6 +141,8 @@ class BatchExport:
         }
         if _INPUT_ID in layout.own:
             line[_INPUT_ID] = input_id
+        if layout.model is not None:
+            line[layout.model] = row.model or None
         if row.truncated:
             line[layout.truncated] = True
         if row.thinking:

@@ -12,10 +12,11 @@ from typing import IO, Any, Final, TypeVar
 import msgspec
 
 from wsaios.inference.formats.batch_lines import error_line, output_line
+from wsaios.kernel.cascade import is_kept
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Outcome
+from wsaios.kernel.task import MODEL, Outcome
 from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.kept_columns import KeptColumns
 from wsaios.tables.output.formats import check_extension, writer_for
@@ -91,7 +92,9 @@ class ResultFiles:
         layout: ResultLayout,
         *,
         openai_format: bool = False,
+        cheap_model: str | None = None,
     ) -> None:
+        self._cheap_model = cheap_model
         self._openai_format = openai_format
         self._paths = paths
         self._stages = stages
@@ -117,6 +120,9 @@ class ResultFiles:
         if thinking := outcome.body.thinking:
             more = {self._layout.thinking: thinking, **more}
         if outcome.state == _SUCCEEDED:
+            if self._layout.model is not None:
+                model = self._cheap_model if is_kept(outcome.body.cascade) else self._stages[0].removeprefix(MODEL)
+                more = {self._layout.model: model, **more}
             self._add_result(row_id, result, {self._layout.truncated: True, **more} if truncated else more, None)
             return
         failure, word = outcome.failure, State(outcome.state).word
@@ -233,6 +239,7 @@ def result_files(
     layout: ResultLayout = _PLAIN,
     *,
     openai_format: bool = False,
+    cheap_model: str | None = None,
 ) -> Iterator[ResultFiles]:
     """Open the temporary output files, and delete on exit those that were not installed.
 
@@ -244,7 +251,9 @@ def result_files(
     """
     try:
         with _open_lines(paths.results) as results, _open_lines(paths.errors) as errors:
-            yield ResultFiles(paths, stages, results, errors, kept, layout, openai_format=openai_format)
+            yield ResultFiles(
+                paths, stages, results, errors, kept, layout, openai_format=openai_format, cheap_model=cheap_model
+            )
     except OSError as error:
         hint = f"nothing is lost, run the same command again{rerun_suffix}"
         reason = f"{paths.results} cannot be written: {error.strerror or error}; {hint}"

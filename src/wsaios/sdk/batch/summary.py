@@ -5,6 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.cascade import CascadeView
 from wsaios.kernel.ids import encode
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.states import State
@@ -30,6 +31,7 @@ class Summary(msgspec.Struct, frozen=True):
         cache_hits: the answers that came from the cache in this run; None if no model has a cache.
         reused: the rows that took the answer of another batch.
         prices: by model, the price in this run and where it came from.
+        cascade: what the cheap model has done and saved; None if there is none.
     """
 
     id: str | None
@@ -53,6 +55,7 @@ class Summary(msgspec.Struct, frozen=True):
     cache_hits: int | None = None
     reused: int = 0
     prices: dict[str, str] = {}
+    cascade: CascadeView | None = None
 
     @property
     def ended(self) -> int:

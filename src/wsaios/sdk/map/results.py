@@ -27,6 +27,7 @@ class Results:
         self.errors: list[str | None] = []
         self.truncated: set[int] = set()
         self.thinking: dict[int, str] = {}
+        self.models: list[str | None] = []
 
     async def read(self, host: Host, batch: Batch, listener: BatchListener) -> None:
         """Read all rows of a batch, finished or not."""
@@ -36,17 +37,21 @@ class Results:
             self.errors += [None if row.state == _SUCCEEDED else _error(row) for row in page]
             self.truncated.update(row.row - 1 for row in page if row.truncated)
             self.thinking.update((row.row - 1, row.thinking) for row in page if row.thinking)
+            self.models += [row.model or None for row in page]
             listener.advance(len(self.values))
 
-    def columns(self, taken: Collection[str], fields: Sequence[str]) -> Columns:
+    def columns(self, taken: Collection[str], fields: Sequence[str], *, names_model: bool = False) -> Columns:
         """Return ``result``, the `fields`, ``truncated`` and ``thinking`` if any row has them, and ``error``.
 
+        With `names_model`, ``model`` says which of a batch's two models answered.
         A name that is in `taken`, or that a field shares with one of the others, gets the prefix ``result_``.
         """
         result, truncated, error = (free_name(name, taken, _PREFIX) for name in ("result", "truncated", "error"))
         marker: Columns = (
             {truncated: [at in self.truncated for at in range(len(self.values))]} if self.truncated else {}
         )
+        if names_model:
+            marker = {free_name("model", taken, _PREFIX): self.models, **marker}
         if self.thinking:
             thinking = [self.thinking.get(at) for at in range(len(self.values))]
             marker = {**marker, free_name("thinking", taken, _PREFIX): thinking}

@@ -24,6 +24,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
         inputs: The columns that are copied from the input.
         fields: The keys of a result that get a column each, except in JSON Lines.
         error: The column that says why a row has no result, or None if the file has no such column.
+        model: The column that says which model answered, or None if the batch has no cheap model.
     """
 
     own: tuple[str, ...]
@@ -32,6 +33,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
     inputs: tuple[str, ...]
     fields: tuple[str, ...]
     error: str | None
+    model: str | None = None
 
     @classmethod
     def of(
@@ -41,16 +43,18 @@ class ResultLayout(msgspec.Struct, frozen=True):
         fields: Sequence[str] = (),
         *,
         keep_failed: bool = False,
+        names_model: bool = False,
     ) -> "ResultLayout":
         """Return the layout with these columns. `inputs` must differ from `own`."""
-        optional = ("truncated", "thinking", "error")
-        truncated, thinking, error = (free_name(name, inputs, _RESULT_PREFIX) for name in optional)
-        return cls(tuple(own), truncated, thinking, tuple(inputs), tuple(fields), error if keep_failed else None)
+        optional = ("truncated", "thinking", "error", "model")
+        truncated, thinking, error, model = (free_name(name, inputs, _RESULT_PREFIX) for name in optional)
+        wanted = error if keep_failed else None, model if names_model else None
+        return cls(tuple(own), truncated, thinking, tuple(inputs), tuple(fields), *wanted)
 
     @property
     def width(self) -> int:
         """The number of columns in a table without truncated results and thinking."""
-        return len(self.own) + len(self.inputs) + len(self.fields) + (self.error is not None)
+        return len(self.own) + len(self.inputs) + len(self.fields) + (self.error is not None) + (self.model is not None)
 
     def table(
         self,
@@ -68,7 +72,8 @@ class ResultLayout(msgspec.Struct, frozen=True):
         """
         marker = {self.truncated: False} if any_truncated else {}
         thinking = (self.thinking,) if any_thinking else ()
-        first, last = (*self.own, *marker, *thinking, *self.inputs), () if self.error is None else (self.error,)
+        model = () if self.model is None else (self.model,)
+        first, last = (*self.own, *model, *marker, *thinking, *self.inputs), () if self.error is None else (self.error,)
         if as_lines:
             return Table((*first, *last), lines, stop, skip=skip)
         fields = {column: key for key, column in free_names(self.fields, (*first, *last), _RESULT_PREFIX).items()}

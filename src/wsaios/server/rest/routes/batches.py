@@ -64,7 +64,8 @@ class Row(msgspec.Struct):
     """A row of a batch, counted from 1. `state` is how its task `id` finished, ``unfinished`` or ``pruned``.
 
     `input_id` is its value in the id column, and is present only if the batch has one. `truncated` and
-    `thinking` are as for a task, and are present only where they apply.
+    `thinking` are as for a task, and are present only where they apply. In a batch with a cheap model, `model` says
+    which of the two answered.
     """
 
     row: int
@@ -75,6 +76,7 @@ class Row(msgspec.Struct):
     input_id: str | int | msgspec.UnsetType | None = msgspec.UNSET
     truncated: bool | msgspec.UnsetType = msgspec.UNSET
     thinking: str | msgspec.UnsetType = msgspec.UNSET
+    model: str | msgspec.UnsetType = msgspec.UNSET
 
 
 @routes.add("GET", "/batches", Role.VIEWER)
@@ -180,4 +182,5 @@ def _row(found: RowResult, *, has_ids: bool) -> Row:
     result = msgspec.Raw(found.result) if found.result else NULL
     input_id = found.input_id if has_ids else msgspec.UNSET
     truncated, thinking = found.truncated or msgspec.UNSET, found.thinking or msgspec.UNSET
-    return Row(found.row, found.id, found.state, result, error_of(found.failure), input_id, truncated, thinking)
+    failure, model = error_of(found.failure), found.model or msgspec.UNSET
+    return Row(found.row, found.id, found.state, result, failure, input_id, truncated, thinking, model)
