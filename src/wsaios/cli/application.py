@@ -4,11 +4,12 @@ import sys
 import traceback
 from collections.abc import Iterable
 from importlib import import_module
-from typing import Annotated, Final, NoReturn
+from typing import Annotated, ClassVar, Final, NoReturn
 
 import typer
 
 from wsaios.cli.exit_codes import UNEXPECTED
+from wsaios.cli.help import GroupedCommands, Groups
 from wsaios.cli.plain_values import accept_plain_values
 from wsaios.cli.terminal.streams import prepare
 
@@ -41,13 +42,34 @@ COMMANDS: Final = {
     "doctor": "doctor:doctor",
 }
 """Where in `wsaios.cli` each command or group of commands is defined."""
+_HELP: Final = """A durable scheduler for AI work: it decides what runs next, and never loses accepted work.
+
+\b
+Run each row of a file through a model:
+  wsaios batch run reviews.csv --model gpt-4o-mini \\
+      --prompt "Sentiment of: {review}" --out answers.csv
+"""
+
+
+class _Root(GroupedCommands):
+    groups: ClassVar[Groups] = {
+        "Run files and models": ("batch", "model", "usage"),
+        "Run tasks and workflows": ("task", "workflow", "trigger", "emit", "goal", "state"),
+        "Start a scheduler or workers": ("work", "serve", "worker", "cluster"),
+        "Configure": ("config", "limit", "policy", "key", "plugin"),
+        "Monitor and maintain": ("doctor", "ledger", "alert", "audit", "anomalies"),
+        "Measure and tune": ("loadtest", "simulate", "tune"),
+    }
 
 
 def build_app(names: Iterable[str]) -> typer.Typer:
     """Import the commands with these names, and return an application that has only them."""
     app = typer.Typer(
         name="wsaios",
-        help="A durable scheduler for AI work: it decides what runs next, and never loses accepted work.",
+        cls=_Root,
+        help=_HELP,
+        rich_markup_mode=None,
+        context_settings={"max_content_width": 120},
         no_args_is_help=True,
         add_completion=False,
         pretty_exceptions_enable=False,
@@ -57,7 +79,7 @@ def build_app(names: Iterable[str]) -> typer.Typer:
         module, _, attribute = COMMANDS[name].partition(":")
         command = getattr(import_module(f"wsaios.cli.{module}"), attribute)
         if isinstance(command, typer.Typer):
-            app.add_typer(command)
+            app.add_typer(command, cls=GroupedCommands)
         else:
             app.command()(command)
     return app

@@ -1,14 +1,31 @@
-"""``wsaios model``: download local models."""
+"""``wsaios model``: list models, and download local ones."""
 
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import JsonOption
-from wsaios.cli.terminal.output import print_json, print_lines
+from wsaios.cli.options import ConfigOption, JsonOption
+from wsaios.cli.terminal.output import plain, print_json, print_lines, table
 
-model = typer.Typer(name="model", help="Download local models.", no_args_is_help=True)
+model = typer.Typer(name="model", help="List models, and download local ones.", no_args_is_help=True)
+
+
+@model.command("list")
+def list_(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
+    """List the models in the configuration file and the built-in one, with their prices. Nothing is contacted."""
+    with reporting_errors(as_json=as_json):
+        from wsaios.config.file import read_config
+        from wsaios.inference.serving.listing import list_models
+
+        found = list_models(read_config(config, Path.cwd()))
+        if as_json:
+            print_json([plain(each) for each in found])
+            return
+        rows = [(each.name, each.backend, each.runs_on, each.price or "none") for each in found]
+        others = "these need no declaration: openai:NAME, anthropic:NAME, hf:NAME_OR_FOLDER"
+        print_lines([*table(("model", "backend", "runs on", "price"), rows), others])
 
 
 @model.command()

@@ -223,7 +223,7 @@ def test_a_cancelled_batch_ends_with_the_rows_it_had_and_runs_again_when_it_is_r
     done = folder.batch("in.csv", "work:shout")
     assert (done.status, folder.lines("r.jsonl"), len(folder.lines("r.errors.jsonl"))) == (1, [], 5)
     assert folder.lines("r.errors.jsonl")[0]["type"] == "Cancelled"
-    assert f"wsaios batch replay {view['id']}" in done.out
+    assert "repeat the command with --retry-failed" in done.out
     assert folder.run("batch", "replay", view["id"]).out == f"{view['id']}: 5 rows queued to run again\n"
     assert folder.batch("in.csv", "work:shout").status == 0
     assert len(folder.lines("r.jsonl")) == 5

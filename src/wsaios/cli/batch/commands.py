@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from wsaios.cli.batch.help import RunCommand
 from wsaios.cli.connect import open_client
 from wsaios.cli.options import BatchArgument, ConfigOption, JsonOption, LedgerOption, LimitOption
 from wsaios.cli.table_options import (
@@ -17,10 +18,10 @@ from wsaios.cli.table_options import (
 from wsaios.cli.terminal.output import print_json, print_lines
 from wsaios.kernel.views import amount
 
-batch = typer.Typer(name="batch", help="Run an input file through a handler or a model.", no_args_is_help=True)
+batch = typer.Typer(name="batch", help="Run a file through a model or a handler.", no_args_is_help=True)
 
 
-@batch.command()
+@batch.command(cls=RunCommand)
 def run(
     source: Annotated[
         str,
@@ -32,7 +33,11 @@ def run(
     *,
     out: Annotated[
         str,
-        typer.Option("--out", help="Results file: .jsonl, .csv, .xlsx or .parquet. Failed rows go to NAME.errors.EXT."),
+        typer.Option(
+            "--out",
+            metavar="FILE",
+            help="Results file: .jsonl, .csv, .xlsx or .parquet. Failed rows go to NAME.errors.EXT.",
+        ),
     ],
     keep_columns: Annotated[
         bool, typer.Option("--keep-columns", help="Copy the input's columns into the results file.")
@@ -258,6 +263,9 @@ def run(
     fresh: Annotated[
         bool, typer.Option("--fresh", help="Start over, reuse no answers, and overwrite the --out file.")
     ] = False,
+    retry_failed: Annotated[
+        bool, typer.Option("--retry-failed", help="Run the rows again that failed in an earlier run of this command.")
+    ] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Print no progress and no summary.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print only the summary, as one JSON object.")] = False,
 ) -> None:
@@ -308,6 +316,7 @@ def run(
         learn=learn,
         resume=resume,
         fresh=fresh,
+        retry_failed=retry_failed,
         keep_columns=keep_columns,
         keep_failed=keep_failed,
         request_timeout_s=request_timeout_s,
@@ -413,7 +422,8 @@ def resume(
 def replay(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Requeue the failed, lost and cancelled rows of a batch, with their attempts reset.
 
-    A running scheduler starts them at once. For a batch from `batch run`, repeat that command to run them.
+    A running scheduler starts them at once. For a batch from `batch run`, repeat that command with --retry-failed
+    instead.
 
     Expired rows and rows dropped by `drop_oldest` are not replayed.
     """

@@ -168,8 +168,8 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     # Rows dropped by `drop_oldest` are not replayed.
     if summary.failed or summary.lost or (summary.cancelled and request.overflow != "drop_oldest"):
         where = " from the stage that failed" if request.then else ""
-        out = f" with --out {quote(summary.first_out)}" if summary.first_out != summary.out else ""
-        yield f"to run them again{where}: wsaios batch replay {summary.id}, then the same command{suffix}{out}"
+        out = f" and --out {quote(summary.first_out)}" if summary.first_out != summary.out else ""
+        yield f"to run them again{where}: repeat the command with --retry-failed{suffix}{out}"
 
 
 def _usage_lines(summary: Summary) -> Iterator[str]:

@@ -12,12 +12,14 @@ from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
 from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.usage import NOTHING, Usage
+from wsaios.kernel.views import amount
 from wsaios.scheduler.api.blob_upload import upload_blob
-from wsaios.scheduler.api.requests import A, BatchLookUp, BatchProgressOf, BatchResume, Request, WhyOf
+from wsaios.scheduler.api.requests import A, ActOn, BatchLookUp, BatchProgressOf, BatchResume, Request, WhyOf
 from wsaios.scheduler.service.explain import NO_WORKER
 from wsaios.sdk.batch.conflicts import unless_outdated
 from wsaios.sdk.batch.error_counts import one_line
@@ -124,6 +126,9 @@ class BatchDriver:
             if plan.request.resume:
                 self._listener.note("there is nothing to resume; starting the batch")
             self.batch = accepted = await self._submit()
+        elif plan.request.retry_failed:
+            replayed = await self._host.ask(ActOn("replay", Scope("batch", found.batch.id), ""))
+            self._listener.note(f"running {amount(int(replayed), 'failed row')} again")
         elif found.has_work:
             self._listener.note(f"resuming {encode(found.batch.id, 'batch')}")
         options = None if accepted else self._batch_options()

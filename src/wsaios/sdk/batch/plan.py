@@ -78,6 +78,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     learn: bool = False
     resume: bool = False
     fresh: bool = False
+    retry_failed: bool = False
     keep_columns: bool = False
     keep_failed: bool = False
     outage_timeout_s: float = 600.0

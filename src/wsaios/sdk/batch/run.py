@@ -105,7 +105,7 @@ class BatchRun:
             return await self._driver.find()
         refuse_foreign(plan, batches)
         found = await self._driver.find()
-        if found is None or (found.has_work and not owns_out(plan, found.batch)):
+        if found is None or ((found.has_work or plan.request.retry_failed) and not owns_out(plan, found.batch)):
             refuse_unknown(plan, plan.paths.existing())
         return found
 

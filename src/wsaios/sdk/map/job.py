@@ -8,14 +8,11 @@ from typing import Any, Final
 
 from wsaios.config.file import Config
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.batch_progress import FoundBatch
 from wsaios.kernel.errors import BatchStopped, InvalidInput, LedgerUnavailable, UnknownHandler
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.usage import Usage, format_usage
 from wsaios.kernel.views import amount
-from wsaios.scheduler.api.requests import ActOn
 from wsaios.sdk.batch.driver import BatchDriver, Host
 from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.plan import BatchPlan, prepare
@@ -113,10 +110,7 @@ class MapJob:
         """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""
         self._driver = driver = BatchDriver(self.plan, host, self._listener, handler_wait_s=HANDLER_WAIT_S)
         async with alone or nullcontext():
-            found = await driver.find()
-            if found is not None and self.call.run.retry_failed and not self.plan.request.fresh:
-                found = await self._replay(host, driver, found.batch.id)
-            batch = await driver.start(found)
+            batch = await driver.start(await driver.find())
         await driver.follow(batch)
         await self._results.read(host, batch, self._listener)
 
@@ -144,11 +138,6 @@ class MapJob:
         for line in self._summary(driver, name, done):
             self._listener.note(line)
         return rows
-
-    async def _replay(self, host: Host, driver: BatchDriver, batch: int) -> FoundBatch | None:
-        replayed = await host.ask(ActOn("replay", Scope("batch", batch), ""))
-        self._listener.note(f"running {amount(int(replayed), 'failed row')} again")
-        return await driver.find()
 
     def _summary(self, driver: BatchDriver, name: str, succeeded: int) -> Iterator[str]:
         rows, results = self.plan.checked.rows, self._results

@@ -43,7 +43,6 @@ class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
     grace_s: float = GRACE_S
     quiet: bool = False
     dry_run: bool = False
-    retry_failed: bool = False
 
 
 class Option(NamedTuple):

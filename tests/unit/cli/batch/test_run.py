@@ -41,7 +41,7 @@ def test_a_batch_that_went_on_and_had_failures() -> None:
         "200 rows in 2.0 s (100 rows/s), 1,000 finished earlier",
         "results: /x/r.jsonl",
         "errors:  /x/r.errors.jsonl",
-        "to run them again: wsaios batch replay batch_1, then the same command",
+        "to run them again: repeat the command with --retry-failed",
     ]
 
 
@@ -51,7 +51,7 @@ def test_what_continues_with_a_fresh_batch_is_the_command_without_fresh() -> Non
         list(summary_lines(replace(DONE, finished=False), fresh))[-1]
         == "run the same command again without --fresh to resume"
     )
-    assert list(summary_lines(replace(DONE, failed=1), fresh))[-1].endswith("then the same command without --fresh")
+    assert list(summary_lines(replace(DONE, failed=1), fresh))[-1].endswith("--retry-failed without --fresh")
 
 
 def test_a_batch_that_was_finished_before() -> None:
@@ -84,8 +84,8 @@ def test_one_that_was_stopped_before_it_was_accepted() -> None:
 
 def test_rows_that_a_queue_gave_up_are_not_said_to_come_back_by_a_replay() -> None:
     dropping = replace(IN, then=("work:next",), overflow="drop_oldest")
-    assert "replay" not in list(summary_lines(replace(DONE, cancelled=9), dropping))[-1]
-    assert "replay" in list(summary_lines(replace(DONE, cancelled=9, failed=1), dropping))[-1]
+    assert "--retry-failed" not in list(summary_lines(replace(DONE, cancelled=9), dropping))[-1]
+    assert "--retry-failed" in list(summary_lines(replace(DONE, cancelled=9, failed=1), dropping))[-1]
 
 
 def test_the_most_frequent_errors_follow_the_counts() -> None:

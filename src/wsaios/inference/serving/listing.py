@@ -1,0 +1,49 @@
+"""Describe the models that a command can name, without loading one or using the network."""
+
+import time
+
+import msgspec
+
+from wsaios.config.file import Config
+from wsaios.config.models import ON_SERVER, ModelConfig, name_on_server
+from wsaios.config.prices import all_in_dollars
+from wsaios.inference.models import downloaded
+from wsaios.inference.openai.api_key import public_url
+from wsaios.inference.openai.server import endpoints_of
+from wsaios.inference.serving.pricing import own_price, provider_price
+from wsaios.inference.weights import MINILM
+from wsaios.kernel.prices import format_price
+from wsaios.kernel.task import MODEL
+
+
+class ListedModel(msgspec.Struct, frozen=True):
+    """One model.
+
+    Attributes:
+        runs_on: Its servers' URLs without their secrets, or the machine that loads it.
+        price: Its price and where that came from; None if it has none.
+    """
+
+    name: str
+    backend: str
+    runs_on: str
+    price: str | None = None
+
+
+def list_models(config: Config) -> list[ListedModel]:
+    """Return the models of a configuration, followed by the built-in one."""
+    found = [_listed(name, model, config) for name, model in config.models.items()]
+    if MINILM not in config.models:
+        place = "this machine" if downloaded() else f"this machine, after `wsaios model pull {MINILM}`"
+        found.append(ListedModel(MINILM, "built in", place))
+    return found
+
+
+def _listed(name: str, model: ModelConfig, config: Config) -> ListedModel:
+    endpoints = endpoints_of(name_on_server(name, model.backend), model) if model.backend in ON_SERVER else []
+    lanes = [f"lane {lane}" for lane, each in config.lanes.items() if f"{MODEL}{name}" in each.handlers]
+    runs_on = ", ".join(public_url(each.base_url) for each in endpoints) or ", ".join(lanes) or "this machine"
+    if (own := own_price(name, model, config)) is not None:
+        return ListedModel(name, model.backend, runs_on, format_price(own.price_list(), time.time_ns() // 1000))
+    published = provider_price(endpoints) if all_in_dollars(config.own_prices) else None
+    return ListedModel(name, model.backend, runs_on, published and format_price(published, time.time_ns() // 1000))
