@@ -24,6 +24,7 @@ from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.workers import WorkerList, WorkerView
 from wsaios.kernel.task import HandlerSpec, LaneSpec
+from wsaios.scheduler.api.calls import CallDispatcher
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 
@@ -79,6 +80,11 @@ class RemoteLanes:
             for handler in config.handlers:
                 specs.setdefault(handler, HandlerSpec(handler, name))
         self.engine = Router(local, self._engines, self._describe, self._started)
+
+    def answer_with(self, dispatcher: CallDispatcher) -> None:
+        """Let `dispatcher` answer the requests of workers' calls."""
+        for engine in self._engines.values():
+            engine.dispatcher = dispatcher
 
     def prepare(self, core: Core, opening: RecoveryState, *, died: bool) -> None:
         """Register the lanes with a new core. With `died`, this owner is new, and its engines are about to start."""

@@ -154,6 +154,7 @@ class Wiring:
         if self.remote is not None:
             self.remote.loop, self.service.workers.source = self.loop, self.remote
             self.remote.store = self.changes
+            self.remote.answer_with(self.calls)
         self.service.rollouts.log = self.log
         self.service.goals.queue = self.components.goals
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)

@@ -26,22 +26,27 @@ from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.transport import Consuming, WorkerTransport
 from wsaios.engines.remote.worker import Worker
-from wsaios.kernel.errors import InvalidInput, MissingExtra, UnknownHandler
+from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, UnknownHandler
 from wsaios.kernel.ports.telemetry import LaneLoad
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
 from wsaios.kernel.version import __version__
 from wsaios.monitoring.traces.setup import trace_exporter
+from wsaios.scheduler.api.call_rules import MODEL_CACHE
+from wsaios.scheduler.api.records import Records
+from wsaios.scheduler.api.requests import A, Request
 from wsaios.scheduler.planning.calls import amounts_of, check_integer, seconds
 from wsaios.sdk.builtin_handlers import BuiltinHandlers
 from wsaios.sdk.handler_info import describe
 from wsaios.sdk.observed_engine import ObservedEngine
 from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.worker import WorkerConfig
+from wsaios.sdk.remote.call_client import ask_owner
 
 if TYPE_CHECKING:
     from wsaios.engines.celery.watchdog import Watchdog
 
 _MAX_GPUS: Final = 1024
+_CACHE_TIMEOUT_S: Final = 5.0
 
 
 class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,8 +102,7 @@ class WorkerProgram:
             "--slots", len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS
         )
         self._registry = registry = app or _registry_of(config)
-        # The cache of answers is in the ledger, which a worker cannot reach.
-        registry.connect(lambda _: None, None)
+        registry.connect(lambda _: None, Records(_ask_for_cache, MODEL_CACHE))
         wanted = list(options.handlers or lane.handlers)
         for name in wanted:
             self._add(name, config, folder)
@@ -240,6 +244,15 @@ def start_watchdog() -> AbstractContextManager["Watchdog | None"]:
         # `WorkerProgram` names the missing extra.
         return nullcontext()
     return Watchdog(StderrLog().error)
+
+
+async def _ask_for_cache(request: Request[A]) -> A:
+    """Send a request of a model's cache. A model's call goes on without the cache while the scheduler is away."""
+    try:
+        async with asyncio.timeout(_CACHE_TIMEOUT_S):
+            return await ask_owner(request)
+    except TimeoutError:
+        raise LedgerUnavailable("the ledger", "its scheduler does not answer") from None
 
 
 def app_registry(name: str | None, folder: Path, field: str) -> Registry | None:

@@ -17,7 +17,16 @@ from wsaios.engines.local.thread_lane import ThreadLane
 from wsaios.engines.local.tracker import Tracker, Warn, silent
 from wsaios.kernel.blobs import MODEL_BYTES, RAISE_LIMIT
 from wsaios.kernel.codec.json_text import JsonWriter
-from wsaios.kernel.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
+from wsaios.kernel.ports.engine import (
+    AttemptRef,
+    Capabilities,
+    Engine,
+    OutcomeSink,
+    Receipt,
+    Resumed,
+    SlotReleased,
+    Work,
+)
 from wsaios.kernel.task import LaneSpec
 
 MAX_RESULT_BYTES: Final = 1 << 20
@@ -99,6 +108,16 @@ class LocalEngine:
             return []
         self._tracker.flush()
         return [run.work for run in dict.fromkeys(self._tracker.running.values()) if not run.reported]
+
+    def count_running(self) -> int:
+        """Return the number of calls that have no outcome yet. Any thread may call this."""
+        tracker = self._tracker
+        return 0 if tracker is None else len({run for run in tracker.running.copy().values() if not run.reported})
+
+    def released_slots(self) -> list[SlotReleased]:
+        """Return a report for each call that awaits other tasks now."""
+        runs = () if self._tracker is None else dict.fromkeys(self._tracker.running.values())
+        return [SlotReleased(*run.keys[0]) for run in runs if run.open_waits and not run.reported]
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
         """Accept work and return one receipt per item, in order. A duplicate is accepted but not run again."""

@@ -30,13 +30,13 @@ Key = tuple[int, int]
 class Call:
     """One call. `keys` are its attempts that are not over, and `member` is None until it is sent to a worker."""
 
-    __slots__ = ("cancelled", "holds_slot", "keys", "member", "work")
+    __slots__ = ("cancelled", "holds_slot", "keys", "member", "waits", "work")
 
     def __init__(self, work: Work) -> None:
         self.work = work
         self.keys = dict.fromkeys([(each.task, each.fence) for each in work.attempts])
         self.member: Member | None = None
-        self.holds_slot = False
+        self.holds_slot = self.waits = False
         self.cancelled: set[AttemptRef] | None = None
 
     def assign(self, member: Member) -> None:
@@ -54,6 +54,12 @@ class Call:
         if self.work.worker_deaths >= ISOLATING_DEATHS:
             # A call that waits for other tasks must not keep them off its worker.
             (capacity.isolated.append if held else capacity.isolated.remove)(self.work.worker_deaths)
+
+    def wait(self, *, waits: bool) -> None:
+        """Record whether the call waits for other tasks. Meanwhile it does not count towards its handler's limit."""
+        if self.member is not None and waits != self.waits:
+            self.waits = waits
+            self.member.capacity.count_call(self.work.handler, -1 if waits else 1)
 
     def request_cancel(self, key: AttemptRef) -> bool:
         """Record a cancellation request for one attempt; return True once every attempt of the call has one."""
@@ -99,12 +105,18 @@ class Calls:
         self.all_reported.clear()
         return call
 
+    def holds(self, member: Member, key: Key) -> bool:
+        """Return whether this worker is running an attempt, and has not reported its outcome."""
+        call = self._calls.get(key)
+        return call is not None and call.member is member and key not in self._stuck
+
     def remove(self, key: Key) -> None:
         """Forget an attempt. The last one of a call releases what the call holds."""
         call = self._calls.pop(key)
         del call.keys[key]
         if not call.keys and call.member is not None:
             call.hold_slot(held=False)
+            call.wait(waits=False)
             call.member.capacity.release(call.work)
         self._stuck.discard(key)
         self._recent.add(key)
@@ -138,6 +150,8 @@ class Calls:
             self.remove(key)
         elif isinstance(report, (Yielded, SlotReleased, Replaced)):
             call.hold_slot(held=not isinstance(report, Replaced) and report.back)
+            if isinstance(report, SlotReleased):
+                call.wait(waits=not report.back)
         return report
 
     def running_on(self, member: Member) -> set[Call]:

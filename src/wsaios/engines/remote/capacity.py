@@ -79,6 +79,10 @@ class Capacity:
                 for attempt in work.attempts:
                     attempt.gpus = gpus
 
+    def count_call(self, handler: str, change: int) -> None:
+        """Change the number of a handler's calls that count towards its limit."""
+        self._calls[handler] += change
+
     def release(self, work: Work) -> None:
         """Undo `take`."""
         self._calls[work.handler] -= 1

@@ -3,7 +3,8 @@
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from typing import Literal, NamedTuple
+from functools import partial
+from typing import Any, Literal, NamedTuple
 
 from msgspec.structs import replace
 
@@ -15,11 +16,13 @@ from wsaios.engines.remote.calls import Call, Calls, Key, Waiting
 from wsaios.engines.remote.capacity import ISOLATING_DEATHS
 from wsaios.engines.remote.matching import matching
 from wsaios.engines.remote.messages import Control, Run
+from wsaios.engines.remote.request_messages import CallRequest, Requests
 from wsaios.engines.remote.roster import Member, Roster
 from wsaios.engines.remote.stalls import OVERRUN_S
 from wsaios.engines.remote.supply import Supply, supply_of
 from wsaios.engines.remote.transport import SchedulerTransport
 from wsaios.kernel.config_version import ModelUpdate
+from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.limit import shown
 from wsaios.kernel.ports.engine import (
     AttemptRef,
@@ -36,6 +39,8 @@ from wsaios.kernel.ports.engine import (
 )
 from wsaios.kernel.ports.workers import WorkerView
 from wsaios.kernel.task import Failure
+from wsaios.scheduler.api.calls import CallDispatcher, stale
+from wsaios.scheduler.api.requests import CallComponent, Request
 
 
 class Ownership(NamedTuple):
@@ -52,6 +57,7 @@ class RemoteEngine:
     Attributes:
         ownership: Set it before `start`.
         adopted: After `start`, the attempts in `ownership.running` that workers hold, by call.
+        dispatcher: Answers the requests of calls; set it before `start`.
         on_supply: Called whenever what the workers offer has changed.
     """
 
@@ -71,6 +77,7 @@ class RemoteEngine:
         self.ownership = Ownership(secrets.token_hex(8))
         self.adopted: list[list[Key]] = []
         self.on_supply: Callable[[Supply], None] = lambda _: None
+        self.dispatcher: CallDispatcher | None = None
         self._config = config
         self._now_us = now_us
         self._roster = Roster(lane, config, transport, self, warn)
@@ -224,6 +231,24 @@ class RemoteEngine:
         durable = self._sink(current)
         self._place()
         return durable
+
+    def asked(self, member: Member, requests: Requests) -> None:
+        """Execute the requests of the calls that a worker holds for this owner, and refuse any others."""
+        member.requests.receive(requests, partial(self._execute, member))
+
+    async def _execute(self, member: Member, message: CallRequest, request: Request[Any]) -> Any:
+        if self.dispatcher is None:
+            raise NotPossible("answer", "this call", "not connected to a scheduler")
+        holds = partial(self._calls.holds, member)
+        call = next(filter(None, map(self._calls.get, message.attempts)), None)
+        if call is None:
+            raise stale(message.attempts[0][0])
+        named = set(message.attempts)
+        attempts = [each for each in call.work.attempts if (each.task, each.fence) in named]
+        if message.receipt and isinstance(request, CallComponent):
+            receipt = message.receipt, message.id
+            return await self.dispatcher.write_once(attempts, holds, request.call, receipt, again=message.again)
+        return await self.dispatcher.ask(attempts, holds, request)
 
     def is_overdue(self, member: Member, stalled_s: float) -> bool:
         """Return whether a worker has been stalled for clearly longer than the timeouts of all its calls."""

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final, Generic, TypeVar, get_args
 import msgspec
 
 from wsaios.engines.local.tracker import Warn
+from wsaios.engines.remote.request_messages import Answers, Requests
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.config_version import ModelUpdate
@@ -124,12 +125,13 @@ class Command(Envelope, array_like=True):
     body: list[Run | Control] | Leaving | None
     more: Sequence[list[Run | Control]] = ()
     installation: str = ""
+    answers: Answers | None = None
 
 
 class Notice(Envelope, array_like=True):
     """A message from a worker. `more` are the bodies of the next numbers."""
 
-    body: Heartbeat | Joined | Reports
+    body: Heartbeat | Joined | Reports | Requests
     more: Sequence[Joined | Reports] = ()
 
 

@@ -27,6 +27,8 @@ from wsaios.engines.remote.messages import (
     Session,
     unpack,
 )
+from wsaios.engines.remote.request_messages import Requests
+from wsaios.engines.remote.served_requests import ServedRequests
 from wsaios.engines.remote.transport import SchedulerTransport
 from wsaios.kernel.ports.engine import Report, Work
 from wsaios.kernel.ports.workers import WorkerView
@@ -41,6 +43,7 @@ class Member:
         uncertain: A commit of its reports has failed.
         missed: The heartbeat intervals that have begun since its last message.
         outgoing: The commands for the next message.
+        requests: What its calls have asked.
     """
 
     def __init__(self, worker: str, session: Session, heartbeat: Heartbeat) -> None:
@@ -53,6 +56,7 @@ class Member:
         self.joined = self.draining = self.uncertain = False
         self.committed = self.missed = 0
         self.outgoing: list[Run | Control] = []
+        self.requests = ServedRequests()
         self.committing: deque[tuple[int, asyncio.Future[None]]] = deque()
 
     def view(self, lane: str) -> WorkerView:
@@ -91,6 +95,9 @@ class Listener(Protocol):
 
     def reported(self, member: Member, reports: Sequence[Report]) -> Awaitable[None]:
         """Accept a worker's reports; the awaitable completes when they are durable."""
+
+    def asked(self, member: Member, requests: Requests) -> None:
+        """Pass the requests of a worker's calls to `Member.requests`."""
 
     def is_overdue(self, member: Member, stalled_s: float) -> bool:
         """Return whether a worker has been stalled for clearly longer than the timeouts of all its calls."""
@@ -144,6 +151,7 @@ class Roster:
         self._timer.cancel()
         self._flush()
         for member in self.members.values():
+            member.requests.close()
             self._send(member, 0, Leaving())
         self._timer, self.members = None, {}
         await self._transport.close()
@@ -175,6 +183,7 @@ class Roster:
             body,
             more,
             installation=self._installation,
+            answers=member.requests.take(),
         )
         self._transport.send(member.id, self.codec.encode(command))
 
@@ -194,9 +203,18 @@ class Roster:
         member.link.acknowledge(notice.ack)
         if isinstance(body, Heartbeat):
             self._heartbeat(member, body)
-            return
-        for number, each in enumerate((body, *notice.more), notice.number):
-            self._accept(member, number, each)
+        elif isinstance(body, Requests):
+            self._asked(member, body)
+        else:
+            for number, each in enumerate((body, *notice.more), notice.number):
+                self._accept(member, number, each)
+
+    def _asked(self, member: Member, body: Requests) -> None:
+        # Until it has joined, it is unknown which attempts the worker holds. It will send the requests again.
+        if member.joined:
+            if any(not each.again for each in body.new):
+                member.missed = 0
+            self._listener.asked(member, body)
 
     def _accept(self, member: Member, number: int, body: Joined | Reports) -> None:
         if member.link.accept(number):
@@ -223,6 +241,7 @@ class Roster:
                 self._remove(member, f"worker {member.id} stopped")
         elif member is None:
             member = Member(notice.worker, (self._epoch, next(self._sessions)), heartbeat)
+            member.requests.on_due = partial(self.tell, member, None)
             self.members[member.id] = member
             self.tell(member, None)
         elif member.missed and heartbeat.hears and notice.ledger != self._ledger and member.id not in self._foreign:
@@ -285,6 +304,7 @@ class Roster:
 
     def _remove(self, member: Member, reason: str | None) -> None:
         del self.members[member.id]
+        member.requests.close()
         self._transport.forget(member.id)
         self._answered.set()
         if member.joined:

@@ -18,12 +18,12 @@ Execute = Callable[[CallRequest, Request[Any]], Awaitable[Any]]
 class ServedRequests:
     """Executes each request once, however often it arrives, and keeps its answer until the worker has it.
 
-    Args:
-        flush: Called when `take` has something new.
+    Attributes:
+        on_due: Called when `take` has something new.
     """
 
-    def __init__(self, flush: Callable[[], None]) -> None:
-        self._flush = flush
+    def __init__(self) -> None:
+        self.on_due: Callable[[], None] = lambda: None
         self._tasks: dict[int, asyncio.Task[Answer | None]] = {}
         self._last = 0
         self._open: set[int] = set()
@@ -58,7 +58,7 @@ class ServedRequests:
         for number in sorted(self._open):
             if (task := self._tasks.get(number)) is None:
                 self._due.missing.append(number)
-                self._flush()
+                self.on_due()
             elif task.done():
                 self._finished(number, task)
 
@@ -70,7 +70,7 @@ class ServedRequests:
             del self._tasks[number]
         else:
             self._due.answers.append(answer)
-            self._flush()
+            self.on_due()
 
 
 async def _answer(message: CallRequest, execute: Execute) -> Answer | None:

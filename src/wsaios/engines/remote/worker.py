@@ -1,8 +1,10 @@
 """`Worker`: runs the calls of a remote lane in a local engine, and keeps their reports until they are durable."""
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -10,7 +12,8 @@ from msgspec.structs import replace
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.local.engine import LocalEngine
-from wsaios.engines.local.tracker import Warn, silent
+from wsaios.engines.local.tracker import Tracker, Warn, silent
+from wsaios.engines.remote.channel import Channel
 from wsaios.engines.remote.installation import Installation
 from wsaios.engines.remote.link import Link
 from wsaios.engines.remote.messages import (
@@ -28,6 +31,7 @@ from wsaios.engines.remote.messages import (
     ended_by,
     pack,
 )
+from wsaios.engines.remote.request_messages import Requests
 from wsaios.engines.remote.transport import WorkerTransport
 from wsaios.kernel.config_version import ModelUpdate
 from wsaios.kernel.ports.engine import (
@@ -92,7 +96,11 @@ class Worker:
         self._missed = config.missed_heartbeats + 1
         self._state: WorkerState = "active"
         self._load = Load()
-        self._commands: asyncio.Queue[bytes] = asyncio.Queue()
+        self._commands: asyncio.Queue[Command] = asyncio.Queue()
+        self._channel: Channel | None = None
+        self._newest: Command | None = None
+        self._beat_s = 0.0
+        engine.connect = self._connect
         self._draining = asyncio.Event()
         self._acknowledged = asyncio.Event()
         self._grace = asyncio.timeout(None)
@@ -103,7 +111,7 @@ class Worker:
         """Serve until the worker has been drained."""
         inbox = Mailbox(asyncio.get_running_loop(), self._commands.put_nowait, lambda: None)
         await self._engine.start(self._report)
-        await self._transport.open(self.id, inbox.post)
+        await self._transport.open(self.id, partial(self._receive, inbox))
         try:
             async with asyncio.TaskGroup() as group:
                 tasks = [group.create_task(self._obey()), group.create_task(self._beat())]
@@ -115,6 +123,7 @@ class Worker:
                 self._report([WorkerLost(unfinished, f"worker {self.id} was stopped", blameless=True)])
             self._state = "stopped"
             self._send(0, self._heartbeat())
+            self._close_channel()
             await self._engine.stop()
             await self._transport.close()
 
@@ -130,8 +139,8 @@ class Worker:
 
     @property
     def busy(self) -> int:
-        """The number of running calls."""
-        return len(self._engine.running())
+        """The number of running calls. Any thread may read it."""
+        return self._engine.count_running()
 
     @property
     def draining(self) -> bool:
@@ -162,11 +171,52 @@ class Worker:
     async def _beat(self) -> None:
         while True:
             self._load = await self._measure()
-            if self.connected() and (overdue := self._link.overdue()):
-                self._send(self._link.sent - len(overdue) + 1, *overdue)
-            self._send(0, self._heartbeat())
+            self._send_due()
             await asyncio.sleep(self._config.heartbeat_s)
             self._missed += 1
+
+    def _send_due(self) -> None:
+        """Send a heartbeat, and again whatever may have been lost."""
+        self._beat_s = time.monotonic()
+        if self.connected() and (overdue := self._link.overdue()):
+            self._send(self._link.sent - len(overdue) + 1, *overdue)
+        self._send(0, self._heartbeat())
+        if self.connected() and self._channel is not None:
+            self._channel.poll()
+
+    def _connect(self, tracker: Tracker) -> Channel:
+        self._close_channel()
+        self._channel = Channel(tracker, partial(self._send, 0), self._keep_alive)
+        return self._channel
+
+    def _close_channel(self) -> None:
+        if self._channel is not None:
+            self._channel.close()
+
+    def _receive(self, inbox: Mailbox[Command], data: bytes) -> None:
+        """Take a command in the transport's thread, because a coroutine may block the event loop for its answers."""
+        command = self._codec.decode(data)
+        if command is None or command.worker != self.id:
+            return
+        if command.ledger == self._ledger and command.session >= self._session:
+            if command.session == self._session and self._channel is not None:
+                self._channel.receive(command.answers)
+            self._newest = command
+        inbox.post(command)
+
+    def _keep_alive(self) -> bool:
+        """Do the work of `_beat`, and join a new owner, while a coroutine waits for the state on the event loop."""
+        if time.monotonic() - self._beat_s >= self._config.heartbeat_s:
+            self._send_due()
+            self._missed += 1
+        command, self._newest = self._newest, None
+        if command is not None and command.ledger == self._ledger and not isinstance(command.body, Leaving):
+            if command.session > self._session and (command.ledger, command.session) not in self._left:
+                self._open_session(command)
+            if command.session == self._session:
+                self._missed = 0
+                self._link.acknowledge(command.ack)
+        return self.connected()
 
     def connected(self) -> bool:
         """Return whether the scheduler still answers this worker's heartbeats."""
@@ -180,9 +230,7 @@ class Worker:
 
     async def _obey(self) -> None:
         while True:
-            command = self._codec.decode(await self._commands.get())
-            if command is None or command.worker != self.id:
-                continue
+            command = await self._commands.get()
             if not self._installation.accepts(command.ledger, command.installation, abandoned=self._is_abandoned()):
                 continue
             if (command.ledger, command.session) != (self._ledger, self._session) and not await self._join(command):
@@ -219,14 +267,19 @@ class Worker:
             return False
         if not (continues or self._may_start_over(command)):
             return False
-        self._left.add((self._ledger, self._session))
-        self._installation.joined(command.ledger, command.installation)
         if not continues:
             # Attempts of different ledgers can have the same ids.
             await self._engine.start(self._report)
             self._link = Link()
+        self._open_session(command)
+        return True
+
+    def _open_session(self, command: Command) -> None:
+        """Tell the command's sender which calls are here, and send it their reports and requests."""
+        self._left.add((self._ledger, self._session))
+        self._installation.joined(command.ledger, command.installation)
         running = self._engine.running()
-        # The new owner knows of no suspended call, so reports about slots are not repeated.
+        # The new owner knows of no suspended call. Of the reports about slots, it needs only which calls wait now.
         reports = [each for each in self._unacknowledged() if isinstance(each, ProgressReport) or ended_by(each)]
         self._engine.resume([Resumed(_refs(work)[0], None) for work in running])
         calls = [replace(work, attempts=[_without_data(each) for each in work.attempts]) for work in running]
@@ -235,8 +288,9 @@ class Worker:
         self._ledger, self._session, self._link, self._missed = command.ledger, command.session, Link(), 0
         joined = Joined(self._heartbeat(), calls)
         self._send(self._link.add(joined), joined)
-        self._report(reports)
-        return True
+        self._report([*reports, *self._engine.released_slots()])
+        if self._channel is not None:
+            self._channel.new_session()
 
     async def _run(self, works: list[Work]) -> None:
         if self._state != "active":
@@ -271,8 +325,10 @@ class Worker:
     def _unacknowledged(self) -> list[Report]:
         return [report for _, body in self._link.unacknowledged if not isinstance(body, Joined) for report in body]
 
-    def _send(self, number: int, body: Heartbeat | Joined | Sequence[Report], *more: Joined | Sequence[Report]) -> None:
-        packed = body if isinstance(body, Heartbeat | Joined) else pack(body)
+    def _send(
+        self, number: int, body: Heartbeat | Joined | Requests | Sequence[Report], *more: Joined | Sequence[Report]
+    ) -> None:
+        packed = body if isinstance(body, Heartbeat | Joined | Requests) else pack(body)
         rest = [each if isinstance(each, Joined) else pack(each) for each in more]
         notice = Notice(self.id, self._ledger, self._session, number, self._link.received, packed, rest)
         self._transport.send(self._codec.encode(notice))
