@@ -1,10 +1,14 @@
-"""One provider and one service for the module's tests, and each way of submitting a batch to them."""
+"""One provider and one service for the module's tests, and each way and lane for a batch."""
+
+from contextlib import ExitStack, nullcontext
+from functools import cache
 
 import pytest
 
 from tests.acceptance.model_service import model_service
-from tests.integration.front_ends.ways import CONFIG, WAYS
-from tests.servers.wsaios_serve import Served
+from tests.integration.front_ends.lanes import LANES, config_of, served_in, worker_here
+from tests.integration.front_ends.ways import WAYS
+from tests.servers.redis import served_redis
 
 
 @pytest.fixture(scope="session")
@@ -22,17 +26,39 @@ def provider(shared_provider, monkeypatch):
 
 
 @pytest.fixture(scope="session")
-def server(tmp_path_factory, shared_provider):
-    folder = tmp_path_factory.mktemp("front_ends")
-    (folder / "wsaios.toml").write_text(CONFIG)
-    with Served(folder, env={**shared_provider.environment, "no_proxy": "127.0.0.1"}) as running:
+def redis_server(tmp_path_factory):
+    with served_redis(tmp_path_factory.mktemp("redis")) as running:
         yield running
-    assert "Traceback" not in running.output, running.output
+
+
+@pytest.fixture(scope="session")
+def servers(request, tmp_path_factory, shared_provider):
+    """Return the service whose models run in a kind of lane. It starts when it is first asked for."""
+    with ExitStack() as stack:
+
+        @cache
+        def server_with(lane):
+            return stack.enter_context(served_in(lane, tmp_path_factory.mktemp("front_ends"), request.getfixturevalue))
+
+        yield server_with
+
+
+@pytest.fixture(scope="session")
+def server(servers):
+    return servers("local")
+
+
+@pytest.fixture(params=LANES)
+async def on_lane(request, servers, provider, tmp_path, monkeypatch):
+    """Put the models into each kind of lane, and give the function with which a way gets its fixtures."""
+    lane = request.param
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "wsaios.toml").write_text(config_of(lane, request.getfixturevalue))
+    async with worker_here(tmp_path) if lane == "celery" else nullcontext():
+        yield lambda name: servers(lane) if name == "server" else request.getfixturevalue(name)
 
 
 @pytest.fixture(params=WAYS)
-async def way(request, provider, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "wsaios.toml").write_text(CONFIG)
-    async with WAYS[request.param](request.getfixturevalue) as found:
+async def way(request, on_lane):
+    async with WAYS[request.param](on_lane) as found:
         yield found

@@ -49,10 +49,10 @@ def images(provider):
 
 
 @pytest.mark.parametrize("way", MAPS)
-async def test_map_sends_paths_bytes_and_urls(way, request, provider):
+async def test_map_sends_paths_bytes_and_urls(way, on_lane, provider):
     large, small, url = photo(5_000_000), photo(), "https://example.com/cat.jpg"
     Path("large.jpg").write_bytes(large)  # nothing else is running
-    async with way(request.getfixturevalue) as (run, _):
+    async with way(on_lane) as (run, _):
         rows = await run([{"photo": "large.jpg"}, {"photo": small}, {"photo": url}], **ASK)
     assert [row["result"] for row in rows] == ["a cat"] * 3
     assert images(provider) == sorted([data_url(large), data_url(small), url])

@@ -67,8 +67,8 @@ def frame():
 
 
 @pytest.fixture(params=MAPS)
-async def mapper(request, folder):
-    async with request.param(request.getfixturevalue) as (run, api):
+async def mapper(request, on_lane):
+    async with request.param(on_lane) as (run, api):
         yield partial(run, model="chat", prompt="say {review}", quiet=True), api
 
 

@@ -7,6 +7,7 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.config.changes import Document
 from wsaios.config.convert import key_path
 from wsaios.config.file import Config
+from wsaios.config.models import TRANSFORMERS
 from wsaios.config.redaction import redacted
 from wsaios.kernel.config_version import ConfigVersion, ModelUpdate
 from wsaios.kernel.errors import InvalidInput
@@ -47,7 +48,9 @@ def with_update(own: Document, update: ModelUpdate, served: Collection[str], *, 
     for name in update.models.keys() & set(served):
         before, gone = models.get(name, {}), update.removed.get(name, ())
         models[name] = after = {key: value for key, value in before.items() if key not in gone} | update.models[name]
-        for key in () if signed else sorted(_NEED_SIGNATURE):
+        # A model from the Hugging Face Hub may bring code of its own.
+        guarded = _NEED_SIGNATURE | ({"model"} if after.get("backend") == TRANSFORMERS else set())
+        for key in () if signed else sorted(guarded):
             if redacted(before.get(key), ("models", name, key)) != redacted(after.get(key), ("models", name, key)):
                 reason = "changes only by signed messages; set WSAIOS_WORKER_SECRET, or edit the worker's own file"
                 raise InvalidInput(key_path(key_path("models", name), key), reason)

@@ -1,0 +1,35 @@
+"""Wait for workers to follow an applied configuration, and say which have not."""
+
+import time
+from typing import TYPE_CHECKING, Final
+
+from wsaios.kernel.task import MODEL
+from wsaios.kernel.views import amount
+
+if TYPE_CHECKING:
+    from wsaios.kernel.ports.workers import WorkerView
+    from wsaios.sdk.remote.client import Client
+
+_WAIT_S: Final = 5.0
+_POLL_S: Final = 0.1
+
+
+def worker_lines(client: "Client", version: int) -> list[str]:
+    """Wait briefly for the workers that serve models. Return a summary, and a line for each that is behind."""
+    until_s = time.monotonic() + _WAIT_S
+    while True:
+        workers = [each for each in client.workers().items if any(name.startswith(MODEL) for name in each.handlers)]
+        behind = [each for each in workers if each.config_version != version]
+        if time.monotonic() > until_s or all(each.config_error or not each.release for each in behind):
+            break
+        time.sleep(_POLL_S)
+    if not workers:
+        return []
+    summary = f"v{version} is in force on {len(workers) - len(behind)} of {amount(len(workers), 'worker')} with models"
+    return [summary, *(f"worker {each.id} {_reason(each)}" for each in behind)]
+
+
+def _reason(worker: "WorkerView") -> str:
+    if not worker.release:
+        return "has release 0.2.0, which follows only its own file or etcd"
+    return f"rejected it: {worker.config_error}" if worker.config_error else "has not followed yet"
