@@ -39,11 +39,15 @@ services:
 
   worker:
     <<: *wsaios
-    command: [wsaios, worker, start, --slots, "4", --grace, "45"]
+    command: [wsaios, worker, start, --slots, "4", --grace, "45", --metrics-port, "9420"]
     environment:
       WSAIOS_WORKER_SECRET: ${WSAIOS_WORKER_SECRET:?set it in deploy/.env}
     depends_on:
       redis: {condition: service_healthy}
+    healthcheck:
+      test: [CMD, python, -c, "import urllib.request as r; r.urlopen('http://127.0.0.1:9420/readyz', timeout=5)"]
+      interval: 10s
+      start_period: 60s
     deploy: {replicas: 2}
 
   postgres:

@@ -29,6 +29,7 @@ _GUIDES = {
     "limits": ("[Concurrency and rate limits](../how-to/limit-what-runs.md)", "yes"),
     "policy": ("[The scheduling policy and fair share](../explanation/order.md)", "yes"),
     "rules": ("[Rules for goals](rules.md)", "yes"),
+    "ledger": ("[How long finished work is kept](../explanation/ledger.md#pruning)", "no"),
     "lanes": ("[Local and remote lanes](../how-to/run-on-a-cluster.md)", "no"),
     "celery": ("[An existing Celery application](../how-to/run-on-a-cluster.md)", "no"),
     "cluster": ("[The etcd in which schedulers register](../how-to/coordinate-schedulers.md)", "no"),

@@ -17,6 +17,7 @@ spec:
     - type: prometheus
       metricType: AverageValue
       metadata:
+        # It must scrape the schedulers' port 9420, as monitoring/prometheus-kubernetes.yml does.
         serverAddress: http://prometheus.monitoring:9090
         # With several tenants in one Prometheus, also select this one's namespace.
         query: max(wsaios_desired_replicas{lane="remote"})

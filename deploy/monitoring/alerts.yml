@@ -27,6 +27,18 @@ groups:
         annotations:
           summary: More than 5 % of the tasks in lane {{ $labels.lane }} wait over 1,000 ms to start.
 
+      # Tasks whose handler only the missing workers have are counted in the lane "(none)".
+      - alert: WsaiosNoWorkers
+        expr: >-
+          wsaios_workers{state="active"} == 0 and on (job, instance, lane) wsaios_queue_length > 0
+          or
+          wsaios_workers{state="active"} == 0 and on (job, instance) wsaios_queue_length{lane="(none)"} > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Tasks wait, and lane {{ $labels.lane }} has no worker.
+
       - alert: WsaiosNoLeader
         expr: max by (job) (wsaios_leader) == 0 or absent(wsaios_leader)
         for: 1m

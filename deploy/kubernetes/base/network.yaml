@@ -28,10 +28,8 @@ spec:
   egress:
     - to: [{podSelector: {matchLabels: {app: redis}}}]
       ports: [{port: 6379}]
-    - to:
-        - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}
-          podSelector: {matchLabels: {k8s-app: kube-dns}}
-      ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    # To any address: a node-local DNS cache runs in the node's network, which no pod selector matches.
+    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -1,4 +1,3 @@
-# A worker has no health endpoint to probe. The scheduler moves its tasks if its heartbeats stop.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: worker}
@@ -25,6 +24,11 @@ spec:
             - name: WSAIOS_WORKER_SECRET
               valueFrom: {secretKeyRef: {name: wsaios, key: WSAIOS_WORKER_SECRET}}
           ports: [{name: metrics, containerPort: 9420}]
+          startupProbe: {httpGet: {path: /healthz, port: 9420}, periodSeconds: 2, failureThreshold: 150}
+          # A handler that blocks the event loop delays the answer, so only 10 minutes without one restart the worker.
+          livenessProbe: {httpGet: {path: /healthz, port: 9420}, timeoutSeconds: 5, periodSeconds: 30, failureThreshold: 20}
+          # A rollout stops at a new worker that no scheduler answers.
+          readinessProbe: {httpGet: {path: /readyz, port: 9420}, timeoutSeconds: 5, periodSeconds: 5}
           resources: {requests: {cpu: 500m, memory: 512Mi}, limits: {memory: 2Gi}}
           securityContext:
             allowPrivilegeEscalation: false

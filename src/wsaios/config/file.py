@@ -15,6 +15,7 @@ from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.config.convert import Parser, check_table, convert, key_path
 from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
+from wsaios.config.ledger import LedgerConfig
 from wsaios.config.models import ModelConfig, PoolConfig, model_config
 from wsaios.config.mqtt import MqttConfig, mqtt_config
 from wsaios.config.payloads import PayloadsConfig
@@ -56,6 +57,7 @@ class Config(msgspec.Struct, frozen=True):
     document: dict[str, Any] = {}
     mqtt: MqttConfig | None = None
     payloads: PayloadsConfig = PayloadsConfig()
+    ledger: LedgerConfig = LedgerConfig()
 
     @property
     def own_prices(self) -> list[Price | None]:
@@ -136,6 +138,7 @@ _SECTIONS: Final[dict[str, Parser]] = {
     "alerts": alerts_config,
     "anomalies": anomalies_config,
     "mqtt": mqtt_config,
+    "ledger": partial(convert, kind=LedgerConfig),
     "payloads": partial(convert, kind=PayloadsConfig),
 }
 """The parser of each top-level table. Each is a field of `Config`."""

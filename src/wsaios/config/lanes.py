@@ -41,7 +41,7 @@ class RemoteLane(msgspec.Struct, frozen=True):
 
     Attributes:
         engine: Where the tasks run.
-        broker: The address of the broker: Redis or RabbitMQ.
+        broker: The address of the broker: Redis, its Sentinels, or RabbitMQ.
         balance: How a worker is chosen for each call.
         handlers: The handlers that run in this lane by default. Workers load them unless they are given others.
         secret_env: The environment variable with the secret that signs messages. If it is named, it must be set.

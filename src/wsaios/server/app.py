@@ -74,7 +74,7 @@ class Server:
             openai=BatchRunner(responder, access, view.log, view.max_payload_bytes),
         )
         provider = None if registry.traces is None else registry.traces.provider
-        self.app = build_app(self.gateway, ROUTES, self.lifespan, provider)
+        self.app = build_app(self.gateway, ROUTES, self.lifespan, provider, reaches_ledger=view.reaches_ledger)
         self.app.router.routes.extend(client_protocol.routes.bind(self.gateway))
         self.app.router.routes.extend(metrics_routes(view.metrics().scrape).bind(self.gateway))
         self.app.router.routes.extend(dashboard_routes())

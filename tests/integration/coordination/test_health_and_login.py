@@ -51,6 +51,10 @@ async def test_a_user_with_rights_to_only_its_prefix_logs_in_again_when_its_toke
             admin.post("role/add", json={"name": user}).raise_for_status()
             admin.post("user/grant", json={"user": user, "role": user}).raise_for_status()
         admin.post("role/grant", json={"name": "app", "perm": {"permType": "READWRITE", **span}}).raise_for_status()
+        # A user is no error while authentication is off.
+        early = Etcd(etcd.urls, 60, read_credentials([])._replace(login={"name": "app", "password": "open sesame"}))
+        assert await early.grant(5)
+        await early.close()
         admin.post("enable", json={}).raise_for_status()
         path, config = configure(tmp_path, etcd, 60)
         monkeypatch.setenv("WSAIOS_ETCD_USER", "app")
@@ -90,3 +94,23 @@ def test_unusable_credentials_name_their_variable(tmp_path, monkeypatch, variabl
     monkeypatch.setenv(variable, str(tmp_path / "missing"))
     with pytest.raises(InvalidInput, match=variable):
         read_credentials(["https://127.0.0.1:1"])
+
+
+@pytest.mark.parametrize(
+    "status, body, shown",
+    [
+        (400, "CommonName of client sending a request against gateway\n", "400: CommonName of client"),
+        (404, "404 page not found", "page not found; start etcd with its JSON gateway"),
+        (200, '{"error":{"grpc_code":14,"message":"etcdserver: no leader"}}', "etcdserver: no leader"),
+        (403, '{"error":"denied","message":"etcdserver: permission denied"}', "etcdserver: permission denied"),
+    ],
+)
+async def test_a_refusal_is_shown_with_its_text(monkeypatch, status, body, shown):
+    async def refuse(_transport, _request):
+        return httpx.Response(status, text=body)
+
+    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", refuse)
+    client = Etcd(["http://127.0.0.1:1"], 60)
+    with pytest.raises(ClusterUnavailable, match=shown):
+        await client.renew(1)
+    await client.close()

@@ -159,3 +159,34 @@ def test_the_image_copies_files_and_installs_extras_that_exist():
     [extras] = dockerfile("ARG")
     declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     assert set(extras.removeprefix("EXTRAS=").split(",")) <= set(declared)
+
+
+async def test_a_workers_probes_answer_on_its_metrics_port(pods, services):
+    import httpx  # noqa: PLC0415
+
+    from wsaios.monitoring.metrics.endpoint import serving  # noqa: PLC0415  # slow to import
+
+    container, service = pods["worker"]["containers"][0], services["worker"]
+    probes = [container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")]
+    check = httpx.URL(re.search(r"http://[^']+", service["healthcheck"]["test"][-1])[0])
+    assert {probe["port"] for probe in probes} == {parse(container["command"])["metrics_port"]}
+    assert (check.path, check.port) == (probes[-1]["path"], parse(service["command"])["metrics_port"])
+    ready = False
+    async with serving(None, "127.0.0.1", 0, lambda: ready) as url, httpx.AsyncClient(trust_env=False) as client:
+        urls = [httpx.URL(url).join(probe["path"]) for probe in probes]
+        assert [(await client.get(each)).status_code for each in urls] == [200, 200, 503]
+        ready = True
+        assert (await client.get(urls[-1])).status_code == 200
+
+
+def test_prometheus_scrapes_every_scheduler_and_the_pods_metrics_port(pods, services):
+    def job(name):
+        return yaml.safe_load((DEPLOY / "monitoring" / name).read_text())["scrape_configs"][0]
+
+    published = [port.rpartition(":")[0] for each in services.values() for port in each.get("ports", ())]
+    assert job("prometheus.yml")["static_configs"] == [{"targets": published}]
+    kept = job("prometheus-kubernetes.yml")["relabel_configs"][0]["regex"]
+    namespace = yaml.safe_load((DEPLOY / "kubernetes/tenants/acme/kustomization.yaml").read_text())["namespace"]
+    ports = [(name, each["containerPort"]) for name, pod in pods.items() for each in pod["containers"][0]["ports"]]
+    scraped = [(name, port) for name, port in ports if re.fullmatch(kept, f"{namespace};{name};{port}")]
+    assert scraped == [("scheduler", 9420), ("worker", 9420)]

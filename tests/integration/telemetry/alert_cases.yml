@@ -37,3 +37,21 @@ tests:
     input_series: []
     promql_expr_test:
       - *no_leader
+  - interval: 15s
+    input_series:
+      - { series: 'wsaios_leader{job="w"}', values: 1x40 }
+      - { series: 'wsaios_workers{job="w", lane="waiting", state="active"}', values: 0x40 }
+      - { series: 'wsaios_workers{job="w", lane="idle", state="active"}', values: 0x40 }
+      - { series: 'wsaios_workers{job="w", lane="served", state="active"}', values: 1x40 }
+      - { series: 'wsaios_workers{job="w", lane="served", state="draining"}', values: 0x40 }
+      - { series: 'wsaios_queue_length{job="w", lane="waiting"}', values: 1x40 }
+      - { series: 'wsaios_queue_length{job="w", lane="idle"}', values: 0x40 }
+      - { series: 'wsaios_queue_length{job="w", lane="served"}', values: 9x40 }
+      - { series: 'wsaios_workers{job="other", lane="unknown", state="active"}', values: 0x40 }
+      - { series: 'wsaios_queue_length{job="other", lane="(none)"}', values: 1x40 }
+    promql_expr_test:
+      - expr: count by (alertname, lane) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="WsaiosNoWorkers", lane="waiting"}', value: 1 }
+          - { labels: '{alertname="WsaiosNoWorkers", lane="unknown"}', value: 1 }

@@ -39,8 +39,11 @@ def prometheus(folder, target):
     shutil.copytree(MONITORING, folder)
     (folder / "wsaios.key").write_text(f"{ADMIN_KEY}\n")
     config = folder / "prometheus.yml"
-    config.write_text(config.read_text().replace("127.0.0.1:8420", target).replace("15s", "1s"))
-    promtool("check", "config", config)
+    config.write_text(re.sub(r"targets: .*", f'targets: ["{target}"]', config.read_text()).replace("15s", "1s"))
+    # Debian builds Prometheus without the discovery of pods.
+    pods = folder / "prometheus-kubernetes.yml"
+    pods.write_text(re.sub(r" +kubernetes_sd_configs:\n.*\n", "", pods.read_text()))
+    promtool("check", "config", config, pods)
     address = f"127.0.0.1:{free_port()}"
     options = [f"--config.file={config}", f"--storage.tsdb.path={folder / 'data'}", f"--web.listen-address={address}"]
     with (

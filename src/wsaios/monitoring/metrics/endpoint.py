@@ -1,4 +1,4 @@
-"""A small HTTP server for /metrics, in processes that have no other."""
+"""A small HTTP server for /metrics and probes, in processes that have no other."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -11,8 +11,12 @@ from wsaios.scheduler.planning.calls import check_integer
 
 
 @asynccontextmanager
-async def serving(scrape: Callable[[], Awaitable[bytes]], host: str, port: int) -> AsyncIterator[str]:
+async def serving(
+    scrape: Callable[[], Awaitable[bytes]], host: str, port: int, ready: Callable[[], bool] | None = None
+) -> AsyncIterator[str]:
     """Answer GET /metrics with what `scrape` returns, during the block, and yield that URL.
+
+    With `ready`, /healthz answers while the event loop runs, and /readyz while `ready` returns True.
 
     Raises:
         InvalidInput: the address is malformed or in use.
@@ -25,7 +29,13 @@ async def serving(scrape: Callable[[], Awaitable[bytes]], host: str, port: int) 
     async def answer(_request: web.Request) -> web.Response:
         return web.Response(body=await scrape(), headers={"Content-Type": MEDIA_TYPE})
 
+    async def probe(request: web.Request) -> web.Response:
+        passes = request.path == "/healthz" or (ready is not None and ready())
+        return web.json_response({"status": "ok" if passes else "not ready"}, status=200 if passes else 503)
+
     app = web.Application()
+    if ready is not None:
+        app.add_routes([web.get("/healthz", probe), web.get("/readyz", probe)])
     app.router.add_get("/metrics", answer)
     runner = web.AppRunner(app, access_log=None, shutdown_timeout=1)
     await runner.setup()

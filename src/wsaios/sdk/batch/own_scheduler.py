@@ -38,6 +38,7 @@ class OwnScheduler(Host):
         self._plan = plan
         self._url = url
         settings = Settings(lanes_from(plan.folder), grace_s=grace_s, serves=False)
+        settings = replace(settings, retention_s=plan.models.config.ledger.retention_s)
         settings = replace(settings, lanes=local_lanes(plan.models.config.lanes, settings.lanes))
         settings = replace(settings, limits=configured_limits(settings.limits, plan.models.config))
         self.wiring = Wiring(url, settings, plan.registry.handlers, plan.registry.specs, plan.remote)

@@ -123,11 +123,19 @@ class Etcd:
             if response is None or (self._login and response.is_client_error):
                 self._http.headers.pop("authorization", None)
                 answer = await self._http.post(f"{url}/v3/auth/authenticate", json=self._login)
-                token = msgspec.json.decode(answer.raise_for_status().content, type=_Login).token
-                self._http.headers["authorization"] = token
+                # Like etcd's own client, accept a user while authentication is off.
+                if "authentication is not enabled" not in answer.text:
+                    self._http.headers["authorization"] = _decode(answer, _Login).token
                 response = await self._http.post(f"{url}/v3/{path}", json=body)
-        # The gateway writes 64-bit integers as strings.
-        return msgspec.json.decode(response.raise_for_status().content, type=kind, strict=False)
+        return _decode(response, kind)
+
+
+def _decode(response: httpx.Response, kind: type[T]) -> T:
+    # A streaming call, such as the renewal of a lease, reports its error with the status 200.
+    if not response.is_success or response.content.startswith(b'{"error":'):
+        raise httpx.HTTPStatusError("etcd refused", request=response.request, response=response)
+    # The gateway writes 64-bit integers as strings.
+    return msgspec.json.decode(response.content, type=kind, strict=False)
 
 
 def _base64(data: bytes) -> str:
@@ -143,9 +151,18 @@ def _reason(error: Exception) -> str:
     if isinstance(error, TimeoutError):
         return "no answer in time; it may have no quorum"
     if isinstance(error, httpx.HTTPStatusError):
-        with suppress(ValueError, LookupError, TypeError):
-            return f"{error.response.json()['message']:.200}"
-        return f"the status {error.response.status_code}"
+        return _refusal(error.response)
     if isinstance(error, msgspec.DecodeError):
         return "an unexpected answer"
     return f"cannot connect ({error})" if isinstance(error, httpx.ConnectError) else "the connection ended"
+
+
+def _refusal(response: httpx.Response) -> str:
+    """Return etcd's own words, which some refusals give as JSON and others as plain text."""
+    with suppress(ValueError, LookupError, TypeError):
+        body = response.json()
+        return f"{(body if 'message' in body else body['error'])['message']:.200}"
+    text = "".join(filter(str.isprintable, " ".join(response.text[:200].split())))
+    missing = response.status_code == httpx.codes.NOT_FOUND
+    hint = "; start etcd with its JSON gateway (enable-grpc-gateway)" if missing else ""
+    return f"the status {response.status_code}{f': {text}' if text else ''}{hint}"

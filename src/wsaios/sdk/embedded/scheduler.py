@@ -200,6 +200,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             registry=self._registry,
             membership=self._membership,
             role=self._role,
+            reaches_ledger=self._reaches_ledger,
             ask=self._ask,
             metrics=self._enable_metrics,
             wait_stopped=self._wait_stopped,
@@ -332,10 +333,13 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
     def _describe(self) -> "tuple[MemberRole, Health, int]":
         """Return this scheduler's role, health and epoch, for its record in etcd."""
         health: Health = "drained" if self._wiring.lifecycle.drained else "healthy"
+        health = health if self._reaches_ledger() else "no ledger"
+        return ("standby", health, 0) if self.on_standby else ("leader", health, self._ownership.epoch)
+
+    def _reaches_ledger(self) -> bool:
         if self.standby is not None and self.standby.waiting:
-            return "standby", health if self.standby.reaches_ledger else "no ledger", 0
-        running = self._wiring.loop.running() and self._wiring.loop.core is not None
-        return "leader", health if running else "no ledger", self._ownership.epoch
+            return self.standby.reaches_ledger
+        return self._wiring.loop.running() and self._wiring.loop.core is not None
 
     def _role(self) -> Role | None:
         if self._started and self.on_standby:

@@ -150,7 +150,9 @@ class Standby:
             pause_s = POLL_S
             try:
                 free = await self._ledger.free()
-                self.reaches_ledger = True
+                # A database that only answers reads also shows a free ledger, but every takeover fails.
+                if not free or self.drained:
+                    self.reaches_ledger = True
                 if not free:
                     owned_s = time.monotonic()
                 elif self._membership is not None:
@@ -179,7 +181,7 @@ class Standby:
             await _run_to_completion(self._ownership.take())
         finally:
             self.taking_over = False
-        self.waiting = False
+        self.waiting, self.reaches_ledger = False, True
 
     async def _announce(self) -> None:
         """Announce this standby, so that clients that find no owner wait for it.

@@ -41,6 +41,7 @@ class SchedulerView:
         registry: Its handlers and models.
         membership: Its record in etcd; None outside a cluster.
         role: Returns its role, or None while it is not running.
+        reaches_ledger: Returns False while it is known that the ledger cannot be written.
         ask: Answers a request.
         metrics: Starts counting, if that has not begun, and returns its metrics.
         wait_stopped: Waits until it has stopped by itself and will not restart, and returns the cause.
@@ -50,6 +51,7 @@ class SchedulerView:
     registry: Registry
     membership: "Membership | None"
     role: Callable[[], Role | None]
+    reaches_ledger: Callable[[], bool]
     ask: Ask
     metrics: "Callable[[], Metrics]"
     wait_stopped: Callable[[], Awaitable[BaseException]]

@@ -1,6 +1,6 @@
 """Assemble the ASGI app."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final, Literal
 
 from fastapi import FastAPI
@@ -70,7 +70,12 @@ class Readiness(TypedDict):
 
 
 def build_app(
-    gateway: Gateway, groups: Sequence[Routes], lifespan: Lifespan[FastAPI] | None = None, tracer_provider: Any = None
+    gateway: Gateway,
+    groups: Sequence[Routes],
+    lifespan: Lifespan[FastAPI] | None = None,
+    tracer_provider: Any = None,
+    *,
+    reaches_ledger: Callable[[], bool],
 ) -> FastAPI:
     """Return an app with these routes. Only the probes and the API's own documentation need no credential."""
     app = FastAPIOffline(
@@ -86,7 +91,7 @@ def build_app(
         telemetry={"tracer_provider": tracer_provider, "exclude": _untraced},
         exception_handlers={HTTPException: _answer_error},
     )
-    unready = {"description": "It is starting, stopping or has failed.", "content": {problems.MEDIA_TYPE: {}}}
+    unready = {"description": "It is starting or stopping, or cannot write.", "content": {problems.MEDIA_TYPE: {}}}
 
     @app.get("/healthz", tags=["probes"], operation_id="healthz")
     async def healthz() -> Health:
@@ -99,6 +104,8 @@ def build_app(
         role = None if gateway.waits.closed else gateway.role()
         if role is None:
             raise HTTPException(503, "the scheduler is not running", {"Retry-After": "1"})
+        if not reaches_ledger():
+            raise HTTPException(503, "the ledger cannot be written", {"Retry-After": "1"})
         return {"role": role}
 
     app.router.routes.extend(route for group in groups for route in group.bind(gateway))
