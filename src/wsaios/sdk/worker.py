@@ -181,14 +181,14 @@ class WorkerProgram:
         self.worker.drain(self._lane_config.heartbeat_s * self._lane_config.missed_heartbeats)
 
     def serving_metrics(self, host: str, port: int) -> AbstractAsyncContextManager[str]:
-        """Serve Prometheus metrics during the block, and yield their URL."""
+        """Serve Prometheus metrics and the probes during the block, and yield the URL of the metrics."""
         from wsaios.monitoring.metrics import endpoint, exposition  # noqa: PLC0415  # needs an extra
 
         async def scrape() -> bytes:
             load = LaneLoad(self.slots, len(self._engine.running()))
             return exposition.worker_text(self.lane, load, self._engine.outcomes(), connected=self.worker.connected())
 
-        return endpoint.serving(scrape, host, port)
+        return endpoint.serving(scrape, host, port, lambda: self.worker.connected() and not self.worker.draining)
 
     def _add(self, name: str, config: Config, folder: Path) -> None:
         registry, model = self._registry, name.removeprefix(MODEL)

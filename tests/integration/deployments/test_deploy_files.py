@@ -187,6 +187,7 @@ def test_prometheus_scrapes_every_scheduler_and_the_pods_metrics_port(pods, serv
     assert job("prometheus.yml")["static_configs"] == [{"targets": published}]
     kept = job("prometheus-kubernetes.yml")["relabel_configs"][0]["regex"]
     namespace = yaml.safe_load((DEPLOY / "kubernetes/tenants/acme/kustomization.yaml").read_text())["namespace"]
-    ports = [(name, each["containerPort"]) for name, pod in pods.items() for each in pod["containers"][0]["ports"]]
+    containers = {name: pod["containers"][0] for name, pod in pods.items()}
+    ports = [(name, each["containerPort"]) for name, it in containers.items() for each in it.get("ports", ())]
     scraped = [(name, port) for name, port in ports if re.fullmatch(kept, f"{namespace};{name};{port}")]
     assert scraped == [("scheduler", 9420), ("worker", 9420)]

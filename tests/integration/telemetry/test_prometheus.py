@@ -87,6 +87,8 @@ def test_promtool_accepts_the_metrics_and_rules_and_every_panel_has_data(tmp_pat
             time.sleep(0.5)
         promtool("check", "metrics", text=server.http.get(f"{server.url}/metrics").raise_for_status().text)
         text = server.client(None).get(re.search(r"metrics at (\S+)", worker.output)[1]).raise_for_status().text
+        ready = re.search(r"metrics at (\S+)/metrics", worker.output)[1] + "/readyz"
+        assert server.client(None).get(ready).json() == {"status": "ok"}
     promtool("check", "metrics", text=text)
     assert parse(text)['wsaios_slots{lane="far"}'] == 3
     assert parse(text)['wsaios_consumer_utilization{lane="far"}'] == 0
