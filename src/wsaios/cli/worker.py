@@ -18,7 +18,7 @@ from wsaios.cli.options import (
     MetricsPortOption,
 )
 from wsaios.cli.start_up import START_UP
-from wsaios.cli.terminal.output import plain, print_json, print_lines
+from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 
@@ -117,16 +117,22 @@ def list_workers(ledger: LedgerOption = None, *, as_json: JsonOption = False) ->
         if as_json:
             print_json(plain(found))
             return
-        rows = [("WORKER", "LANE", "STATE", "SLOTS", "CPU", "MEMORY", "GPU", "HANDLERS")]
+        rows: list[tuple[str, ...]] = [
+            ("WORKER", "LANE", "STATE", "SLOTS", "CPU", "MEMORY", "GPU", "RELEASE", "CONFIG", "HANDLERS")
+        ]
         for each in found.items:
             use = ["-" if share is None else f"{share:.0%}" for share in (each.cpu, each.memory, each.gpu)]
             slots = f"{each.running}/{each.slots}"
-            rows.append((each.id, each.lane, each.state, slots, use[0], use[1], use[2], ", ".join(each.handlers)))
+            versions = each.release or "0.2.0", f"v{each.config_version}" if each.config_version else "own"
+            rows.append((each.id, each.lane, each.state, slots, *use, *versions, ", ".join(each.handlers)))
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows] if found.items else ["no workers"]
         dropped = {**found.dropped, **{each.id: each.dropped for each in found.items}}
         lines += [f"{name}: malformed or wrongly signed messages dropped: {n}" for name, n in dropped.items() if n]
-        print_lines(lines)
+        lines += [
+            f"{each.id} rejected the configuration: {each.config_error}" for each in found.items if each.config_error
+        ]
+        print_lines(map(printable, lines))
 
 
 @worker.command()

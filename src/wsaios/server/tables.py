@@ -100,6 +100,11 @@ class UploadedRows:
         self._cells = TypedCells(taken, row, spreadsheet=self._table.kind == "xlsx")
 
     @property
+    def kind(self) -> str:
+        """The file's format."""
+        return self._table.kind
+
+    @property
     def notes(self) -> list[str]:
         """What the user should know about the rows read so far, such as a column that is not sent to the model."""
         return [] if self._selection.prompts is None else list(self._findings.notes.values())

@@ -9,10 +9,8 @@ from wsaios.sdk.batch.on_workers import refuse_untyped
 from wsaios.sdk.embedded.view import SchedulerView
 from wsaios.sdk.handler_info import function_stand_in, model_stand_in
 from wsaios.server.tables import UploadedRows
-from wsaios.tables.content import Content
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
-from wsaios.tables.table import Table
 
 
 def read_upload(
@@ -43,5 +41,5 @@ def read_upload(
             handlers.add(handler, model, batched=True)
     rows = UploadedRows(handlers, file, name, handler, mapping, options, asked=asked, stages=stages, models=models)
     if not known:
-        refuse_untyped(handler, Table(Content(file, name), name, options).kind)
+        refuse_untyped(handler, rows.kind)
     return rows

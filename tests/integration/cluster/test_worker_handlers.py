@@ -151,3 +151,12 @@ async def test_workers_follow_an_applied_model_or_say_why_not(cluster, monkeypat
                 _, behind = await apply(model="third", base_url="http://127.0.0.1:1/v1")
                 assert "rejected it: models.chat.base_url: changes only by signed messages" in behind
                 assert await asked() == ("second", 1)
+
+
+@pytest.mark.parametrize(
+    "options", [{"model": "chat", "cache": True}, {"model": "openai:any", "base_url": "http://127.0.0.1:1/v1"}]
+)
+def test_a_setting_that_cannot_reach_the_workers_model_is_refused(cluster, options):
+    cluster.configure('[models.chat]\nbase_url = "http://127.0.0.1:1/v1"\n')
+    with pytest.raises(InvalidInput, match="does not reach workers"):
+        wsaios.map([{"prompt": "tea"}], lane=cluster.lane, ledger=cluster.ledger, **options)

@@ -51,7 +51,7 @@ def apply(
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Put a file's configuration into force on the running scheduler, and with etcd on every node.
+    """Put a file's configuration into force on the running scheduler, its standbys and its workers' models.
 
     It needs the ledger itself, not a service. Secrets are not sent: each node takes them from its own file.
     """
@@ -125,6 +125,7 @@ def _apply(client: "Client", document: dict[str, Any], note: str, *, as_json: bo
 
     import msgspec
 
+    from wsaios.cli.config.workers import worker_lines
     from wsaios.config.changes import diff_lines
     from wsaios.config.redaction import redacted
     from wsaios.kernel.codec.text import storable
@@ -137,12 +138,17 @@ def _apply(client: "Client", document: dict[str, Any], note: str, *, as_json: bo
     now = client._send(ApplyConfig(content, storable(f"{user()}@{socket.gethostname()}"), storable(note)))
     if public != document:
         print_stderr("the file's secrets were not sent; to change one, edit each node's own file")
+    on_workers = [printable(line) for line in worker_lines(client, now.number)]
     if as_json:
+        for line in on_workers[1:]:
+            print_stderr(line)
         print_json(plain(now))
         return
     same = before is not None and before.number == now.number
     lines = diff_lines({} if before is None else before.document, now.document)
     print_lines(map(printable, [*lines, f"v{now.number} is {'still ' * same}in force", *_restart_lines(now)]))
+    if on_workers:
+        print_lines(on_workers)
 
 
 def _restart_lines(version: "ConfigVersion") -> list[str]:

@@ -7,10 +7,11 @@ from typing import Any
 from msgspec.structs import replace
 
 from wsaios.config.lanes import RemoteLane
+from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.errors import NotPossible, UnknownHandler
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler
 
 
 def _any_columns(*_: object, **__: object) -> None:
@@ -40,6 +41,14 @@ def refuse_untyped(handler: str, kind: str) -> None:
     if kind not in {"json", "jsonl", "parquet"}:
         hint = "start one of its workers first, or give JSON Lines, whose values have types"
         raise NotPossible(f"read a {kind} file for", handler, "not yet described by any worker", hint)
+
+
+def refuse_model_settings(declared: ModelConfig | None, *, base_url: str | None, cache: bool) -> None:
+    """Refuse the options that would change a model that runs on workers, which take its settings from their files."""
+    if base_url is not None and declared is None:
+        raise InvalidInput("--base-url", "does not reach workers; set the model's base_url in their settings")
+    if cache and not (declared is not None and declared.cache):
+        raise InvalidInput("--cache", "does not reach workers; set the model's cache = true in their settings")
 
 
 def allow_missing_class(model: ServedModel) -> None:

@@ -35,7 +35,12 @@ from wsaios.sdk.batch.attachments import RUNNING_WITH_ATTACHMENTS, Attachments
 from wsaios.sdk.batch.budget import Budget
 from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.sdk.batch.kept_columns import KeptColumns, answer_fields
-from wsaios.sdk.batch.on_workers import allow_missing_class, function_or_stand_in, with_own_actors
+from wsaios.sdk.batch.on_workers import (
+    allow_missing_class,
+    function_or_stand_in,
+    refuse_model_settings,
+    with_own_actors,
+)
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of, then_prompts_of
 from wsaios.sdk.batch.provider_batch import ProviderBatchOptions
@@ -281,6 +286,8 @@ def prepare(
         on_note("the file's [limits] apply only once a scheduler has stored them; for this run use --running or --rate")
     request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
     _check_request_timeout(request, models)
+    if request.model is not None and _remote_lane(request, models):
+        refuse_model_settings(models.config.models.get(request.model), base_url=request.base_url, cache=request.cache)
     handler, required, accepted = _add_callee(request, registry, folder, given, whole_requests=lines is not None)
     prompts = _prompts(request, models, folder, lines)
     if request.overflow not in OVERFLOWS:
