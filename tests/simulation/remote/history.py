@@ -11,6 +11,7 @@ from tests.simulation.remote.broker import Broker
 from tests.simulation.remote.nodes import LANE, SPECS, SchedulerNode, WorkerNode
 from tests.simulation.remote.virtual_time import VirtualLoop
 from tests.simulation.run import Result
+from wsaios.engines.remote.capacity import ISOLATING_DEATHS
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.events import Act, Scope, Submit
 from wsaios.kernel.states import State
@@ -28,13 +29,18 @@ SCENARIOS = {
     "workers": ((*_WORKER, "cancel"), _MESSAGES),
     "broker": (("reset_broker", "kill_leader", "cancel"), _MESSAGES),
     "everything": ((*_LEADER, *_WORKER, "reset_broker", "cancel"), _MESSAGES),
+    # Only deadly tasks kill workers here, so no other task may fail.
+    "poison": (("submit_deadly", "drain_worker", "drain_worker", "stop_leader", "fail_commit"), ("repeat",)),
 }
 MUST_BE_MET = {
     *(f"fault {name}" for name in SCENARIOS["everything"][0]),
     *(f"message {name}" for name in _MESSAGES),
     *("a worker was lost", "an attempt ends under a later leader", "a task runs again", "several rows in one call"),
+    *("a deadly task fails", "an isolated task succeeds"),
     *("change RUNNING -> LOST", "change RUNNING -> CANCELLED", "change RUNNING -> READY"),
 }
+_MOST_KILLS = 20
+"""Five deaths end a deadly task. Those of a draining worker, or while no scheduler runs, do not count."""
 _QUIET_S = 600
 _SETTLE_S = 20
 
@@ -52,6 +58,7 @@ class History:
         self._leader, self._changing = None, asyncio.Lock()
         self._workers, self._faults, self._tasks = [], [], []
         self._accepted, self._dispatched, self._started = [], {}, set()
+        self._deadly, self._isolated = set(), set()
         self._failed = asyncio.get_running_loop().create_future()
 
     async def run(self, turns):
@@ -96,7 +103,20 @@ class History:
         """Check a call that a worker starts."""
         self.met["several rows in one call"] += len(work.attempts) > 1
         for attempt in work.attempts:
+            if work.worker_deaths >= ISOLATING_DEATHS:
+                self._isolated.add(attempt.task)
+            if b"deadly" in attempt.payload:
+                self._deadly.add(attempt.task)
+                runs = self.runs[attempt.task]
+                self.check(lambda n=runs: require(n < _MOST_KILLS, Check.DRAIN, "a task has killed {} workers", n))
             self.check(lambda it=attempt: self._check_start(work.handler, (it.task, it.fence)))
+
+    def crash(self, node):
+        """Kill the worker of a deadly task, and start another as a supervisor would."""
+        if node in self._workers:
+            self._workers.remove(node)
+            self._add_worker()
+        node.kill()
 
     def _check_start(self, handler, key):
         require(key in self._dispatched, Check.EFFECTS, "{} started, but was never committed as running", key)
@@ -143,6 +163,11 @@ class History:
         self.lives.all(self._accepted, set())
         for end in self.tables.outcomes.values():
             require(end.state != State.FAILED or end.failure.kind == "Poison", Check.OUTCOME, "{} failed", end)
+            if self.scenario == "poison":
+                failed = end.state == State.FAILED
+                require(failed == (end.id in self._deadly), Check.OUTCOME, "the wrong task was blamed: {}", end)
+                self.met["a deadly task fails"] += failed
+                self.met["an isolated task succeeds"] += end.state == State.SUCCEEDED and end.id in self._isolated
         free, slots = self._leader.lanes.engine.capacity()[LANE], sum(node.slots for node in self._workers)
         taken = self._leader.loop.core.executor.slots.taken()
         require((free, taken) == (slots, 0), Check.SLOTS, "{} of {} slots are free, and {} taken", free, slots, taken)
@@ -162,6 +187,10 @@ class History:
         tasks = [NewTask(self.rng.choice(list(SPECS)), b"{}", lane=LANE)] * self.rng.randint(1, 6)
         ids = await self._ask(lambda answer: Submit(answer, tasks))
         self._accepted += ids or ()
+
+    async def _submit_deadly(self):
+        task = NewTask("echo", b'{"deadly":true}', lane=LANE)
+        self._accepted += await self._ask(lambda answer: Submit(answer, [task])) or ()
 
     async def _cancel(self):
         if running := [task.id for task in self.tables.live.values() if task.state == State.RUNNING]:

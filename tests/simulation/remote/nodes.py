@@ -107,8 +107,13 @@ class WorkerNode:
         self.end.cut()
         self.worker.drain(0)
 
-    async def _one(self, context: Context):
+    async def _one(self, context: Context, *, deadly: bool = False):
         context.save("a checkpoint")
+        if deadly:
+            self._history.started(self.engine.calling().work)
+            await asyncio.sleep(self._history.rng.uniform(0, 2))
+            self._history.crash(self)
+            await asyncio.Event().wait()
         return (await self._rows(()))[0]
 
     async def _rows(self, _rows):

@@ -3,7 +3,8 @@
 import pytest
 
 from tests.simulation.red import Check, Red
-from tests.simulation.remote.history import TURNS, attempt, missing, simulate
+from tests.simulation.remote.history import SCENARIOS, TURNS, attempt, missing, simulate
+from wsaios.bootstrap.remote_lanes import RemoteLanes
 from wsaios.engines.remote.link import Link
 from wsaios.engines.remote.roster import Roster
 from wsaios.scheduler.core.handover import Handover
@@ -40,8 +41,8 @@ def acknowledge_before_the_commit(self, member, reports):
 def test_a_broken_protocol_is_noticed(monkeypatch, owner, method, broken, check):
     monkeypatch.setattr(owner, method, broken)
 
-    # Every fourth seed loses no worker, so there any second call is a violation.
-    step = 4 if check == Check.ATTEMPT else 1
+    # The first scenario loses no worker, so there any second call is a violation.
+    step = len(SCENARIOS) if check == Check.ATTEMPT else 1
 
     def noticed(seed):
         try:
@@ -51,3 +52,9 @@ def test_a_broken_protocol_is_noticed(monkeypatch, owner, method, broken, check)
         return False
 
     assert any(noticed(seed) for seed in range(0, 100, step))
+
+
+def test_a_scheduler_that_isolates_no_task_is_noticed(monkeypatch):
+    monkeypatch.setattr(RemoteLanes, "_describe", lambda *_: None)
+    seeds = range(list(SCENARIOS).index("poison"), 100, len(SCENARIOS))
+    assert any(isinstance(attempt(TURNS, seed), str) for seed in seeds)

@@ -8,6 +8,7 @@ from typing import Any
 
 from wsaios.engines.invoke.arguments import Arguments
 from wsaios.engines.invoke.batch_call import BatchCall
+from wsaios.engines.invoke.django_connections import close_broken_connections
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import raised, returned, stopped
 from wsaios.engines.local.slot_release import CALL
@@ -158,6 +159,7 @@ class CoroutineLane:
             ended = raised(run.attempts, error)
         except BaseException as error:  # noqa: BLE001  # a handler's SystemExit must end its attempt, not the process
             ended = stopped(run, run.attempts) if _stops(run, error) else raised(run.attempts, error)
+            close_broken_connections()
         self._finish(run, ended)
 
     async def _batch(self, run: Execution) -> None:
@@ -182,6 +184,7 @@ class CoroutineLane:
                 if _stops(run, error):
                     break
                 call.raised(part, error)
+                close_broken_connections()
         self._finish(run, call.outcomes())
 
     def _is_dropped(self, run: Execution) -> bool:

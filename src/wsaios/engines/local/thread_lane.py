@@ -9,6 +9,7 @@ from types import CoroutineType
 
 from wsaios.engines.invoke.arguments import Arguments
 from wsaios.engines.invoke.batch_call import BatchCall
+from wsaios.engines.invoke.django_connections import close_old_connections
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import raised, returned, stopped
 from wsaios.engines.local.forks import ForkGuard
@@ -212,6 +213,7 @@ class ThreadLane:
         if run.attempts[0].traceparent is not None:
             context.run(enter_attempts, run.attempts)
         try:
+            close_old_connections()
             with self._fork_guard:
                 value = context.run(run.handler.function, **self._arguments.of(run))
             if type(value) is CoroutineType:
@@ -229,6 +231,7 @@ class ThreadLane:
         while (next_call := call.next()) is not None:
             part, rows = next_call
             try:
+                close_old_connections()
                 with self._fork_guard:
                     results = context.run(run.handler.function, rows, **self._arguments.context(run, part))
                 if type(results) is CoroutineType:

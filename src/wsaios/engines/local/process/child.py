@@ -24,6 +24,7 @@ from wsaios.engines.invoke.annotations import conversion_of
 from wsaios.engines.invoke.arguments import arguments_of
 from wsaios.engines.invoke.batch_call import BatchCall
 from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.django_connections import close_old_connections
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped
@@ -250,6 +251,7 @@ class Child:
 
     def _single(self, run: Execution) -> list[Ended]:
         try:
+            close_old_connections()
             with self._fork_guard:
                 value = run.handler.function(**self._arguments(run))
                 if type(value) is CoroutineType:
@@ -263,6 +265,7 @@ class Child:
         while (next_call := call.next()) is not None:
             part, rows = next_call
             try:
+                close_old_connections()
                 with self._fork_guard:
                     values = run.handler.function(rows, **self._context(run, part))
                     if type(values) is CoroutineType:

@@ -1,0 +1,40 @@
+"""Close Django's stale database connections, as Django does around each request. It would never reconnect otherwise.
+
+Nothing here imports Django unless the application has.
+"""
+
+import sys
+from typing import Any
+
+
+def close_old_connections() -> None:
+    """Close this thread's connections that are broken or older than ``CONN_MAX_AGE``."""
+    if "django.db" in sys.modules:
+        for connection in _idle_connections():
+            connection.close_if_unusable_or_obsolete()
+
+
+def close_broken_connections() -> None:
+    """Have the thread in which Django runs the queries of coroutines close its broken connections. Never blocks.
+
+    All coroutines share that thread, so a connection that works is left open for the others.
+    """
+    if "django.db" in sys.modules and (asgiref := sys.modules.get("asgiref.sync")) is not None:
+        # The thread runs this before any query that comes later.
+        asgiref.SyncToAsync.single_thread_executor.submit(_close_broken)
+
+
+def _close_broken() -> None:
+    for connection in _idle_connections():
+        if connection.errors_occurred and connection.connection is not None and not connection.is_usable():
+            connection.close()
+
+
+def _idle_connections() -> list[Any]:
+    """Return this thread's connections that are not in a transaction."""
+    # Another thread may be in the middle of importing these modules.
+    connections = getattr(sys.modules["django.db"], "connections", None)
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    if connections is None or settings is None or not settings.configured:
+        return []
+    return [each for each in connections.all(initialized_only=True) if not each.in_atomic_block]
