@@ -16,9 +16,10 @@ from tests.integration.cluster.helpers import joined, until
 from tests.servers.postgres import free_port
 from tests.servers.ray import served_ray
 from tests.servers.wsaios_serve import Served
+from wsaios.kernel.errors import TaskFailed
 
 JOBS = """
-import asyncio, os
+import asyncio, ctypes, os
 from pathlib import Path
 import wsaios
 
@@ -35,6 +36,11 @@ async def hold(gate: str, context: wsaios.Context):
         await asyncio.sleep(0.05)
     devices = os.environ.get("CUDA_VISIBLE_DEVICES")
     return {"pid": os.getpid(), "found": found, "gpus": context.gpus, "devices": devices}
+
+@app.handler()
+def hold_lock(seconds: int):
+    ctypes.PyDLL(None).sleep(seconds)
+    return os.getpid()
 
 @app.handler(lane="process")
 def files():
@@ -61,11 +67,11 @@ class Lane:
         self.ledger, self.gate = str(folder / "ledger.db"), folder / "gate"
         (folder / "jobs.py").write_text(JOBS)
 
-    def configure(self, more):
-        # No actor is ever lost for its silence, so only Ray's word of its death can move its tasks.
+    def configure(self, more, missed=10000):
+        # By default no actor is ever lost for its silence, so only Ray's word of its death can move its tasks.
         (self.folder / "wsaios.toml").write_text(
             f'[lanes.{self.name}]\nengine = "ray"\naddress = "{self.address}"\napp = "jobs:app"\ncpus = 0.1\n'
-            f"heartbeat_s = 1\nmissed_heartbeats = 10000\nadopt_s = 60\n{more}"
+            f"heartbeat_s = 1\nmissed_heartbeats = {missed}\nadopt_s = 60\n{more}"
         )
 
     def scheduler(self):
@@ -119,6 +125,28 @@ async def test_an_actor_gets_the_folder_and_its_gpus_and_is_replaced_when_it_die
         assert sorted(each["gpus"] for each in results) == [[0], [1]]
         assert len(results[0]["devices"].split(",")) == 2
     await until(lambda: not psutil.pid_exists(lane.calls()[3]))
+
+
+async def test_a_blocked_actor_keeps_its_call_but_a_frozen_or_hung_one_is_replaced(lane):
+    lane.configure("detached = false\nmax_stall_s = 10\n", missed=4)
+    async with lane.scheduler() as scheduler:
+        await joined(scheduler)
+
+        async def hold_lock(seconds):
+            return await scheduler.submit("hold_lock", {"seconds": seconds}, delivery="at_most_once")
+
+        first = await (await hold_lock(6)).result()
+        task = await lane.hold(scheduler)
+        await until(lane.calls)
+        os.kill(first, signal.SIGSTOP)
+        lane.gate.touch()
+        second = (await task.result())["pid"]
+        await until(lambda: not psutil.pid_exists(first))
+
+        with pytest.raises(TaskFailed, match="stopped"):
+            await (await hold_lock(1000)).result()
+        await until(lambda: not psutil.pid_exists(second))
+        assert await (await hold_lock(0)).result() not in {first, second}
 
 
 async def test_scaling_in_drains_the_idle_actor_first_and_interrupts_no_call(lane):

@@ -6,10 +6,12 @@ time, and waits until the cluster should be able to work.
 
 import asyncio
 import signal
+import time
 from contextlib import asynccontextmanager
 
-from tests.acceptance.chaos.cluster.hosts import SILENCE_S
+from tests.acceptance.chaos.cluster.hosts import SILENCE_S, TIMEOUT_S, Violation
 from tests.acceptance.chaos.cluster.network import ETCD, WORKERS
+from wsaios.engines.remote.capacity import ISOLATING_DEATHS
 
 FAULTS = {}
 
@@ -31,6 +33,23 @@ async def kill_worker(hosts, load):
     load.finish_half()
     await load.moved_from(WORKERS[0])
     yield {WORKERS[0]}
+
+
+@_fault
+async def worker_killing_task(hosts, load):
+    task, died, until_s = await load.submit_deadly(), [], time.monotonic() + 2 * TIMEOUT_S
+    load.finish_half()
+    while (status := await task.status()).state in {"ready", "running"}:
+        died += hosts.restart_exited(WORKERS)
+        if len(died) >= ISOLATING_DEATHS:
+            # An isolated task waits for a worker's other calls to end.
+            load.finish_all()
+        if time.monotonic() > until_s:
+            raise Violation(f"a task has killed {len(died)} workers, and has not ended")
+        await asyncio.sleep(0.2)
+    if status.failure is None or status.failure.kind != "Poison":
+        raise Violation(f"a task that kills its workers is {status.state}: {status.failure}")
+    yield set(died)
 
 
 @_fault

@@ -83,6 +83,13 @@ class Hosts:
         self.kill(host)
         self.network.reboot(host)
 
+    def restart_exited(self, hosts):
+        """Start those of the hosts' programs again that have exited, as a supervisor would, and return their hosts."""
+        exited = [host for host in hosts if self._processes[host].poll() is not None]
+        self.kill(*exited)
+        self._start(exited)
+        return exited
+
     def signal(self, host, number):
         """Send a signal to a host's program."""
         self._processes[host].send_signal(number)

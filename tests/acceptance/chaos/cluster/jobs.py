@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 from pathlib import Path
 
 from tests.acceptance.crash.lines import Lines
@@ -9,8 +10,10 @@ from tests.acceptance.crash.lines import Lines
 HANDLER = f"{__name__}:square"
 
 
-async def square(n: int, gate: str = ""):
+async def square(n: int, gate: str = "", *, deadly: bool = False):
     """Log the call in the working directory, and wait for the file `gate` if one is named."""
+    if deadly:
+        os.kill(os.getpid(), signal.SIGKILL)
     call = {"n": n, "host": os.environ["CHAOS_HOST"], "call": os.urandom(8).hex()}
     log = Lines(Path("calls"))
     log.append(call)

@@ -49,6 +49,15 @@ class Load:
         """Let half of the long calls return."""
         (self._hosts.folder / self._gate(0)).touch()
 
+    def finish_all(self):
+        """Let all long calls return."""
+        self.finish_half()
+        (self._hosts.folder / self._gate(1)).touch()
+
+    async def submit_deadly(self):
+        """Submit a task that kills each worker that runs it."""
+        return await self._client.submit(HANDLER, {"n": -1 - self._first, "deadly": True})
+
     async def moved_from(self, host):
         """Wait until a worker's long calls have started on other workers."""
         if not any(call["host"] == host and call["n"] in self.held for call in self.calls()):
@@ -65,7 +74,7 @@ class Load:
     async def finish(self):
         """Let the other long calls return, and wait for all results."""
         self._stream.cancel()
-        (self._hosts.folder / self._gate(1)).touch()
+        self.finish_all()
         await self._hosts.until("all results", lambda: not self._unfinished)
 
     def _gate(self, half):
