@@ -10,7 +10,7 @@ import ray
 from ray.exceptions import ActorUnavailableError, RayError
 
 from wsaios.engines.ray.cluster import find_actors, revision_of, start_actor
-from wsaios.engines.ray.hangs import end_if_frozen
+from wsaios.engines.ray.hangs import Location, end_if_frozen
 from wsaios.engines.ray.pipe import FromDriver, Gone, Problem, Ready, Relay, Setup, Stalled
 from wsaios.engines.remote.stalls import LATE
 
@@ -39,6 +39,7 @@ class _Actor:
         self.busy = self.silences = 0
         self.overdue = False
         self.hung = ""
+        self.location: Location | None = None
         self.heard = asyncio.Event()
         self.answered = asyncio.Event()
         self.outgoing: list[bytes] = []
@@ -193,6 +194,8 @@ class ActorPool:
                 actor.silences += 1
                 self._tell(Stalled(actor.name, actor.silences * setup.heartbeat_s))
         actor.hung = f"has not answered for {actor.silences * setup.heartbeat_s:g} s"
+        if actor.location is not None:
+            end_if_frozen(actor.location)
         ray.kill(actor.handle)
 
     async def _probe(self, actor: _Actor) -> None:
@@ -201,7 +204,7 @@ class ActorPool:
         # Actors of release 0.2.0 cannot be located.
         while hasattr(actor.handle, "locate"):
             with suppress(RayError):
-                location = await _result(actor.handle.locate.remote())
+                actor.location = location = await _result(actor.handle.locate.remote())
                 while True:
                     await asyncio.sleep(setup.heartbeat_s)
                     if actor.silences >= setup.missed_heartbeats and await _result(end_if_frozen(location)):
