@@ -24,6 +24,7 @@ class BatchProgress(msgspec.Struct, frozen=True):
         outage: The provider's last error while the batch is held for an outage; otherwise None.
         retry: If asked for, why the row that is retried next has failed; None if no row waits for a retry.
         waiting: If asked for, the id of a waiting row while none is running; otherwise 0.
+        waits_for_provider: Whether nothing can happen until a provider's batch has ended.
     """
 
     view: BatchView
@@ -31,6 +32,7 @@ class BatchProgress(msgspec.Struct, frozen=True):
     outage: str | None = None
     retry: str | None = None
     waiting: int = 0
+    waits_for_provider: bool = False
 
 
 class HandlerInfo(msgspec.Struct, frozen=True):

@@ -9,6 +9,8 @@ from msgspec.structs import replace
 from wsaios.kernel.usage import DAY_US, USD, Charge, Spend
 
 _NANO_PER_MILLION: Final = 1000
+BATCH_TIER: Final = "batch"
+"""The service tier of batch APIs. Unless it has prices of its own, it costs half of the standard ones."""
 
 
 class Rates(msgspec.Struct, frozen=True, array_like=True):
@@ -91,7 +93,9 @@ class PriceList(msgspec.Struct, frozen=True):
 
     def nanocost(self, charge: Charge, now_us: int) -> int:
         """Return the cost of a request in billionths."""
-        return self.rates(now_us, charge.input_tokens, charge.service_tier).nanocost(charge)
+        cost = self.rates(now_us, charge.input_tokens, charge.service_tier).nanocost(charge)
+        is_halved = charge.service_tier == BATCH_TIER and all(each.service_tier != BATCH_TIER for each in self.periods)
+        return round(cost / 2) if is_halved else cost
 
 
 def priced(spend: Spend, charges: Sequence[Charge], price_of: Callable[[str], PriceList | None], now_us: int) -> Spend:

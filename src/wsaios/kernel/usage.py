@@ -203,6 +203,11 @@ class Cap(msgspec.Struct, frozen=True):
             return None
         return cls(tokens, None if cost is None else round(min(cost, _MAX_COST) * BILLION), period)
 
+    def minus(self, spent: Spend) -> "Cap":
+        """Return what is left of the cap, which may be less than nothing."""
+        tokens = None if self.tokens is None else self.tokens - spent.tokens
+        return Cap(tokens, None if self.nanocost is None else self.nanocost - spent.nanocost, self.period)
+
     def reached(self, spent: Spend) -> bool:
         """Return whether either amount is used up."""
         pairs = (self.tokens, spent.tokens), (self.nanocost, spent.nanocost)

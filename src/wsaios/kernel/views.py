@@ -8,6 +8,7 @@ import msgspec
 from wsaios.kernel.batch_definition import BatchDefinition, Stop
 from wsaios.kernel.cascade import CascadeView
 from wsaios.kernel.limit import Rate
+from wsaios.kernel.provider_batch import ProviderBatchView
 from wsaios.kernel.stage import Queue
 from wsaios.kernel.task import Failure
 from wsaios.kernel.usage import Usage
@@ -111,6 +112,7 @@ class BatchView(msgspec.Struct, frozen=True):
         stopped: Why it has stopped by itself; None once it is resumed, or its failed rows are replayed.
         reused: Number of rows that took the answer of another batch instead of making a call.
         stores_columns: Whether the ledger has the columns of its input, and not only the arguments of its calls.
+        provider_batches: Its latest batches at the provider's batch API.
         cascade: What its cheap model has done; None if it has none.
     """
 
@@ -129,6 +131,7 @@ class BatchView(msgspec.Struct, frozen=True):
     stopped: Stop | None = None
     reused: int = 0
     stores_columns: bool = False
+    provider_batches: tuple[ProviderBatchView, ...] = ()
     cascade: CascadeView | None = None
 
     @property

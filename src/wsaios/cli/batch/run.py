@@ -23,6 +23,7 @@ from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import amount
 from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
 from wsaios.sdk.batch.plan import BatchRequest, prepare
+from wsaios.sdk.batch.provider_progress import WAITING
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.batch.summary import Summary
 from wsaios.sdk.event_loop import loop_factory
@@ -88,7 +89,7 @@ def run_batch(request: BatchRequest, *, ledger: str | None, grace_s: float, quie
 
 def _exit_status(summary: Summary) -> int:
     if summary.stopped is not None:
-        return TRY_AGAIN if summary.stopped.reason in {"outage", "cap"} else BAD_USAGE
+        return TRY_AGAIN if summary.stopped.reason in {"outage", "cap", WAITING} else BAD_USAGE
     return SOME_FAILED if summary.unsuccessful else OK
 
 
@@ -144,13 +145,16 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     counts = [(word, getattr(summary, word)) for word in ("succeeded", "failed", "cancelled", "expired", "lost")]
     parts = ", ".join(f"{count:,} {word}" for word, count in counts if count or word in {"succeeded", "failed"})
     if not summary.finished:
-        yield f"{name} stopped: {parts}, {summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
+        reason = "" if summary.stopped is None else summary.stopped.reason
+        verb = "waits for the provider" if reason == WAITING else "stopped"
+        yield f"{name} {verb}: {parts}, {summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
         yield from _error_lines(summary)
         yield from _usage_lines(summary)
-        reason = "" if summary.stopped is None else summary.stopped.reason
         yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{suffix} to resume"
         if reason in {"account", "outage", "refused", "unusable"}:
             yield "if the error concerns only some rows, add --keep-going to let them fail"
+        elif reason == WAITING and request.provider.finish_within_s is not None:
+            yield "--finish-within can send the rest online only while the command runs"
         elif reason == "cap" and summary.succeeded:
             yield f"to write the results so far: wsaios batch export {summary.id} --out FILE"
         return
@@ -177,6 +181,8 @@ def _usage_lines(summary: Summary) -> Iterator[str]:
         yield f"usage: {format_usage(summary.usage)}"
         if summary.ran:
             yield from (printable(f"price of {model}: {price}") for model, price in summary.prices.items())
+    if summary.provider_batches and summary.finished:
+        yield f"provider batches, at the batch price: {printable(', '.join(summary.provider_batches))}"
     if summary.reused:
         yield f"reused: {amount(summary.reused, 'row')} from earlier batches, at no cost (use --fresh to ask again)"
     if summary.cache_hits is not None and summary.ran:

@@ -147,10 +147,10 @@ class OpenAiModel:
             answer = StreamedAnswer()
             async for _ in self._pieces(given, server, answer):
                 pass
-            output = _delivered(answer.output(), given, server)
+            output = delivered(answer.output(), given, server)
         else:
             document = await self._client.post(server, *self._request(given))
-            output = _delivered(_piece_of(document, server), given, server)
+            output = delivered(_piece_of(document, server), given, server)
         self._cut_prompts.check(given, output)
         return output
 
@@ -175,8 +175,8 @@ class OpenAiModel:
             if not (answer.finish_reason and isinstance(error, ConnectionDropped | ResponseTimeout)):
                 # As an outage, it would be generated and paid for again without using up an attempt.
                 kind = UnusableAnswer if self._cause_of(error) == Cause.REQUEST else BrokenOffAnswer
-                raise kind(f"the answer was broken off: {error}", _delivered(answer.output(), given, server)) from None
-        yield msgspec.structs.replace(_delivered(answer.output(), given, server), value=held)
+                raise kind(f"the answer was broken off: {error}", delivered(answer.output(), given, server)) from None
+        yield msgspec.structs.replace(delivered(answer.output(), given, server), value=held)
 
     def _request(self, given: ModelInput) -> tuple[str, dict[str, Any]]:
         if self.api == "completions":
@@ -189,7 +189,7 @@ def _check_complete(server: Server, *, complete: bool) -> None:
         raise ConnectionDropped(f"the stream from {server.label} ended before the answer was complete")
 
 
-def _delivered(output: ModelOutput, given: ModelInput, server: Server) -> ModelOutput:
+def delivered(output: ModelOutput, given: ModelInput, server: Server) -> ModelOutput:
     """Return an output without the API key, and without logprobs unless they were requested."""
     asked = given.params.get("logprobs")
     return msgspec.structs.replace(

@@ -3,7 +3,7 @@
 import asyncio
 import hashlib
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -70,20 +70,36 @@ class AnswerCache:
         self.hits += sum(isinstance(answers[key], ModelOutput) for key in keys) - len(asked)
         return [answers[key] for key in keys]
 
+    async def look_up(self, inputs: Sequence[ModelInput], tenant: str) -> tuple[list[str], dict[str, ModelOutput]]:
+        """Return the key of each input, and the stored answers by key. They count as hits."""
+        if self._model is None:
+            self._model = await asyncio.to_thread(self._find_model)
+        keys = [_key(self._model, tenant, given) for given in inputs]
+        found = await self._find(set(keys))
+        self.hits += sum(key in found for key in keys)
+        return keys, found
+
+    async def keep(self, outputs: Mapping[str, ModelOutput]) -> None:
+        """Store answers under their keys."""
+        if (records := self._records()) is not None:
+            await asyncio.gather(*(self._store(records, key, output) for key, output in outputs.items()))
+
+    async def _find(self, keys: Collection[str]) -> dict[str, ModelOutput]:
+        if keys and (records := self._records()) is not None:
+            with suppress(WsaiosError):
+                stored = await records.get_many(keys)
+                # Earlier releases also stored answers that were broken off.
+                return {key: each for key, value in stored.items() if is_reusable(each := _decode(value))}
+        return {}
+
     async def _find_or_ask(self, call: Call, inputs: Mapping[str, ModelInput], asked: set[str]) -> dict[str, Answer]:
         """Return an answer for each key, and add to `asked` the keys that `call` answered successfully."""
-        records, answers = self._records(), dict[str, Answer]()
-        if inputs and records is not None:
-            with suppress(WsaiosError):
-                stored = await records.get_many(inputs)
-                # Earlier releases also stored answers that were broken off.
-                answers |= {key: each for key, value in stored.items() if is_reusable(each := _decode(value))}
+        answers = dict[str, Answer](await self._find(inputs))
         if missing := [key for key in inputs if key not in answers]:
             answers |= zip(missing, await call([inputs[key] for key in missing]), strict=True)
             outputs = {key: answer for key in missing if isinstance(answer := answers[key], ModelOutput)}
             asked.update(outputs)
-            if records is not None:
-                await asyncio.gather(*(self._store(records, key, output) for key, output in outputs.items()))
+            await self.keep(outputs)
         return answers
 
     async def _store(self, records: Records, key: str, output: ModelOutput) -> None:

@@ -40,11 +40,11 @@ class Structured:
         while pending:
             again = {}
             for at in pending:
-                judged = await self._judge(inputs[at], answers[at], asked)
-                if isinstance(judged, ModelInput):
-                    again[at] = judged
+                found = await judged(inputs[at], answers[at], asked, self._retries)
+                if isinstance(found, ModelInput):
+                    again[at] = found
                 else:
-                    answers[at] = judged
+                    answers[at] = found
             pending, asked = list(again), asked + 1
             for at, answer in zip(pending, await self._ask_again(list(again.values())), strict=True):
                 answers[at] = answer
@@ -56,24 +56,25 @@ class Structured:
         except Exception as error:  # noqa: BLE001  # the rows that are already answered keep their answers
             return [error] * len(inputs)
 
-    async def _judge(self, given: ModelInput, answer: Answer, asked: int) -> Answer | ModelInput:
-        """Return the row's final answer, or the input that asks for a correction."""
-        if isinstance(answer, Exception) or given.schema is None or answer.tool_calls:
-            return answer
-        text = answer.value if isinstance(answer.value, str) else msgspec.json.encode(answer.value).decode()
-        cut_off = ending_of(answer) == Ending.CUT_OFF
-        try:
-            return replace(answer, value=await checked_answer(text, given.schema, cut_off=cut_off))
-        except TooCostly as error:
-            return SchemaMismatch(f"{error}; simplify the schema\nAnswer: {text:.1000}")
-        except Mismatch as mismatch:
-            if cut_off:
-                # Another answer would meet the same limit.
-                return SchemaMismatch("the token limit cut the answer off before it was valid JSON; raise max_tokens")
-            if asked > self._retries or given.at_most_once:
-                tries = f" after {asked} tries" if asked > 1 else ""
-                return SchemaMismatch(f"the answer does not fit the schema{tries}: {mismatch}\nAnswer: {text:.1000}")
-            return replace(given, messages=with_correction(given.messages, text, mismatch))
+
+async def judged(given: ModelInput, answer: Answer, asked: int, retries: int) -> Answer | ModelInput:
+    """Return the final answer of a row that was `asked` so often, or the input that asks for a correction."""
+    if isinstance(answer, Exception) or given.schema is None or answer.tool_calls:
+        return answer
+    text = answer.value if isinstance(answer.value, str) else msgspec.json.encode(answer.value).decode()
+    cut_off = ending_of(answer) == Ending.CUT_OFF
+    try:
+        return replace(answer, value=await checked_answer(text, given.schema, cut_off=cut_off))
+    except TooCostly as error:
+        return SchemaMismatch(f"{error}; simplify the schema\nAnswer: {text:.1000}")
+    except Mismatch as mismatch:
+        if cut_off:
+            # Another answer would meet the same limit.
+            return SchemaMismatch("the token limit cut the answer off before it was valid JSON; raise max_tokens")
+        if asked > retries or given.at_most_once:
+            tries = f" after {asked} tries" if asked > 1 else ""
+            return SchemaMismatch(f"the answer does not fit the schema{tries}: {mismatch}\nAnswer: {text:.1000}")
+        return replace(given, messages=with_correction(given.messages, text, mismatch))
 
 
 class ResponseFormats:
@@ -100,12 +101,13 @@ class ResponseFormats:
                 if len(self._accepted) >= _REMEMBERED_SCHEMAS:
                     self._accepted.clear()
                 self._accepted[key] = index
-            if not _may_refuse_format(answer, proven=self._accepted.get(key) == index):
+            if not may_refuse_format(answer, proven=self._accepted.get(key) == index):
                 break
         return answer
 
 
-def _may_refuse_format(answer: Answer, *, proven: bool) -> bool:
+def may_refuse_format(answer: Answer, *, proven: bool) -> bool:
+    """Return whether an error may be about the ``response_format``, which is `proven` if it has worked before."""
     if not isinstance(answer, ErrorResponse):
         return False
     # With several endpoints, one may refuse a format that another has accepted.

@@ -11,6 +11,7 @@ from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.engine import AttemptRef, Report, Resumed, Work
 from wsaios.kernel.ports.ledger import Commit
+from wsaios.kernel.provider_batch import JobAction
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.reuse import FoundAnswer, Search
 from wsaios.kernel.run import NewRun, Run, StoredDefinition
@@ -121,6 +122,13 @@ class EndSearch(msgspec.Struct):
     token: Token
     search: Search
     error: str = ""
+
+
+class ActOnJob(msgspec.Struct):
+    """Carry out a request of the lane of provider batches. The action says what the reply is."""
+
+    token: Token
+    action: JobAction
 
 
 class AbortBatch(msgspec.Struct):
@@ -378,6 +386,7 @@ Event = (
     | SetLimits
     | Barrier
     | WriteRecords
+    | ActOnJob
     | Hold
     | Degrade
     | RestrictToBatch

@@ -23,6 +23,7 @@ from wsaios.scheduler.core.cascade.cascades import STARTING, Cascades
 from wsaios.scheduler.core.degraded_mode import DegradedMode
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.limits import LimitSettings
+from wsaios.scheduler.core.dispatch.provider_rows import SENDING, at_provider
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.dispatch.shard_cleanup import ShardCleanup
 from wsaios.scheduler.core.goal_loop import GoalLoop
@@ -35,6 +36,7 @@ from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.callbacks import Callbacks
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.tasks.dependencies import Dependencies
+from wsaios.scheduler.core.tasks.provider_jobs import ProviderJobs
 from wsaios.scheduler.core.tasks.reports import Reports
 from wsaios.scheduler.core.tasks.reuse import Reuse
 from wsaios.scheduler.core.triggers.launch import Launcher
@@ -44,7 +46,7 @@ from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.runs import Runs
 
 _REFILL_QUERIES: Final = (ReadyAfter, DueAfter, ExpiringAfter)
-_REFILLED: Final = frozenset({"", "fill", "key", "limit", "stopped", "cap", STARTING})
+_REFILLED: Final = frozenset({"", "fill", "key", "limit", "stopped", "cap", SENDING, STARTING})
 """The reasons for which a window can be parked and still load its next rows."""
 _MAX_DUE_PER_STEP: Final = 4096
 _STOPPING: Final = ("owner", "stops")
@@ -94,6 +96,7 @@ class Core:
         self._reports = Reports(table, rng, self.cycle.breakers, self.cycle.first_rows, self.cycle.caps)
         self.spending = self._reports.spending
         self._reuse = Reuse(table, self.cycle.stops, self.cycle.wake)
+        self.provider_jobs = ProviderJobs(table, self.cycle, self._reports, opening, recover=recover)
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
         self._cascades = Cascades(table, self.cycle, rng, self._control.is_sweeping)
@@ -140,6 +143,7 @@ class Core:
             ev.DefineBatch: self._batches.define,
             ev.ReuseAnswers: self._reuse.take,
             ev.EndSearch: self._reuse.end,
+            ev.ActOnJob: self.provider_jobs.act,
             ev.Act: self._act,
             ev.StartRun: self.runs.start,
             ev.Publish: self._catalog.publish,
@@ -364,6 +368,8 @@ class Core:
     def _recover_task(self, task: Task) -> None:
         """Recover a task that was running when its owner died or its core was discarded."""
         self.executor.open(self.table.shards[task.shard], complete=False)
+        if at_provider(task):
+            return
         if self.handover.runs_on(task):
             if task.body.deaths >= SUSPECT_DEATHS:
                 self.cycle.quarantine.group.append((task.id, task.fence))
@@ -390,8 +396,8 @@ class Core:
         self.runs.matcher.suspended = True
         for task in [task for task in self.table.tasks.values() if task.state == State.RUNNING]:
             reservation = self.executor.slots.reservation((task.id, task.fence))
-            if reservation is not None and reservation.lane in self.executor.remote:
-                # It keeps running on its worker, and the next owner adopts it.
+            if at_provider(task) or (reservation is not None and reservation.lane in self.executor.remote):
+                # It keeps running on its worker or at its provider, and the next owner adopts it.
                 continue
             if self.table.cancel_attempt(task):
                 self._requeue_or_lose(task, "the scheduler stopped before it ran", ran=False)

@@ -10,6 +10,7 @@ from wsaios.kernel.batch_definition import CHANGEABLE, DEFINITION, STOP, BatchDe
 from wsaios.kernel.cascade import CASCADE
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.provider_batch import PACE, SHOWN
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.stage import Meta
 from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
@@ -138,7 +139,7 @@ def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, s
     Raises:
         InvalidInput: an option could have no effect.
     """
-    kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP, REUSED, CASCADE}}
+    kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP, REUSED, SHOWN, PACE, CASCADE}}
     handlers = [template.handler, *(stage.handler for stage in template.then)]
     if options.get("provider_batch") and any(stage.overflow != "wait" for stage in template.then):
         raise InvalidInput("provider_batch", "its answers arrive all at once, so each stage's overflow must be wait")

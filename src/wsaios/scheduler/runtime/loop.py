@@ -28,6 +28,7 @@ from wsaios.scheduler.runtime.inbox import Inbox
 from wsaios.scheduler.runtime.lease import Lease
 from wsaios.scheduler.runtime.ledger_jobs import LedgerJobs
 from wsaios.scheduler.runtime.linger import Linger
+from wsaios.scheduler.runtime.provider_lane import ProviderLane
 from wsaios.scheduler.runtime.recorders import Recorders
 from wsaios.scheduler.runtime.recovery import (
     CoreFactory,
@@ -82,6 +83,7 @@ class Loop:
         self.waiters = Waiters()
         self.start_searches: Callable[[list[Search]], None] = lambda _: None
         self.chunks = ChunkQueues()
+        self.provider_lane = ProviderLane()
         self.references: References | None = None
         self.recorders = Recorders(log)
         self.pending_rows = 0
@@ -135,6 +137,7 @@ class Loop:
         # After the lease is being renewed, because an engine may wait for its workers.
         await self._engine.start(self._sink)
         self._driver = asyncio.get_running_loop().create_task(self._drive(), name="wsaios-driver")
+        self.provider_lane.adopt(self.core)
         return opening
 
     def post(self, event: Event, rows: int = 0, size_bytes: int = 0) -> None:
@@ -205,6 +208,7 @@ class Loop:
         """Commit the queued events, stop the engine and release the ledger. Safe to call twice."""
         if self._driver is None:
             return
+        await self.provider_lane.stop(self.core)
         self._stopping = True
         self._wake()
         await asyncio.gather(self._driver, return_exceptions=True)
@@ -437,6 +441,7 @@ class Loop:
         if effects.recalls:
             # After the dispatch, to include attempts that were chosen before the pause and sent in the same commit.
             self._engine.recall()
+        self.provider_lane.committed(effects)
         if effects.closed:
             self.waiters.closed(effects.closed)
         if effects.batches or effects.runs or effects.begun:
@@ -470,6 +475,7 @@ class Loop:
         return works
 
     async def _dispatch(self, works: list[Work]) -> None:
+        works = self.provider_lane.divert(works)
         receipts = await self._engine.submit(works)
         for work, receipt in zip(works, receipts, strict=True):
             if receipt == Receipt.REJECTED:
@@ -528,6 +534,7 @@ class Loop:
         for pending in lost:
             self._release_pending(pending)
         self.waiters.missed()
+        self.provider_lane.adopt(self.core)
 
     def _forget(self) -> None:
         """Discard the state that belonged to the previous core."""

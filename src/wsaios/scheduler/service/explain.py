@@ -38,6 +38,7 @@ _PARKED: Final = {
     "provider": ("pause", "its batch is held because the provider fails"),
     "reuse": ("order", "its batch is looking for answers to reuse"),
     "cascade": ("order", "its batch is about to try the cheap model"),
+    "provider batch": ("limit", "it waits for room in a batch at the provider"),
     "stopped": ("pause", "its batch has stopped"),
     "fill": ("order", "its micro-batch is still filling"),
 }

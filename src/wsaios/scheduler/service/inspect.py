@@ -14,6 +14,7 @@ from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.intake import NOT_ADMITTED
 from wsaios.kernel.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import PausedKeys, Payload, Reads, Rows, TaskView, Totals
+from wsaios.kernel.provider_batch import PACE, SHOWN, ProviderBatchView
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.run import RunState
@@ -401,7 +402,7 @@ class Inspector:
 def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
     """Build the public view of a batch. `paused` holds the pause keys in effect; a finished batch ignores them."""
     definition = definition_of(batch.meta)
-    internal = {THEN, DEFINITION, DIGEST, STOP, REUSED, CASCADE}
+    internal = {THEN, DEFINITION, DIGEST, STOP, REUSED, SHOWN, PACE, CASCADE}
     meta = {name: value for name, value in batch.meta.items() if name not in internal}
     cheap, targets = definition.cheap_model, (definition.agreement, definition.confidence)
     return BatchView(
@@ -421,6 +422,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         stopped=stop_of(batch.meta),
         reused=batch.meta.get(REUSED, 0),
         stores_columns=definition.renders,
+        provider_batches=msgspec.convert(batch.meta.get(SHOWN, ()), tuple[ProviderBatchView, ...]),
         cascade=None if cheap is None else view_of(cheap, *targets, cascade_of(batch.meta)),
     )
 

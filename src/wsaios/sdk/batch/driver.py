@@ -24,6 +24,7 @@ from wsaios.scheduler.service.explain import NO_WORKER
 from wsaios.sdk.batch.conflicts import unless_outdated
 from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.batch.provider_progress import ProviderProgress
 
 Phase = Literal["check", "accept", "run", "write"]
 TICK_S: Final = 0.1
@@ -109,6 +110,7 @@ class BatchDriver:
         self._listener = listener
         self._handler_wait_s = handler_wait_s
         self._held = False
+        self.provider = ProviderProgress(listener.note, no_wait=plan.request.provider.no_wait)
         self.batch: Batch | None = None
         self.before = 0
         self.spent = NOTHING
@@ -204,8 +206,11 @@ class BatchDriver:
                     stop = replace(view.stopped, message=one_line(view.stopped.message))
                     self.stopped = self._plan.request.budget.explain(stop, self.spent)
                     return
+                if (waiting := self.provider.stop(progress)) is not None:
+                    self.stopped = waiting
+                    return
                 self._report_outage(progress.outage)
-                if view.done != done or self._held:
+                if view.done != done or self._held or progress.waits_for_provider:
                     done, moved_s, explained_s, stall_s = view.done, now_s, now_s, STALL_S
                 elif now_s - explained_s > stall_s:
                     await self._explain_stall(batch, now_s - moved_s)
@@ -222,6 +227,7 @@ class BatchDriver:
         view, self.spent = progress.view, progress.spent
         ended = {state: view.ended.get(state.word, 0) for state in ENDED}
         self.batch = replace(batch, ended=ended, meta=batch.meta | {REUSED: view.reused})
+        self.provider.report(progress)
         if self.spent.tokens or self.spent.nanocost:
             self._listener.used(self.spent.view())
         self._listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))

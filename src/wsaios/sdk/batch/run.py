@@ -163,6 +163,7 @@ class BatchRun:
         summary = summary_of(
             self._plan, driver.batch, driver.before, completed=completed, seconds=seconds, ledger=self._url
         )
+        summary = replace(summary, provider_batches=tuple(each.id for each in driver.provider.batches))
         usage = driver.spent.view() if driver.spent.calls else None
         truncated = driver.spent.truncated if self._truncated is None else self._truncated
         return replace(summary, top_errors=self._errors, stopped=driver.stopped, usage=usage, truncated=truncated)

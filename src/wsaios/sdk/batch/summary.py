@@ -31,6 +31,7 @@ class Summary(msgspec.Struct, frozen=True):
         cache_hits: the answers that came from the cache in this run; None if no model has a cache.
         reused: the rows that took the answer of another batch.
         prices: by model, the price in this run and where it came from.
+        provider_batches: the ids of its latest batches at the provider's batch API.
         cascade: what the cheap model has done and saved; None if there is none.
     """
 
@@ -55,6 +56,7 @@ class Summary(msgspec.Struct, frozen=True):
     cache_hits: int | None = None
     reused: int = 0
     prices: dict[str, str] = {}
+    provider_batches: tuple[str, ...] = ()
     cascade: CascadeView | None = None
 
     @property

@@ -20,6 +20,7 @@ from wsaios.scheduler.api.requests import (
     Request,
     Responder,
 )
+from wsaios.sdk.provider_batches import connect_provider_batches
 
 Operation = Callable[[Responder], Awaitable[A]]
 
@@ -122,7 +123,9 @@ class OfflineAccess:
             raise NoOwner(self._name, "only a scheduler knows what belongs to a lane")
 
     def _new_wiring(self, *, on_runs: bool = False) -> Wiring:
-        return Wiring(self._url, Settings(only_client=True, carries=on_runs), Handlers(), {})
+        wiring = Wiring(self._url, Settings(only_client=True, carries=on_runs), Handlers(), {})
+        connect_provider_batches(wiring, Handlers(), {})
+        return wiring
 
     def _stop_reading(self) -> None:
         reading, self._reading = self._reading, None

@@ -1,7 +1,7 @@
 """Caps on tokens and cost: a batch's own, and its tenant's quota. Both are checked when a call starts."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
@@ -54,6 +54,7 @@ class Caps:
     Attributes:
         quotas: By tenant, or by ``*`` for each tenant that is not listed. None exempts a tenant.
         accounts: The usage under each cap that has been checked.
+        reserved: Returns the most that an owner's rows at providers' batch APIs may use; None if it has none.
     """
 
     def __init__(self, table: TaskTable, stops: Stops) -> None:
@@ -63,6 +64,7 @@ class Caps:
         self._period_ends_us: int | None = None
         self.quotas: Mapping[str, Cap | None] = {}
         self.accounts: dict[Owner, CapAccount] = {}
+        self.reserved: Callable[[Owner], Spend | None] = lambda _: None
 
     def set_quotas(self, quotas: Mapping[str, Cap | None]) -> None:
         """Apply other quotas from now on."""
@@ -93,6 +95,17 @@ class Caps:
             window.parked = reason
             self._waiting[reason].add(shard.id)
         return most
+
+    def left(self, shard: Shard) -> list[Cap] | None:
+        """Return what each cap of a batch's shard leaves for a provider's batch; None while totals are being loaded."""
+        caps = [(owner, cap) for owner in (shard.tenant, shard.batch) if (cap := self._cap(owner)) is not None]
+        accounts = [self._account(owner, cap) for owner, cap in caps]
+        left = []
+        for (owner, cap), account in zip(caps, accounts, strict=True):
+            if account.spent is None or account.uncounted:
+                return None
+            left.append(cap.minus(account.spent + (self.reserved(owner) or NOTHING)))
+        return left
 
     def record(self, shard: Shard, spend: Spend, *, whole: bool) -> None:
         """Count what a row has used. An answer from a cache says nothing about the next row, and does not count."""
@@ -187,6 +200,8 @@ class Caps:
 
     def _rows(self, owner: Owner, cap: Cap, handler: str) -> int:
         account, executor = self.accounts[owner], self._table.executor
+        if (reserved := self.reserved(owner)) is not None:
+            cap = cap.minus(reserved)
         # Counting the owner's running rows takes a pass over all slots, which is needless far from the cap.
         rows = account.rows_surely_allowed(cap, handler, executor.slots.attempts())
         if rows >= executor.handlers[handler].batch_size:
@@ -203,6 +218,8 @@ class Caps:
         batch, cap, spent = self._table.batches.get(number), self._cap(number), account.spent
         if batch is None or cap is None:
             del self.accounts[number]
+        elif self.reserved(number) is not None:
+            return
         elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._running(number):
             self._stops.stop(batch, account.uncounted or Stop("cap", _reached(cap, spent)))
             del self.accounts[number]

@@ -16,6 +16,7 @@ from wsaios.scheduler.core.dispatch.breakers import Breakers
 from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance
+from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_oversized
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.stage_counts import Key
@@ -69,6 +70,8 @@ class Cycle:
         self.breakers = Breakers(table, self.stops, self._is_paused)
         self.first_rows = FirstRows(table, self.stops)
         self.caps = Caps(table, self.stops)
+        self.provider_rows = ProviderRows(table, self.stops)
+        self.caps.reserved = self.provider_rows.reserved
         self.awaits_answers: Callable[[Shard], bool] = lambda _: False
         self._halted = self._waits = False
         self._inheritance = PriorityInheritance(table)
@@ -115,6 +118,8 @@ class Cycle:
             self.wake("provider")
         if self.caps.accounts:
             self.caps.run()
+        if self.provider_rows.used and not self.held:
+            self.provider_rows.run(self.only)
         if self.stops.failing and not self.held:
             self.stops.run()
 
@@ -141,11 +146,12 @@ class Cycle:
             or self._executor.preemption.any
             or self.breakers.active
             or self.caps.accounts
+            or self.provider_rows.used
         ):
             return self.quarantine.again_us
         asked = self._executor.preemption.next_us() if self._executor.preemption.any else None
         freed = self._arbiter.next_us() if self._limiters.any else None
-        own = self.quarantine.again_us, self.breakers.again_us, self.caps.next_us()
+        own = self.quarantine.again_us, self.breakers.again_us, self.caps.next_us(), self.provider_rows.again_us
         times = [each for each in (asked, freed, *own) if each is not None]
         return min((*self._fills.values(), *times), default=None)
 
@@ -414,6 +420,8 @@ class Cycle:
             window.parked = "degraded"
         elif shard.batch and self.awaits_answers(shard):
             window.parked = SEARCHING
+        elif shard.batch and self._goes_to_provider(window):
+            pass
         elif not self._stage_room:
             window.parked = "queue"
         elif shard.batch and (self.breakers.active or self.first_rows.series) and self._provider_holds(shard):
@@ -436,6 +444,20 @@ class Cycle:
         if window.parked != "limit":
             self._arbiter.left(shard.id)
         return True
+
+    def _goes_to_provider(self, window: ShardWindow) -> bool:
+        """Return whether a batch API has taken the window's rows, and narrow the room to those that go online."""
+        rows = self.provider_rows.online_rows(window)
+        self._stage_room = min(self._stage_room, rows)
+        return not rows
+
+    def may_send(self, batch: int, tenant: str, handler: str) -> bool:
+        """Return whether rows of a batch's handler may be sent to the provider's batch API now."""
+        spec = self._executor.handlers.get(handler)
+        if spec is None or self.held or not self.provider_rows.sends(batch, handler):
+            return False
+        shard = Shard(0, "", tenant, handler, batch, "")
+        return self.allows(shard, spec.lane) and not self.stops.stopped(self._table.batches[batch])
 
     def _provider_holds(self, shard: Shard) -> bool:
         """Return whether the provider's failures let no row start, and narrow the room to what they do allow."""

@@ -58,7 +58,16 @@ class Spending:
             spend = msgspec.structs.replace(self._priced(shard.handler, report, spend), truncated=0)
         else:
             return
-        day = table.now_us // DAY_US
+        self._book(shard, reservation, report, spend)
+
+    def record_obsolete(self, shard: Shard, report: Ended, spend: Spend) -> None:
+        """Record what an attempt without a reservation has used, whose task was cancelled or paused."""
+        self._book(
+            shard, None, report, msgspec.structs.replace(self._priced(shard.handler, report, spend), truncated=0)
+        )
+
+    def _book(self, shard: Shard, reservation: Reservation | None, report: Ended, spend: Spend) -> None:
+        day = self._table.now_us // DAY_US
         self._add((shard.tenant, day, shard.handler, None), spend)
         self._add((shard.tenant, day, shard.handler, shard.batch), spend)
         self._enforce(shard, reservation, spend, whole=not spend.estimated or report.verdict == Verdict.SUCCEEDED)

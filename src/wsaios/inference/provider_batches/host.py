@@ -1,0 +1,179 @@
+"""What the senders and the jobs of one owner share: the scheduler, the models and the connections."""
+
+import asyncio
+import hashlib
+import time
+from collections import defaultdict
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from wsaios.config.models import ANTHROPIC, EndpointConfig
+from wsaios.engines.provider.classify import cause_of
+from wsaios.inference.openai.api_key import public_url
+from wsaios.inference.openai.model import OpenAiModel
+from wsaios.inference.openai.providers import PROVIDERS
+from wsaios.inference.openai.server import server_of
+from wsaios.inference.provider_batches.anthropic_api import AnthropicBatches
+from wsaios.inference.provider_batches.api import BatchApi
+from wsaios.inference.provider_batches.http import BatchHttp
+from wsaios.inference.provider_batches.openai_api import OpenAiBatches
+from wsaios.inference.provider_batches.queue_quota import QueueQuota
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of
+from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.errors import ModelUnavailable, NotRunning, Unacknowledged
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.engine import Cause
+from wsaios.kernel.ports.events import ActOnJob
+from wsaios.kernel.ports.log import Log
+from wsaios.kernel.provider_batch import Job, JobAction, StopSending, UpdateJob
+from wsaios.kernel.task import MODEL
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.records import RecordService
+
+FIRST_POLL_S: Final = 1.0
+LAST_POLL_S: Final = 60.0
+BACKOFF: Final = 1.5
+_REBUILD_POLL_S: Final = 0.1
+_ACCOUNT_FAILURES: Final = 2
+
+
+class Account(NamedTuple):
+    """A server's batch API under one key. `endpoint` is what may be stored of its settings."""
+
+    api: BatchApi
+    digest: str
+    endpoint: dict[str, Any] | None
+
+
+class Host:
+    """Every method that waits raises `NotRunning` once the owner stops.
+
+    Attributes:
+        writer: Encodes results.
+        quotas: By account digest and handler.
+    """
+
+    def __init__(
+        self, loop: Loop, records: RecordService, models: Mapping[str, ServedModel], writer: JsonWriter, log: Log
+    ) -> None:
+        self.loop = loop
+        self.records = records
+        self.writer = writer
+        self.log = log
+        self.stopping = False
+        self.quotas = defaultdict[tuple[str, str], QueueQuota](QueueQuota)
+        self.http = BatchHttp()
+        self._models = models
+        self._changed = asyncio.Event()
+
+    def model(self, handler: str) -> ServedModel | None:
+        """Return a handler's model, if this process has it and it is on a server."""
+        model = self._models.get(handler.removeprefix(MODEL))
+        return model if model is not None and isinstance(model.backend, OpenAiModel) else None
+
+    def endpoints(self, handler: str) -> list[EndpointConfig]:
+        """Return the endpoints of a handler's model, those that are only for failover last."""
+        backend = getattr(self.model(handler), "backend", None)
+        return sorted(backend.endpoints, key=lambda each: not each.weight) if isinstance(backend, OpenAiModel) else []
+
+    def account(self, handler: str, backend: str, endpoint: EndpointConfig) -> Account:
+        """Return an endpoint's batch API. Raises `ModelUnavailable` if its key is missing."""
+        server = server_of(handler.removeprefix(MODEL), endpoint, PROVIDERS[backend])
+        api = (AnthropicBatches if backend == ANTHROPIC else OpenAiBatches)(self.http, server)
+        digest = hashlib.sha256(msgspec.json.encode([server.base_url, server.key.headers], order="sorted"))
+        is_public = public_url(endpoint.base_url) == endpoint.base_url.rstrip("/") and "@" not in endpoint.base_url
+        return Account(api, digest.hexdigest()[:8], msgspec.to_builtins(endpoint) if is_public else None)
+
+    def account_of(self, job: Job) -> Account:
+        """Return the account that has a job or, if the settings have changed, the likeliest one."""
+        stored = [] if job.endpoint is None else [msgspec.convert(job.endpoint, EndpointConfig)]
+        found = []
+        problem = ModelUnavailable(job.handler.removeprefix(MODEL), "this process does not have its settings")
+        for endpoint in (*stored, *self.endpoints(job.handler)):
+            try:
+                found.append(self.account(job.handler, job.backend, endpoint))
+            except ModelUnavailable as error:
+                problem = error
+        if not found:
+            raise problem
+        return next((each for each in found if each.digest == job.account), found[0])
+
+    def jobs(self) -> list[Job]:
+        """Return the open jobs."""
+        return [] if self.loop.core is None else list(self.loop.core.cycle.provider_rows.jobs.values())
+
+    def queued_tokens(self, account: str, handler: str) -> int:
+        """Return the input tokens of our jobs that count against a model's queue quota."""
+        own = (job for job in self.jobs() if (job.account, job.handler) == (account, handler))
+        return sum(job.input_tokens for job in own if not job.settled)
+
+    def definition(self, number: int) -> BatchDefinition:
+        """Return the definition of an unfinished batch, and otherwise the default one."""
+        batch = None if self.loop.core is None else self.loop.core.table.batches.get(number)
+        return definition_of({} if batch is None else batch.meta)
+
+    async def core(self) -> Core:
+        """Return the core, waiting while it is being rebuilt."""
+        while self.loop.core is None:
+            await self.sleep(_REBUILD_POLL_S)
+        return self.loop.core
+
+    async def act(self, action: JobAction) -> Any:
+        """Return the core's reply to an action, repeating it if its commit has failed."""
+        while True:
+            try:
+                return await post(self.loop, lambda token: ActOnJob(token, action))
+            except Unacknowledged:
+                await self.sleep(_REBUILD_POLL_S)
+                jobs = (await self.core()).cycle.provider_rows.jobs
+                if isinstance(action, UpdateJob) and action.reports and jobs.get(action.job.token) == action.job:
+                    return None
+
+    def notify(self) -> None:
+        """Make all who sleep check their conditions."""
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    async def sleep(self, seconds: float, until: Callable[[], object] = lambda: False) -> None:
+        """Wait for so long, or until a condition holds. It is checked first, and after each `notify`."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not until():
+                    if self.stopping or not self.loop.running():
+                        raise NotRunning
+                    await self._changed.wait()
+
+
+class Failures:
+    """Consecutive failures of requests about one batch's rows. They stop the batch as those of online calls do."""
+
+    def __init__(self, host: Host, batch: int, handler: str) -> None:
+        self._host = host
+        self._batch = batch
+        self._handler = handler
+        self._since_s = 0.0
+        self.count = 0
+
+    async def add(self, error: Exception, *, sending: bool, hint: str = "") -> float:
+        """Record a failure, and return how long to wait. Rows that are at the provider never fail because of it."""
+        host, cause = self._host, cause_of(error)
+        if not self.count:
+            self._since_s = time.monotonic()
+            name = encode(self._batch, "batch")
+            host.log.warning("a request to the provider's batch API failed", batch=name, reason=str(error))
+        self.count += 1
+        definition, stop = host.definition(self._batch), None
+        if cause in {Cause.ACCOUNT, Cause.REQUEST} or (not isinstance(error, OSError) and cause == Cause.NONE):
+            reason = "account" if cause == Cause.ACCOUNT and not hint else "provider_batch"
+            stop = Stop(reason, f"{error}{hint}") if self.count >= _ACCOUNT_FAILURES else None
+        elif cause != Cause.RATE_LIMIT and time.monotonic() - self._since_s >= definition.outage_timeout_s:
+            stop = Stop("outage", str(error)) if sending or definition.on_stop == "pause" else None
+        if stop is not None:
+            await host.act(StopSending(self._batch, self._handler, stop))
+        return float(min(LAST_POLL_S, FIRST_POLL_S * BACKOFF ** min(self.count - 1, 20)))

@@ -1,0 +1,240 @@
+"""Take one job from its creation to the deletion of its files. Each step is committed, so any owner can go on."""
+
+import asyncio
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.inference.openai.errors import ApiError, ConnectionFailed
+from wsaios.inference.provider_batches.api import CANCELLING, BatchApi, Status, line_of
+from wsaios.inference.provider_batches.host import BACKOFF, FIRST_POLL_S, LAST_POLL_S, Failures, Host
+from wsaios.inference.provider_batches.results import JobResults
+from wsaios.inference.provider_batches.rows import Line, SentRows, sent_rows
+from wsaios.kernel.errors import NotRunning
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.engine import Report, Returned
+from wsaios.kernel.provider_batch import JOB_ROWS, PREPARING, UNCONFIRMED, Job, UpdateJob
+from wsaios.kernel.record import RecordChange
+
+LISTING_DELAY_S: Final = 10.0
+"""How long a batch that was created must stay missing from the provider's list before it is taken not to exist."""
+_RECENT_US: Final = 3_600_000_000
+_CANCELLING_POLL_S: Final = 10.0
+_DELETE_TRIES: Final = 5
+_NOT_CREATED: Final = frozenset({*range(400, 500), HTTPStatus.NOT_IMPLEMENTED}) - {HTTPStatus.REQUEST_TIMEOUT, 499}
+_NOT_SENT_AGAIN: Final = (
+    "; its rows are not sent again, since they may have been paid for: "
+    "use the key and the server that created it, or start the batch over"
+)
+
+
+class OtherAccount(Exception):
+    """A job's batch cannot be looked for, because the key or the server has changed."""
+
+
+class RunningJob:
+    """One job. Its creation is requested at most once.
+
+    Attributes:
+        waits: Whether the provider has been asked about it, and it has nothing to do but to ask again.
+        creation: Completes once it is known whether the batch exists, with the error if its creation has failed.
+    """
+
+    def __init__(self, host: Host, job: Job, sent: SentRows) -> None:
+        self._host = host
+        self._failures = Failures(host, job.batch, job.handler)
+        self._is_cancelling = False
+        self._error: Exception | None = None
+        self.job = job
+        self.sent = sent
+        self.waits = False
+        self.creation: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
+
+    @classmethod
+    def of_lines(cls, host: Host, job: Job, lines: Sequence[Line]) -> "RunningJob":
+        """Return a job that has just been stored, for `run` with the same lines."""
+        return cls(host, job, sent_rows(lines))
+
+    async def run(self, lines: list[Line]) -> None:
+        """Go on from the stored state until the job is closed or the owner stops. Empties `lines` to free them."""
+        host = self._host
+        try:
+            while host.model(self.job.handler) is None and not self._is_abandoned():
+                await host.sleep(FIRST_POLL_S, self._is_abandoned)
+            while True:
+                try:
+                    await self._advance(lines)
+                    return
+                except NotRunning:
+                    raise
+                except Exception as error:  # noqa: BLE001  # whatever it is, the job must not be forgotten
+                    if self._is_abandoned() and (self._failures.count >= _DELETE_TRIES or _is_gone(error)):
+                        await self._close()
+                        return
+                    self._confirm()
+                    hint = _NOT_SENT_AGAIN if _is_gone(error) else ""
+                    await self._rest(await self._failures.add(error, sending=False, hint=hint), busy=bool(hint))
+        except NotRunning:
+            pass
+        finally:
+            self._confirm()
+
+    async def cancel(self) -> None:
+        """Request the cancellation of a job that this process does not follow."""
+        await self._save(await self._host.account_of(self.job).api.cancel(self.job.id))
+
+    async def _advance(self, lines: list[Line]) -> None:
+        account = self._host.account_of(self.job)
+        api, status = account.api, None
+        if lines:
+            status = await self._create(api, lines)
+        if self.job.settled < self.job.rows:
+            if self.job.state == UNCONFIRMED:
+                status = await self._find(api, same_account=account.digest == self.job.account)
+            if self.job.id:
+                self._confirm()
+                status = await self._poll(api, status)
+                await JobResults(self._host, api, self.job, self.sent, status).commit(self._commit)
+            else:
+                self._confirm()
+                await self._commit(self.job.rows, [Returned(*row.ref) for row in self.sent.rows])
+        await self._delete(api)
+        await self._close()
+
+    async def _create(self, api: BatchApi, lines: list[Line]) -> Status | None:
+        """Request the creation. Afterwards the job has an id, is unconfirmed, or certainly does not exist."""
+        job, path = self.job, lines[0].path
+        encoded = [line_of(job.token, row, line.request) for row, line in enumerate(lines)]
+        lines.clear()
+        try:
+            files = await api.upload(job, encoded)
+        except Exception as error:  # noqa: BLE001  # the sender decides what follows
+            self._error = error
+            return None
+        if self._has_to_cancel():
+            await self._update(files=files)
+            return None
+        record = RecordChange(JOB_ROWS, job.token, msgspec.msgpack.encode(self.sent))
+        await self._update(records=[record], files=files, state=UNCONFIRMED, creating_us=time.time_ns() // 1000)
+        try:
+            status = await api.create(self.job, path, encoded)
+        except Exception as error:  # noqa: BLE001  # the sender decides what follows
+            self._error = error
+            if isinstance(error, ConnectionFailed) or getattr(error, "status_code", 0) in _NOT_CREATED:
+                await self._update(state=PREPARING)
+            return None
+        await self._save(status)
+        return status
+
+    async def _find(self, api: BatchApi, *, same_account: bool) -> Status | None:
+        """Look for the batch until it is found, or certainly does not exist."""
+        is_recent = time.time_ns() // 1000 - self.job.creating_us < _RECENT_US
+        certain_s, wait_s, told = time.monotonic() + LISTING_DELAY_S * is_recent, FIRST_POLL_S, False
+        while True:
+            is_late = time.monotonic() >= certain_s
+            search = await api.find(self.job, {job.id for job in self._host.jobs()})
+            self._failures.count = 0
+            if search.found is not None:
+                self._error = None
+                await self._save(search.found)
+                return search.found
+            if not search.undecided and not same_account:
+                raise OtherAccount("a provider's batch may have been created with another key or on another server")
+            if not search.undecided and is_late:
+                return None
+            if search.undecided:
+                self._error = None
+                self._confirm()
+            if search.undecided and not told:
+                told = True
+                self._warn("a batch at the provider is probably ours; waiting for it to end, which shows whose it is")
+            await self._rest(wait_s if search.undecided else min(wait_s, LISTING_DELAY_S), busy=not search.undecided)
+            wait_s = min(LAST_POLL_S, wait_s * BACKOFF)
+
+    async def _poll(self, api: BatchApi, status: Status | None) -> Status:
+        """Return the status once the batch has ended, cancelling it if it is no longer wanted."""
+        wait_s, polls = FIRST_POLL_S, 0
+        while True:
+            status = status or await api.status(self.job.id)
+            self._failures.count = 0
+            if not status.ended and self._has_to_cancel():
+                if not self._is_cancelling:
+                    self._is_cancelling, wait_s = True, FIRST_POLL_S
+                elif (polls := polls + 1) == 1 and not self._is_abandoned():
+                    self._warn("waiting for the provider to confirm a cancellation, so that no row is paid for twice")
+                if status.state not in CANCELLING:
+                    # It is refused if the batch has ended meanwhile, and is repeated if not.
+                    with suppress(ApiError):
+                        status = await api.cancel(self.job.id)
+            await self._save(status)
+            if status.ended:
+                return status
+            await self._rest(wait_s, cancels=not self._is_cancelling)
+            status, wait_s = None, min(_CANCELLING_POLL_S if self._is_cancelling else LAST_POLL_S, wait_s * BACKOFF)
+
+    async def _delete(self, api: BatchApi) -> None:
+        for tries in range(1, _DELETE_TRIES + 1):
+            try:
+                await api.delete(self.job)
+            except (ApiError, OSError) as error:
+                is_final = tries == _DELETE_TRIES or getattr(error, "status_code", 0) in _NOT_CREATED - {429}
+                if is_final and (self.job.id or self.job.files):
+                    self._warn("the files of a provider's batch could not be deleted", reason=str(error))
+                if is_final:
+                    return
+                await self._host.sleep(FIRST_POLL_S * tries)
+            else:
+                return
+
+    async def _rest(self, seconds: float, *, busy: bool = False, cancels: bool = False) -> None:
+        """Wait. With `cancels`, the wait ends as soon as the batch has to be cancelled."""
+        self.waits = not busy
+        try:
+            await self._host.sleep(seconds, lambda: cancels and self._has_to_cancel())
+        finally:
+            self.waits = False
+
+    def _is_abandoned(self) -> bool:
+        """Return whether no task waits for the job any more."""
+        core = self._host.loop.core
+        return core is not None and not any(core.cycle.provider_rows.is_live(row.ref) for row in self.sent.rows)
+
+    def _has_to_cancel(self) -> bool:
+        core = self._host.loop.core
+        return self._is_abandoned() or (core is not None and core.cycle.provider_rows.is_late(self.job.batch))
+
+    def _confirm(self) -> None:
+        if not self.creation.done():
+            self.creation.set_result(self._error)
+
+    async def _save(self, status: Status) -> None:
+        files = tuple(dict.fromkeys((*self.job.files, *status.files)))
+        changes: dict[str, Any] = {"id": status.id, "state": status.state[:40], "done": status.done, "files": files}
+        if replace(self.job, **changes) != self.job:
+            await self._update(**changes)
+
+    async def _commit(self, settled: int, reports: list[Report]) -> None:
+        await self._update(reports=reports, settled=settled)
+        self._host.notify()
+
+    async def _update(self, reports: Sequence[Report] = (), records: Sequence[RecordChange] = (), **new: Any) -> None:
+        job = replace(self.job, **new)
+        await self._host.act(UpdateJob(job, [*reports], [*records]))
+        self.job = job
+
+    async def _close(self) -> None:
+        await self._host.act(UpdateJob(self.job, close=True))
+        self._host.notify()
+
+    def _warn(self, message: str, **fields: str) -> None:
+        own = {"provider_batch": self.job.id} if self.job.id else {}
+        self._host.log.warning(message, batch=encode(self.job.batch, "batch"), **own, **fields)
+
+
+def _is_gone(error: Exception) -> bool:
+    return isinstance(error, OtherAccount) or getattr(error, "status_code", 0) == HTTPStatus.NOT_FOUND

@@ -1,0 +1,112 @@
+"""Commit the results of a provider's batch that has ended, each exactly once."""
+
+import asyncio
+import tempfile
+from collections.abc import Awaitable, Callable
+from typing import IO, Any, Final
+
+import msgspec
+
+from wsaios.engines.invoke.outcomes import failed, raised
+from wsaios.engines.provider.classify import cause_of
+from wsaios.inference.provider_batches.api import BatchApi, Status, row_of
+from wsaios.inference.provider_batches.host import Host
+from wsaios.inference.provider_batches.queue_quota import is_queue_full, stated_limit
+from wsaios.inference.provider_batches.rows import AnswerReader, Outcome, SentRows, attempt_of
+from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.ports.engine import Cause, Report, Returned
+from wsaios.kernel.provider_batch import Job, StopSending
+
+_COMMIT_ROWS: Final = 500
+_COMMIT_BYTES: Final = 4 << 20
+_decode: Final = msgspec.json.Decoder(dict[str, Any]).decode
+Commit = Callable[[int, list[Report]], Awaitable[None]]
+"""Commits reports, together with the number of outcomes so far."""
+
+
+class JobResults:
+    """Gives each row of a job its outcome. Answers come first, then errors and the rows without a result."""
+
+    def __init__(self, host: Host, api: BatchApi, job: Job, sent: SentRows, status: Status) -> None:
+        self._host = host
+        self._api = api
+        self._job = job
+        self._sent = sent
+        self._status = status
+        self._invalid = {row: error for row, error in status.errors if row is not None and 0 <= row < job.rows}
+        self._stop: Stop | None = None
+        self._reader = AnswerReader(api, job.handler, host.writer, holds=host.definition(job.batch).holds(job.handler))
+
+    async def commit(self, commit: Commit) -> None:
+        """Download the results, and commit those that are not committed yet."""
+        job, model = self._job, self._host.model(self._job.handler)
+        self._read_refusal()
+        with tempfile.TemporaryFile() as file:
+            await self._api.download(self._status, file)
+            places = await asyncio.to_thread(self._places, file)
+            order = sorted(range(job.rows), key=lambda row: (places.get(row, (True,))[0], row))
+            reports, answers, size_bytes = list[Report](), {}, 0
+            for count, row in enumerate(order[job.settled :], job.settled + 1):
+                sent = self._sent.rows[row]
+                if row in places:
+                    file.seek(places[row][1])
+                    size_bytes += len(line := file.readline())
+                    outcome = await self._reader.read(sent, self._sent.readings[sent.reading], _decode(line))
+                else:
+                    outcome = self._without_result(row)
+                reports += outcome.reports
+                if outcome.account_error is not None:
+                    self._stop = Stop("account", str(outcome.account_error))
+                if outcome.answer is not None and sent.cache_key:
+                    answers[sent.cache_key] = outcome.answer
+                if len(reports) >= _COMMIT_ROWS or size_bytes >= _COMMIT_BYTES or count == job.rows:
+                    if model is not None and model.cache is not None:
+                        await model.cache.keep(answers)
+                    await self._stop_batch()
+                    await commit(count, reports)
+                    reports, answers, size_bytes = [], {}, 0
+
+    def _read_refusal(self) -> None:
+        """Learn from a batch that has failed as a whole. Unless a row or the queue is at fault, ours has to stop."""
+        host, job = self._host, self._job
+        quota = host.quotas[job.account, job.handler]
+        for row, error in self._status.errors:
+            if is_queue_full(error):
+                too_long = job.rows == 1 and (stated_limit(error) or job.input_tokens) < job.input_tokens
+                self._invalid = {0: error} if too_long else {}
+                quota.refused(error, job.input_tokens, host.queued_tokens(job.account, job.handler) - job.input_tokens)
+                return
+            if cause_of(error) == Cause.ACCOUNT:
+                self._stop, self._invalid = Stop("account", str(error)), {}
+            elif row not in self._invalid:
+                self._stop = self._stop or Stop("provider_batch", f"{self._status.id} has failed: {error}")
+        if not self._status.errors:
+            quota.accepted()
+
+    def _places(self, file: IO[bytes]) -> dict[int, tuple[bool, int]]:
+        """Return by row whether its line lacks an answer, and the line's offset."""
+        places: dict[int, tuple[bool, int]] = {}
+        offset = file.seek(0)
+        for text in file:
+            # A line that is cut off raises: its row may have been paid for, so the download is repeated.
+            line = _decode(text.removeprefix(b"\xef\xbb\xbf")) if text.strip() else {}
+            if (row := row_of(self._job.token, line.get("custom_id"))) is not None:
+                place = not self._api.succeeded(line), offset + 3 * text.startswith(b"\xef\xbb\xbf")
+                places[row] = min(place, places.get(row, place))
+            offset += len(text)
+        return places
+
+    def _without_result(self, row: int) -> Outcome:
+        ref = self._sent.rows[row].ref
+        if row in self._invalid:
+            return Outcome([*raised([attempt_of(ref)], self._invalid[row])])
+        if self._status.whole:
+            # This uses up an attempt, so that a row which is always left out cannot be sent for ever.
+            return Outcome([*failed([attempt_of(ref)], "NoResult", f"{self._status.id} has no result for this row")])
+        return Outcome([Returned(*ref)])
+
+    async def _stop_batch(self) -> None:
+        """Stop the batch before its rows are ready again."""
+        stop, self._stop = self._stop, None
+        if stop is not None:
+            await self._host.act(StopSending(self._job.batch, self._job.handler, stop))

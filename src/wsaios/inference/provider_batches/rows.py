@@ -1,0 +1,227 @@
+"""Turn an attempt into a line of a provider's batch, and the line's result into the reports of an online call."""
+
+from collections.abc import Sequence
+from typing import Any, Final, cast
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.engines.invoke.outcomes import raised, returned
+from wsaios.engines.invoke.usage import add_charges
+from wsaios.engines.invoke.verdicts import RetryAfter
+from wsaios.inference.errors import InvalidRequest
+from wsaios.inference.formats.requests import RESPONSES
+from wsaios.inference.formats.response_format import response_formats
+from wsaios.inference.openai.answers import piece_of, vectors_of, whole_response
+from wsaios.inference.openai.errors import ApiError
+from wsaios.inference.openai.model import delivered
+from wsaios.inference.provider_batches.api import BatchApi
+from wsaios.inference.serving.calls import Answer
+from wsaios.inference.serving.estimates import estimate_input
+from wsaios.inference.serving.meter import Meter
+from wsaios.inference.serving.results import checked_answer, result_of, with_thinking
+from wsaios.inference.serving.structured import judged, may_refuse_format
+from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.ports.engine import Attempt, Cause, Ended, ProgressReport, Report, Returned
+from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.prices import BATCH_TIER
+from wsaios.kernel.provider_batch import Ref, RowSize
+from wsaios.kernel.usage import Charge
+from wsaios.scheduler.planning.provider_batch_options import ANSWER_LIMITS
+
+_EMBEDDINGS: Final = "/embeddings"
+_STREAMING: Final = ("stream", "stream_options")
+_READ_LATER: Final = ("logprobs", "encoding_format")
+_THINKING_END: Final = "</think>"
+
+
+class Checkpoint(msgspec.Struct, frozen=True):
+    """What a row's next attempt needs after an answer that did not fit its schema, or a refused ``response_format``."""
+
+    asked: int = 0
+    correction: list[dict[str, Any]] = []
+    response_format: int = 0
+
+
+class Reading(msgspec.Struct, frozen=True):
+    """What is needed to read a row's answer, without its prompt. Most rows of a job have the same."""
+
+    path: str
+    whole_request: bool
+    params: dict[str, Any]
+    schema: dict[str, Any] | None
+    schema_retries: int
+    at_most_once: bool
+    quotes_thinking: bool
+    asked: int
+    response_format: int
+    has_simpler_format: bool
+
+
+class SentRow(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A row of a job. `reading` is an index into the job's readings."""
+
+    ref: Ref
+    reading: int
+    input_tokens: int
+    cache_key: str
+
+
+class SentRows(msgspec.Struct, frozen=True):
+    """The record of a job's rows, in the order of their ids at the provider."""
+
+    readings: list[Reading] = []
+    rows: list[SentRow] = []
+
+
+class Line(msgspec.Struct, frozen=True, gc=False):
+    """A row that is ready to be sent. `reading` is an encoded `Reading`."""
+
+    size: RowSize
+    path: str
+    request: bytes
+    reading: bytes
+    cache_key: str
+
+
+def line_for(attempt: Attempt, given: ModelInput, api: BatchApi, kind: str, schema_retries: int, key: str) -> Line:
+    """Return the line for an input to a model whose API is of this `kind`. Raises `InvalidRequest`."""
+    saved = msgspec.json.decode(attempt.saved or b"{}", type=Checkpoint)
+    given = replace(given, messages=[*given.messages, *saved.correction])
+    path, body = _request(given, kind)
+    formats: list[dict[str, Any]] = []
+    if given.schema is not None and kind != "completions" and "response_format" not in body:
+        formats = response_formats(given.schema)[saved.response_format :]
+    request = api.request(path, {name: body[name] for name in body if name not in _STREAMING} | (formats or [{}])[0])
+    reading = Reading(
+        path,
+        given.request is not None,
+        {name: given.params[name] for name in _READ_LATER if name in given.params},
+        given.schema,
+        schema_retries,
+        given.at_most_once,
+        _THINKING_END in given.text,
+        saved.asked,
+        saved.response_format,
+        len(formats) > 1,
+    )
+    limit = 0 if path == _EMBEDDINGS else _answer_limit(request.get("body") or request["params"])
+    size = RowSize((attempt.task, attempt.fence), estimate_input(given), limit)
+    return Line(size, path, msgspec.json.encode(request), msgspec.json.encode(reading), key)
+
+
+def sent_rows(lines: Sequence[Line]) -> SentRows:
+    """Return the record for the lines of a job."""
+    readings = {each: at for at, each in enumerate(dict.fromkeys(line.reading for line in lines))}
+    return SentRows(
+        [msgspec.json.decode(each, type=Reading) for each in readings],
+        [SentRow(line.size.ref, readings[line.reading], line.size.input_tokens, line.cache_key) for line in lines],
+    )
+
+
+class Outcome(msgspec.Struct):
+    """The reports for one row. `answer` is set if it has a result, and `account_error` if the row is not at fault."""
+
+    reports: list[Report]
+    answer: ModelOutput | None = None
+    account_error: ApiError | None = None
+
+
+class AnswerReader:
+    """Reads the result lines of one job. Those with an answer must come first."""
+
+    def __init__(self, api: BatchApi, handler: str, writer: JsonWriter, *, holds: bool) -> None:
+        self._api = api
+        self._handler = handler
+        self._writer = writer
+        self._holds = holds
+        self._charges: list[Charge] = []
+        self._answered = False
+
+    async def read(self, row: SentRow, reading: Reading, line: dict[str, Any]) -> Outcome:
+        """Return what becomes of a row with this result line."""
+        try:
+            response = self._api.response(line)
+        except ApiError as error:
+            return self._failed(row, reading, error)
+        if response is None:
+            return Outcome([Returned(*row.ref)])
+        self._answered, self._charges, given = True, [], _input_of(reading)
+
+        async def call(_: object) -> list[Answer]:
+            return [self._output(row, reading, given, response)]
+
+        meter = Meter(cast("Any", self), self._handler, remote=True)
+        (answer,) = await meter.call(call, [given])
+        answer = checked_answer(given, answer, from_provider=True, online=False)
+        final = await judged(given, answer, reading.asked + 1, reading.schema_retries)
+        if isinstance(final, ModelInput):
+            saved = Checkpoint(reading.asked + 1, final.messages[-2:], reading.response_format)
+            reports = _again(row.ref, saved, "the answer does not fit the schema")
+        else:
+            result = meter.metered(0, final, with_thinking(result_of(final), final))
+            # A row that is replayed starts without a correction.
+            reports = [ProgressReport(*row.ref, saved=b"{}")] if reading.asked else []
+            reports.append(returned(attempt_of(row.ref), result, self._writer))
+        add_charges([cast("Ended", reports[-1])], {row.ref[0]: self._charges})
+        return Outcome(reports, final if isinstance(final, ModelOutput) else None)
+
+    def _charge(self, _: int, charge: Charge) -> None:
+        """Take a charge from the `Meter`, as a `Context` does."""
+        self._charges.append(replace(charge, service_tier=BATCH_TIER))
+
+    def _output(self, row: SentRow, reading: Reading, given: ModelInput, response: dict[str, Any]) -> Answer:
+        server = self._api.server
+        try:
+            if reading.whole_request:
+                output = whole_response(server.key.redact_response(response))
+            elif reading.path == _EMBEDDINGS:
+                (output,) = vectors_of(response, [""], packed=reading.params.get("encoding_format") == "base64")
+            else:
+                output = delivered(piece_of(response), given, server)
+        except UnusableAnswer as error:
+            return UnusableAnswer(server.key.redact(str(error)), error.paid)
+        return output if output.input_tokens else replace(output, input_tokens=row.input_tokens, estimated=True)
+
+    def _failed(self, row: SentRow, reading: Reading, error: ApiError) -> Outcome:
+        (end,) = raised([attempt_of(row.ref)], error)
+        if end.cause == Cause.ACCOUNT and self._holds:
+            return Outcome([Returned(*row.ref)], account_error=error)
+        if reading.has_simpler_format and may_refuse_format(error, proven=self._answered):
+            saved = Checkpoint(reading.asked, [], reading.response_format + 1)
+            return Outcome(_again(row.ref, saved, "the server refuses the response_format"))
+        # The batch has ended, so this says nothing about whether the provider is down now.
+        return Outcome([replace(end, cause=Cause.NONE) if end.cause in {Cause.OUTAGE, Cause.ACCOUNT} else end])
+
+
+def attempt_of(ref: Ref) -> Attempt:
+    """Return an attempt that has only its identity, to build its outcome."""
+    return Attempt(*ref, 0, 0, b"", "")
+
+
+def _again(ref: Ref, saved: Checkpoint, reason: str) -> list[Report]:
+    return [ProgressReport(*ref, saved=msgspec.json.encode(saved)), *raised([attempt_of(ref)], RetryAfter(0, reason))]
+
+
+def _input_of(reading: Reading) -> ModelInput:
+    messages = [{"role": "user", "content": _THINKING_END if reading.quotes_thinking else ""}]
+    request = ApiRequest(f"/v1{reading.path}", {}) if reading.whole_request else None
+    return ModelInput(messages, reading.params, reading.at_most_once, 0, reading.schema, request)
+
+
+def _request(given: ModelInput, kind: str) -> tuple[str, dict[str, Any]]:
+    if given.request is not None:
+        if given.request.url == RESPONSES:
+            raise InvalidRequest(f"requests to {RESPONSES} are not sent in a provider's batch; use chat completions")
+        return given.request.url.removeprefix("/v1"), given.request.body
+    if kind == "embeddings":
+        return _EMBEDDINGS, {**given.params, "input": [given.text]}
+    if kind == "completions":
+        return "/completions", {**given.params, "prompt": given.text}
+    return "/chat/completions", {**given.params, "messages": given.messages}
+
+
+def _answer_limit(body: dict[str, Any]) -> int | None:
+    limits = [body[name] for name in ANSWER_LIMITS if type(body.get(name)) is int and body[name] > 0]
+    choices = body["n"] if type(body.get("n")) is int else 1
+    return max(limits) * max(1, choices) if limits else None

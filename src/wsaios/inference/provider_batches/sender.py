@@ -1,0 +1,259 @@
+"""Collect the attempts of one batch's model, and divide them into jobs within the provider's limits."""
+
+import asyncio
+import secrets
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Final
+
+from msgspec.structs import replace
+
+from wsaios.engines.invoke.arguments import Unfit, arguments_of
+from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.outcomes import raised, returned
+from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.inference.errors import InvalidRequest
+from wsaios.inference.openai.errors import ApiError
+from wsaios.inference.provider_batches.host import BACKOFF, FIRST_POLL_S, LAST_POLL_S, Account, Failures, Host
+from wsaios.inference.provider_batches.job import RunningJob
+from wsaios.inference.provider_batches.queue_quota import is_queue_full
+from wsaios.inference.provider_batches.rows import Line, line_for
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.results import result_of, with_thinking
+from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.errors import InvalidInput, MissingExtra, ModelUnavailable, NotRunning
+from wsaios.kernel.ports.engine import Attempt, Report, Returned
+from wsaios.kernel.ports.model import ModelInput
+from wsaios.kernel.provider_batch import Admission, Job, OpenJob, Ref, ReportRows, StopSending, WantRows
+
+LINGER_S: Final = 0.2
+"""How long to wait for more rows when none is ready. Retries and later stages wait longer: they arrive one by one."""
+RETRY_LINGER_S: Final = 1.5
+_MAX_LINGER_S: Final = 10.0
+_STEP_ROWS: Final = 1000
+_STEP_BYTES: Final = 16 << 20
+_ID_BYTES: Final = 64
+_RECORD_BYTES: Final = 6 << 20
+_NO_API: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED)
+Start = Callable[[RunningJob, list[Line]], None]
+
+
+class Sender:
+    """Creates one job at a time, and holds the lines of at most one more. It ends when it has no rows.
+
+    Attributes:
+        refs: The attempts that it has accepted, and has neither reported nor put into a job.
+        waits: Whether its rows wait for room under a cap or in the provider's queue.
+    """
+
+    def __init__(self, host: Host, first: Attempt, handler: Handler, failures: Failures, start: Start) -> None:
+        self._host = host
+        self._batch, self._tenant = first.batch, first.tenant
+        self._handler = handler
+        self._failures = failures
+        self._start = start
+        self._inbox: list[Attempt] = []
+        self._lines: list[Line] = []
+        self._size_bytes = 0
+        self._cache_keys: set[str] = set()
+        self._repeats: list[Ref] = []
+        self._step_rows = 1
+        self._linger_s = LINGER_S
+        self._wait_s = FIRST_POLL_S / 10
+        self.refs: set[Ref] = set()
+        self.waits = False
+
+    def add(self, attempts: Sequence[Attempt]) -> None:
+        """Accept attempts."""
+        self._inbox += attempts
+        self.refs.update((each.task, each.fence) for each in attempts)
+
+    async def run(self) -> None:
+        """Send the rows. Those that cannot be sent are given back."""
+        host, name = self._host, self._handler.name
+        with suppress(NotRunning):
+            try:
+                await self._send_all()
+            except NotRunning:
+                pass
+            except Exception as error:  # noqa: BLE001  # whatever it is, the rows must not wait for ever
+                reason = "account" if isinstance(error, ModelUnavailable) else "provider_batch"
+                await host.act(StopSending(self._batch, name, Stop(reason, str(error) or type(error).__name__)))
+            while self.refs:
+                await self._report([Returned(*ref) for ref in self.refs])
+
+    async def _send_all(self) -> None:
+        host, name = self._host, self._handler.name
+        model = host.model(name)
+        if model is None:
+            raise ModelUnavailable(name, "it is no longer a model on a server")
+        account = host.account(name, model.config.backend, host.endpoints(name)[0])
+        limits = account.api.limits
+        while True:
+            while self._inbox:
+                await self._prepare(model, account)
+            is_full = len(self._lines) >= limits.lines or self._size_bytes >= limits.size_bytes
+            if not is_full and await self._gets_more():
+                continue
+            if self._lines:
+                await self._send(model, account)
+            elif self._repeats:
+                await self._release_repeats()
+            else:
+                return
+
+    async def _gets_more(self) -> bool:
+        host, name = self._host, self._handler.name
+        is_ready = await host.act(WantRows(self._batch, name, self._step_rows))
+        batch, linger_s = (await host.core()).table.batches.get(self._batch), self._linger_s
+        if batch is not None and batch.handler != name:
+            linger_s = max(linger_s, min(_MAX_LINGER_S, LINGER_S * 4 ** min(len(self._own_jobs()), 5)))
+        if is_ready or not self.waits:
+            await host.sleep(_MAX_LINGER_S if is_ready else linger_s, lambda: self._inbox)
+        return bool(self._inbox)
+
+    async def _prepare(self, model: ServedModel, account: Account) -> None:
+        """Turn the attempts that have arrived into lines. Those that are invalid or in the cache end at once."""
+        attempts, self._inbox, self.waits = self._inbox, [], False
+        largest = max(len(each.payload) for each in attempts)
+        self._step_rows = max(1, min(_STEP_ROWS, _STEP_BYTES // (largest + 1)))
+        if any(each.number > 1 or each.saved for each in attempts):
+            self._linger_s = RETRY_LINGER_S
+        reports: list[Report] = []
+        inputs: list[tuple[Attempt, ModelInput]] = []
+        core = await self._host.core()
+        for attempt in attempts:
+            task = core.table.tasks.get(attempt.task)
+            once = task is not None and core.executor.options(task, self._handler.name).at_most_once
+            try:
+                given = model.input_of(arguments_of(attempt, self._handler))
+                inputs.append((attempt, replace(given, at_most_once=True) if once else given))
+            except (InvalidInput, MissingExtra, GiveUp) as error:
+                reports += raised([attempt], error if isinstance(error, GiveUp) else Unfit(str(error)))
+        keys, cached = [""] * len(inputs), {}
+        if model.cache is not None:
+            keys, cached = await model.cache.look_up([given for _, given in inputs], self._tenant)
+        for (attempt, given), key in zip(inputs, keys, strict=True):
+            if (answer := cached.get(key)) is not None:
+                reports.append(returned(attempt, with_thinking(result_of(answer), answer), self._host.writer))
+            elif key in self._cache_keys and not attempt.saved:
+                self._repeats.append((attempt.task, attempt.fence))
+            else:
+                reports += self._add_line(attempt, given, key, model, account)
+        await self._report(reports)
+        await asyncio.sleep(0)
+
+    def _add_line(
+        self, attempt: Attempt, given: ModelInput, key: str, model: ServedModel, account: Account
+    ) -> Sequence[Report]:
+        """Add a row's line, or return its failure."""
+        try:
+            line = line_for(attempt, given, account.api, model.backend.api, model.config.schema_retries, key)
+        except InvalidRequest as error:
+            return raised([attempt], error)
+        if _bytes_of(line) > account.api.limits.size_bytes:
+            return raised([attempt], Unfit("the request is larger than a whole batch of this provider may be"))
+        self._lines.append(line)
+        self._size_bytes += _bytes_of(line)
+        self._cache_keys |= {key} - {""}
+        return ()
+
+    async def _send(self, model: ServedModel, account: Account) -> None:
+        """Create a job for the first lines, or wait until there may be room for one."""
+        host, name = self._host, self._handler.name
+        lines = self._first_lines(account) if self._may_send() else self._lines
+        job = Job(
+            token=secrets.token_hex(12),
+            batch=self._batch,
+            tenant=self._tenant,
+            handler=name,
+            backend=model.config.backend,
+            endpoint=account.endpoint,
+            account=account.digest,
+        )
+        admission: Admission = await host.act(OpenJob(job, [each.size for each in lines])) if lines else _NO_ROOM
+        gone = {each.size.ref for each in lines} - {lines[at].size.ref for at in admission.waiting}
+        self._lines = [each for each in self._lines if each.size.ref not in gone]
+        self._size_bytes = sum(map(_bytes_of, self._lines))
+        self.refs -= gone
+        if admission.job is not None:
+            lines = [lines[at] for at in admission.admitted]
+            running = RunningJob.of_lines(host, admission.job, lines)
+            self._start(running, lines)
+            self._wait_s, self.waits = FIRST_POLL_S / 10, False
+            await self._created(admission.job, await running.creation)
+        elif not gone:
+            before = self._unsettled()
+            self.waits = self._wait_s > FIRST_POLL_S / 10
+            await host.sleep(self._wait_s, lambda: self._unsettled() != before or not self._may_send())
+            self._wait_s = min(LAST_POLL_S, self._wait_s * BACKOFF)
+            self.waits &= self._unsettled() == before
+
+    def _first_lines(self, account: Account) -> list[Line]:
+        """Return the lines that fit into one job now. They have one path, and at least one fits into an empty queue."""
+        host, limits = self._host, account.api.limits
+        quota, queued = host.quotas[account.digest, self._handler.name], 0
+        if time.monotonic() < quota.not_before_s:
+            return []
+        if quota.tokens is not None:
+            queued = host.queued_tokens(account.digest, self._handler.name)
+        lines: list[Line] = []
+        readings, size_bytes, record_bytes, tokens = set[bytes](), 0, 0, 0
+        for line in (each for each in self._lines if each.path == self._lines[0].path):
+            size_bytes, tokens = size_bytes + _bytes_of(line), tokens + line.size.input_tokens
+            record_bytes += _ID_BYTES // 2 + len(line.cache_key) + len(line.reading) * (line.reading not in readings)
+            if quota.tokens is not None and queued + tokens > quota.tokens and (lines or queued):
+                # Filling each small gap in the queue would make many small batches.
+                return lines if not queued or tokens * 4 > quota.tokens else []
+            if lines and (len(lines) == limits.lines or size_bytes > limits.size_bytes or record_bytes > _RECORD_BYTES):
+                break
+            lines.append(line)
+            readings.add(line.reading)
+        return lines
+
+    async def _created(self, job: Job, error: Exception | None) -> None:
+        """Act on the outcome of a creation. After an error, the job gives its rows back."""
+        host = self._host
+        if error is None:
+            self._failures.count = 0
+        elif isinstance(error, ApiError) and is_queue_full(error):
+            others = sum(each.input_tokens for each in self._unsettled() if each.token != job.token)
+            host.quotas[job.account, job.handler].refused(error, job.input_tokens, others)
+        elif isinstance(error, ApiError) and error.status_code in _NO_API:
+            stop = Stop("provider_batch", f"the server seems to have none: {error}")
+            await host.act(StopSending(job.batch, job.handler, stop, no_api=True))
+        else:
+            await host.sleep(await self._failures.add(error, sending=True), lambda: not self._may_send())
+
+    async def _release_repeats(self) -> None:
+        """Give back the rows that repeat a request once that has been answered, so that they find it in the cache."""
+        self.waits = True
+        await self._host.sleep(LAST_POLL_S, lambda: self._inbox or not self._own_jobs())
+        self.waits = False
+        if not self._own_jobs():
+            repeats, self._repeats, self._cache_keys = self._repeats, [], set()
+            await self._report([Returned(*ref) for ref in repeats])
+
+    def _may_send(self) -> bool:
+        core = self._host.loop.core
+        return core is None or core.cycle.may_send(self._batch, self._tenant, self._handler.name)
+
+    def _unsettled(self) -> list[Job]:
+        return [job for job in self._host.jobs() if job.settled < job.rows and job.handler == self._handler.name]
+
+    def _own_jobs(self) -> list[Job]:
+        return [job for job in self._unsettled() if job.batch == self._batch]
+
+    async def _report(self, reports: list[Report]) -> None:
+        if reports:
+            await self._host.act(ReportRows(reports))
+            self.refs -= {(each.task, each.fence) for each in reports}  # type: ignore[union-attr]
+
+
+_NO_ROOM: Final = Admission(None, [], [])
+
+
+def _bytes_of(line: Line) -> int:
+    return len(line.request) + _ID_BYTES

@@ -1,0 +1,143 @@
+"""A batch at a provider's batch API, which runs many attempts of one of our batches. The code calls it a job."""
+
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.ports.engine import Report
+from wsaios.kernel.record import RecordChange
+
+PROVIDER_LANE: Final = "(provider batch)"
+"""The lane of the work that goes to a batch API. It has no slots and no limits."""
+AT_PROVIDER: Final = "runs in a provider's batch"
+"""The reason of a running task whose attempt is in that lane. Code reads it back: do not reword."""
+JOBS: Final = "provider_batch"
+"""The fact component of the open jobs, by token."""
+JOB_ROWS: Final = "provider_batch.rows"
+"""The record collection that lists the attempts of each open job, by token."""
+SHOWN: Final = "provider_batches"
+"""The key of a batch's metadata for the views of its latest jobs."""
+PACE: Final = "provider_batch_pace"
+"""The key of a batch's metadata for what is known about its online rate."""
+PREPARING: Final = "preparing"
+"""The state of a job whose creation has not been requested."""
+UNCONFIRMED: Final = "unconfirmed"
+"""The state of a job whose creation may have been requested, and whose id is not known."""
+Ref = tuple[int, int]
+
+
+class Job(msgspec.Struct, frozen=True, kw_only=True):
+    """What the ledger knows about a job, from before its creation until its files are deleted.
+
+    Attributes:
+        token: A random name that the provider's batch and the ids of its rows carry.
+        backend, endpoint: Where the job is. The endpoint is None if its URL may contain a secret.
+        account: A short digest of the URL and the credentials.
+        input_tokens: The estimated input of all rows.
+        reserved_tokens, reserved_nanocost: The most that the rows may use, until all their results are committed.
+        state: `PREPARING`, `UNCONFIRMED`, or the provider's word for it.
+        creating_us: When its creation was about to be requested.
+        done: How many rows the provider says it has finished.
+        files: Our files at the provider. The first is the input.
+        settled: How many outcomes are committed. They are committed in a fixed order.
+    """
+
+    token: str
+    batch: int
+    tenant: str
+    handler: str
+    backend: str
+    endpoint: dict[str, Any] | None
+    account: str
+    rows: int = 0
+    input_tokens: int = 0
+    reserved_tokens: int = 0
+    reserved_nanocost: int = 0
+    state: str = PREPARING
+    creating_us: int = 0
+    id: str = ""
+    done: int = 0
+    files: tuple[str, ...] = ()
+    settled: int = 0
+
+
+class ProviderBatchView(msgspec.Struct, frozen=True):
+    """A batch at the provider.
+
+    Attributes:
+        token: The name that it has in the provider's metadata and in the ids of its rows.
+        id: The provider's id; empty until its creation is confirmed.
+        state: In the provider's words.
+        done: The rows that the provider says it has finished.
+    """
+
+    token: str
+    id: str
+    state: str
+    rows: int
+    done: int = 0
+
+
+class RowSize(msgspec.Struct, frozen=True, gc=False):
+    """An attempt with its estimated input, and the limit on its output; None if there is no limit."""
+
+    ref: Ref
+    input_tokens: int
+    output_tokens: int | None
+
+
+class WantRows(msgspec.Struct, frozen=True):
+    """Let so many more rows of a batch's handler be dispatched. The reply is whether any are ready."""
+
+    batch: int
+    handler: str
+    rows: int
+
+
+class OpenJob(msgspec.Struct, frozen=True):
+    """Store a job for as many of the rows as the caps allow. The reply is an `Admission`."""
+
+    job: Job
+    rows: list[RowSize]
+
+
+class Admission(msgspec.Struct, frozen=True):
+    """The stored job, if any, with the positions of its rows and of those that wait. The others are obsolete."""
+
+    job: Job | None
+    admitted: list[int]
+    waiting: list[int]
+
+
+class UpdateJob(msgspec.Struct, frozen=True):
+    """Store a job's new state in one commit with these outcomes and records. With `close`, remove it instead."""
+
+    job: Job
+    reports: list[Report] = []
+    records: list[RecordChange] = []
+    close: bool = False
+
+
+class ReportRows(msgspec.Struct, frozen=True):
+    """Apply the outcomes of attempts that are in no job."""
+
+    reports: list[Report]
+
+
+class AdoptRows(msgspec.Struct, frozen=True):
+    """Keep these of the attempts that an earlier core left in the lane. The others were not sent, and start again."""
+
+    refs: set[Ref]
+
+
+class StopSending(msgspec.Struct, frozen=True):
+    """Stop a batch. If the cause is that a server has no batch API and the handler is not its own, send that online."""
+
+    batch: int
+    handler: str
+    stop: Stop
+    no_api: bool = False
+
+
+JobAction = WantRows | OpenJob | UpdateJob | ReportRows | AdoptRows | StopSending

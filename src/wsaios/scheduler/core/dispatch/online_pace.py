@@ -1,0 +1,97 @@
+"""Decide when a batch with a time limit has to stop waiting for its provider, and send its rows online."""
+
+from math import ceil
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.batch_definition import definition_of, handlers_of
+from wsaios.kernel.cascade import cascade_of
+from wsaios.kernel.limit import REQUESTS, TASKS
+from wsaios.kernel.provider_batch import PACE
+from wsaios.kernel.task import MODEL, Batch, Shard
+from wsaios.kernel.usage import TOKENS
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+MARGIN: Final = 1.5
+"""The factor by which sending the rows online may take longer than estimated."""
+CANCELLING_US: Final = 900_000_000
+"""The time that a cancellation gets, but at most a quarter of the limit. OpenAI states up to ten minutes."""
+_ASSUMED_CALL_US: Final = 30_000_000
+_ROWS_PER_PROBE: Final = 200
+_MAX_PROBES: Final = 8
+
+
+class Pace(msgspec.Struct):
+    """What a batch remembers across owners.
+
+    Attributes:
+        call_us: By handler, how long an online call took.
+        row_us: By handler, the time per row that its rate limits allowed, which a server announces only in answers.
+        online_for_s: The time limit because of which the rows go online; None while they do not.
+        no_api: The later handlers whose servers have no batch API.
+    """
+
+    call_us: dict[str, int] = {}
+    row_us: dict[str, int] = {}
+    online_for_s: float | None = None
+    no_api: list[str] = []
+
+
+def pace_of(batch: Batch) -> Pace:
+    """Return a copy of what a batch remembers."""
+    return msgspec.convert(batch.meta.get(PACE, {}), Pace)
+
+
+def store_pace(table: TaskTable, batch: Batch, pace: Pace) -> None:
+    """Store what a batch remembers, if that has changed."""
+    if pace != pace_of(batch):
+        batch.meta[PACE] = msgspec.to_builtins(pace)
+        table.touch_batch(batch)
+
+
+def probe_rows(batch: Batch) -> int:
+    """Return how many rows to send online to measure a call. They add at most 0.25 % of the online bill."""
+    return min(batch.rows // _ROWS_PER_PROBE, _MAX_PROBES)
+
+
+def switch_us(table: TaskTable, batch: Batch, limit_s: float, rows: int, row_tokens: float) -> int:
+    """Return when to cancel, so that `rows` of `row_tokens` each can still be sent online within the limit.
+
+    A call that has not been measured is assumed to take 30 s, but that assumption never takes more than half the time.
+    """
+    pace, limit_us = pace_of(batch), round(limit_s * 1e6)
+    known_us = assumed_us = 0.0
+    cascade = cascade_of(batch.meta)
+    cheap = None if cascade is None or cascade.phase == "decided" else definition_of(batch.meta).cheap_handler
+    for handler in filter(None, (cheap, *handlers_of(batch))):
+        rounds, paced_us = _measure(table, batch, pace, handler, rows, row_tokens)
+        call_us = pace.call_us.get(handler, 0)
+        known_us += max(rounds * call_us, paced_us)
+        assumed_us += 0 if call_us or not handler.startswith(MODEL) else rounds * _ASSUMED_CALL_US
+    store_pace(table, batch, pace)
+    needed_us = MARGIN * known_us + min(CANCELLING_US, limit_us / 4)
+    needed_us = max(needed_us, min(needed_us + MARGIN * assumed_us, limit_us / 2))
+    return batch.sealed_us + limit_us - round(needed_us)
+
+
+def _measure(
+    table: TaskTable, batch: Batch, pace: Pace, handler: str, rows: int, row_tokens: float
+) -> tuple[int, float]:
+    """Update `pace`. Return how many calls of the handler would follow one another, and the time that rates need."""
+    executor = table.executor
+    spec = executor.handlers.get(handler)
+    if spec is None or spec.lane not in executor.lanes:
+        return 0, 0.0
+    running, row_us = float(executor.slots.slots(spec.lane)), 0.0
+    for limiter in executor.slots.limiters.of(Shard(0, "", batch.tenant, handler, batch.id, ""), spec.lane):
+        running = min(running, limiter.limit.running.get(TASKS, running))
+        for unit, amount in ((REQUESTS, 1 / spec.batch_size), (TOKENS, row_tokens)):
+            if (rate := limiter.limit.rates.get(unit)) is not None and rate.amount > 0:
+                row_us = max(row_us, amount * rate.per_s * 1e6 / rate.amount)
+    for stored, now in ((pace.call_us, executor.run_us(handler)), (pace.row_us, round(row_us))):
+        # Small changes are not worth a write.
+        if now and abs(now - stored.get(handler, 0)) * 10 > now:
+            stored[handler] = now
+    at_once = max(1.0, running * (1 - spec.reserved_share)) * spec.batch_size
+    return ceil(rows / at_once), rows * pace.row_us.get(handler, 0)

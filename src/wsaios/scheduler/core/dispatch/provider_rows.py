@@ -1,0 +1,193 @@
+"""Dispatch the rows of batches that use a provider's batch API. Their attempts take no slot, and outlive the owner."""
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.batch_definition import DEFINITION, BatchDefinition, Stop, definition_of
+from wsaios.kernel.cascade import cascade_of
+from wsaios.kernel.ids import encode
+from wsaios.kernel.limit import MANY
+from wsaios.kernel.ports.engine import Work
+from wsaios.kernel.provider_batch import AT_PROVIDER, JOBS, PROVIDER_LANE, Job, Ref, WantRows
+from wsaios.kernel.stage import THEN
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, Shard, Task
+from wsaios.kernel.usage import Spend
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.dispatch.online_pace import pace_of, probe_rows, store_pace, switch_us
+from wsaios.scheduler.core.dispatch.stops import Stops
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.planning.provider_batch_options import why_no_batch_api
+
+SENDING: Final = "provider batch"
+"""Why a window is parked whose rows go to a batch API."""
+_FIRST_ROWS: Final = 16
+"""How many rows are dispatched before the lane asks for more. It asks for fewer if they are large."""
+_ASSUMED_OUTPUT_TOKENS: Final = 500
+
+
+def at_provider(task: Task) -> bool:
+    """Return whether a task's current attempt is in the lane of provider batches."""
+    return task.state == State.RUNNING and task.body.reason == AT_PROVIDER
+
+
+class ProviderRows:
+    """Decides whether rows go to the batch API or online, and dispatches the former as fast as the lane takes them.
+
+    Attributes:
+        jobs: The open jobs, by token.
+        inherited_jobs: The tokens of those that an earlier core has opened.
+        used: Whether `run` has anything to do.
+        again_us: When `run` has to be called again, if no event arrives.
+    """
+
+    def __init__(self, table: TaskTable, stops: Stops) -> None:
+        self._table = table
+        self._stops = stops
+        self._parked: set[int] = set()
+        self._wanted: dict[tuple[int, str], int] = {}
+        self._watched: set[int] = set()
+        self.jobs: dict[str, Job] = {}
+        self.inherited_jobs: set[str] = set()
+        self.used = False
+        self.again_us: int | None = None
+
+    def load(self, facts: Iterable[tuple[str, str, Any]]) -> None:
+        """Load the jobs that are open."""
+        self.jobs = {key: msgspec.convert(value, Job) for component, key, value in facts if component == JOBS}
+        self._watched = {job.batch for job in self.jobs.values()}
+        self.inherited_jobs = set(self.jobs)
+        self.used = bool(self.jobs)
+
+    def reserved(self, owner: int | str) -> Spend | None:
+        """Return the most that the open jobs of a batch or a tenant may still use; None if they have no rows left."""
+        if not self.jobs:
+            return None
+        jobs = [job for job in self.jobs.values() if owner in (job.batch, job.tenant) and job.settled < job.rows]
+        if not jobs:
+            return None
+        return Spend(tokens=sum(j.reserved_tokens for j in jobs), nanocost=sum(j.reserved_nanocost for j in jobs))
+
+    def is_live(self, ref: Ref) -> bool:
+        """Return whether an attempt in the lane still holds its task's fence."""
+        task = self._table.tasks.get(ref[0])
+        return task is not None and task.fence == ref[1] and at_provider(task)
+
+    def is_late(self, number: int) -> bool:
+        """Return whether a batch's jobs have to be cancelled, so that it finishes in time."""
+        batch = self._table.batches.get(number)
+        return batch is not None and _is_late(batch, definition_of(batch.meta))
+
+    def sends(self, number: int, handler: str) -> bool:
+        """Return whether the next rows of a batch's handler go to the batch API."""
+        batch = self._table.batches.get(number)
+        if batch is None or not batch.meta.get(DEFINITION, {}).get("provider_batch"):
+            return False
+        if _is_late(batch, definition_of(batch.meta)) or handler in pace_of(batch).no_api:
+            return False
+        if (cascade := cascade_of(batch.meta)) is not None and cascade.phase not in {"scoring", "decided"}:
+            # Each few rows of the sample decide about the next, which would take dozens of jobs, one after another.
+            return False
+        return handler == batch.handler or not why_no_batch_api(handler, self._table.executor.handlers.get(handler))
+
+    def online_rows(self, window: ShardWindow) -> int:
+        """Return how many rows of a batch's window may start online. If none may, dispatch them and park the window."""
+        shard, table = window.shard, self._table
+        if not self.sends(shard.batch, shard.handler):
+            return MANY
+        batch = table.batches[shard.batch]
+        reason = why_no_batch_api(shard.handler, table.executor.handlers[shard.handler])
+        if window.lane in table.executor.remote:
+            reason = f"the lane {window.lane!r} is on workers"
+        self.used = True
+        if batch.id not in self._watched:
+            self._watched.add(batch.id)
+            self._check_time(batch)
+        if reason:
+            self._stops.stop(batch, Stop("provider_batch", reason))
+        elif self.is_late(batch.id):
+            return MANY
+        elif probes := self._probes(batch, shard):
+            return probes
+        else:
+            self._dispatch(window)
+        window.parked = SENDING
+        self._parked.add(shard.id)
+        return 0
+
+    def want(self, wanted: WantRows) -> bool:
+        """Let more rows be dispatched, and return whether any are ready."""
+        self._wanted[wanted.batch, wanted.handler] = wanted.rows
+        return self.has_ready(wanted.batch, wanted.handler)
+
+    def has_ready(self, number: int, handler: str | None = None) -> bool:
+        """Return whether rows of a batch wait for the lane to take them."""
+        windows = filter(None, map(self._table.executor.windows.get, self._parked))
+        own = (each for each in windows if each.shard.batch == number and handler in {None, each.shard.handler})
+        return any(each.place() is not None for each in own)
+
+    def run(self, only: int) -> None:
+        """Switch the batches that are short of time to online calls, and let the parked windows be examined again.
+
+        A batch that may not run, because it is paused or the process runs `only` another one, keeps its jobs.
+        """
+        table, self.again_us = self._table, None
+        self._watched &= table.batches.keys()
+        for number in sorted(self._watched):
+            if only in {0, number} and not {"all:*", f"batch:{number}"} & table.paused:
+                self._check_time(table.batches[number])
+        for window in map(table.executor.windows.get, sorted(self._parked)):
+            if window is not None and window.parked == SENDING:
+                table.executor.unpark(window)
+        self._parked.clear()
+        self.used = bool(self._watched)
+        if not self.used:
+            self._wanted.clear()
+
+    def _probes(self, batch: Batch, shard: Shard) -> int:
+        executor = self._table.executor
+        measured = executor.run_us(shard.handler) or shard.handler in pace_of(batch).call_us
+        if measured or definition_of(batch.meta).finish_within_s is None:
+            return 0
+        return max(0, probe_rows(batch) - sum(each.id == shard.id for each in executor.slots.shards()))
+
+    def _dispatch(self, window: ShardWindow) -> None:
+        table, shard = self._table, window.shard
+        key = shard.batch, shard.handler
+        most = self._wanted.get(key, _FIRST_ROWS)
+        tasks = window.run(most, None, table.now_us) if most else []
+        table.executor.touch(window)
+        if not tasks:
+            return
+        self._wanted[key] = most - len(tasks)
+        attempts = table.start(tasks, shard)
+        for task in tasks:
+            task.body.reason = AT_PROVIDER
+        table.effects.works.append(Work(shard.handler, PROVIDER_LANE, attempts))
+
+    def _check_time(self, batch: Batch) -> None:
+        table, definition = self._table, definition_of(batch.meta)
+        if definition.finish_within_s is None or _is_late(batch, definition):
+            return
+        jobs = [job for job in self.jobs.values() if job.batch == batch.id and job.settled < job.rows]
+        # The provider's answers finish their rows only if no later stage or model follows.
+        done = sum(max(0, job.done - job.settled) for job in jobs if job.handler == batch.handler)
+        done = 0 if THEN in batch.meta else done
+        rows = max(0, batch.rows - sum(batch.ended.values()) - done)
+        tokens = sum(job.reserved_tokens or job.input_tokens + _ASSUMED_OUTPUT_TOKENS * job.rows for job in jobs)
+        at_us = switch_us(table, batch, definition.finish_within_s, rows, tokens / max(1, sum(j.rows for j in jobs)))
+        if at_us > table.now_us:
+            self.again_us = min(at_us, self.again_us or at_us)
+            return
+        pace = pace_of(batch)
+        pace.online_for_s = definition.finish_within_s
+        store_pace(table, batch, pace)
+        # The lane then finds out which jobs it has to cancel.
+        table.effects.recalls = True
+        table.warn("to finish in time, a batch sends its remaining rows online", batch=encode(batch.id, "batch"))
+
+
+def _is_late(batch: Batch, definition: BatchDefinition) -> bool:
+    return definition.finish_within_s is not None and pace_of(batch).online_for_s == definition.finish_within_s

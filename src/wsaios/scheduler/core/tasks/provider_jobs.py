@@ -1,0 +1,153 @@
+"""Store the jobs at providers' batch APIs, reserve for them under the caps, and apply their results."""
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.kernel import provider_batch as pb
+from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.engine import Ended, Report, Returned
+from wsaios.kernel.ports.events import ActOnJob
+from wsaios.kernel.ports.ledger import RecoveryState
+from wsaios.kernel.prices import BATCH_TIER
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.task import Shard
+from wsaios.kernel.usage import Charge, Spend
+from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.online_pace import pace_of, store_pace
+from wsaios.scheduler.core.dispatch.provider_rows import at_provider
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.reports import Reports
+from wsaios.scheduler.planning.provider_batch_options import NEEDS_ANSWER_LIMIT
+
+_MAX_SHOWN: Final = 50
+_NO_LIMIT: Final = Stop("provider_batch", f"{NEEDS_ANSWER_LIMIT}; set the parameter max_tokens")
+
+
+class ProviderJobs:
+    """Carries out what the lane of provider batches asks for.
+
+    Attributes:
+        adopts: Whether an earlier core has left anything in the lane that this one has to follow.
+    """
+
+    def __init__(
+        self, table: TaskTable, cycle: Cycle, reports: Reports, opening: RecoveryState, *, recover: bool
+    ) -> None:
+        self._table = table
+        self._cycle = cycle
+        self._rows = cycle.provider_rows
+        self._reports = reports
+        self._rows.load(opening.facts)
+        self._inherited = [(task.id, task.fence) for task in opening.running if at_provider(task)]
+        self.adopts = recover and bool(self._inherited or self._rows.jobs)
+
+    def act(self, event: ActOnJob) -> None:
+        """Apply an action, and reply after its commit."""
+        reply: object = None
+        match action := event.action:
+            case pb.WantRows():
+                reply = self._rows.want(action)
+            case pb.OpenJob():
+                reply = self._open(action.job, action.rows)
+            case pb.UpdateJob():
+                self._update(action)
+            case pb.ReportRows():
+                self._reports.take(action.reports)
+            case pb.AdoptRows():
+                inherited, self._inherited = self._inherited, []
+                self._give_back(ref for ref in inherited if ref not in action.refs)
+            case pb.StopSending():
+                self._stop(action)
+        self._table.reply(event.token, reply)
+
+    def _open(self, job: pb.Job, rows: Sequence[pb.RowSize]) -> pb.Admission:
+        cycle, shard = self._cycle, _shard_of(job)
+        if job.token in self._rows.jobs:
+            # The request is repeated because its commit seemed to fail.
+            self._rows.inherited_jobs.discard(job.token)
+            self._update(pb.UpdateJob(job, close=True))
+        live = [at for at, row in enumerate(rows) if self._rows.is_live(row.ref)]
+        spec, batch = self._table.executor.handlers.get(job.handler), self._table.batches.get(job.batch)
+        if not live or batch is None:
+            return pb.Admission(None, [], [])
+        left = cycle.caps.left(shard)
+        if left and any(rows[at].output_tokens is None for at in live):
+            cycle.stops.stop(batch, _NO_LIMIT)
+        if spec is None or not cycle.may_send(job.batch, job.tenant, job.handler):
+            self._give_back(rows[at].ref for at in live)
+            return pb.Admission(None, [], [])
+        count = tokens = nanocost = 0
+        for row in (rows[at] for at in live) if left is not None else ():
+            if any(cap.reached(Spend(tokens=tokens, nanocost=nanocost)) for cap in left or ()):
+                break
+            charge = Charge(job.handler, row.input_tokens, row.output_tokens or 0, service_tier=BATCH_TIER)
+            count, tokens = count + 1, tokens + charge.input_tokens + charge.output_tokens
+            nanocost += 0 if spec.price is None or not left else spec.price.nanocost(charge, self._table.now_us)
+        if not count:
+            return pb.Admission(None, [], live)
+        job = replace(
+            job,
+            rows=count,
+            input_tokens=sum(rows[at].input_tokens for at in live[:count]),
+            reserved_tokens=tokens if rows[live[0]].output_tokens is not None else 0,
+            reserved_nanocost=nanocost,
+        )
+        self._update(pb.UpdateJob(job))
+        return pb.Admission(job, live[:count], live[count:])
+
+    def _update(self, update: pb.UpdateJob) -> None:
+        job, commit = update.job, self._table.commit
+        if update.close:
+            self._rows.jobs.pop(job.token, None)
+            commit.records.append(RecordChange(pb.JOB_ROWS, job.token, None))
+        else:
+            self._rows.jobs[job.token] = job
+        commit.facts.append((pb.JOBS, job.token, None if update.close else msgspec.to_builtins(job)))
+        commit.records += update.records
+        self._show(job, hide=update.close and not job.id)
+        self._apply(job, update.reports)
+
+    def _apply(self, job: pb.Job, reports: Sequence[Report]) -> None:
+        for report in reports:
+            if type(report) is Ended and report.spend and not self._rows.is_live((report.task, report.fence)):
+                # Its task was cancelled or paused, but the answer was paid for.
+                self._reports.spending.record_obsolete(_shard_of(job), report, report.spend)
+        self._reports.take([each for each in reports if self._rows.is_live((each.task, each.fence))])  # type: ignore[union-attr]
+
+    def _show(self, job: pb.Job, *, hide: bool) -> None:
+        batch = self._table.batches.get(job.batch)
+        if batch is None:
+            return
+        shown = {each["token"]: each for each in batch.meta.get(pb.SHOWN, ())}
+        shown[job.token] = msgspec.to_builtins(pb.ProviderBatchView(job.token, job.id, job.state, job.rows, job.done))
+        if hide:
+            del shown[job.token]
+        closed = [token for token in shown if token not in self._rows.jobs]
+        for token in closed[: max(0, len(shown) - _MAX_SHOWN)]:
+            del shown[token]
+        batch.meta[pb.SHOWN] = list(shown.values())
+        self._table.touch_batch(batch)
+
+    def _stop(self, action: pb.StopSending) -> None:
+        table, batch = self._table, self._table.batches.get(action.batch)
+        if batch is None:
+            return
+        if not action.no_api or action.handler == batch.handler:
+            self._cycle.stops.stop(batch, action.stop)
+            return
+        pace = pace_of(batch)
+        pace.no_api = sorted({*pace.no_api, action.handler})
+        store_pace(table, batch, pace)
+        message = "a model's server has no batch API, so its rows are sent online"
+        table.warn(message, batch=encode(batch.id, "batch"), handler=action.handler)
+
+    def _give_back(self, refs: Iterable[pb.Ref]) -> None:
+        self._reports.take([Returned(*ref) for ref in refs if self._rows.is_live(ref)])
+
+
+def _shard_of(job: pb.Job) -> Shard:
+    return Shard(0, "", job.tenant, job.handler, job.batch, "")

@@ -1,0 +1,47 @@
+"""Tell the user about a batch's batches at the provider, and find out when ``--no-wait`` may exit."""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batch_progress import BatchProgress
+from wsaios.kernel.provider_batch import ProviderBatchView
+from wsaios.kernel.views import amount
+
+WAITING: Final = "waiting"
+"""The reason of the stop with which ``--no-wait`` ends a run. The batch itself goes on."""
+_QUIET_TICKS: Final = 3
+
+
+def describe(batch: ProviderBatchView) -> str:
+    """Return a line such as ``provider batch batch_abc: in_progress, 40 of 100 rows done``."""
+    rows = amount(batch.rows, "row")
+    return f"provider batch {batch.id}: {batch.state}, {f'{batch.done:,} of {rows} done' if batch.done else rows}"
+
+
+class ProviderProgress:
+    """Notes each change of a state, and each further tenth of a batch's rows."""
+
+    def __init__(self, note: Callable[[str], None], *, no_wait: bool) -> None:
+        self._note = note
+        self._no_wait = no_wait
+        self._seen: dict[str, tuple[str, int]] = {}
+        self._ticks = 0
+        self.batches: Sequence[ProviderBatchView] = ()
+
+    def report(self, progress: BatchProgress) -> None:
+        """Note what has changed."""
+        self.batches = [each for each in progress.view.provider_batches if each.id]
+        for each in self.batches:
+            state = each.state, 10 * each.done // each.rows
+            if self._seen.get(each.id) != state:
+                self._seen[each.id] = state
+                self._note(describe(each))
+
+    def stop(self, progress: BatchProgress) -> Stop | None:
+        """Return the stop for a run that does not wait, once it has nothing else to do."""
+        self._ticks = self._ticks + 1 if self._no_wait and progress.waits_for_provider else 0
+        if self._ticks < _QUIET_TICKS:
+            return None
+        left = amount(progress.view.rows - progress.view.done, "row")
+        return Stop(WAITING, f"the provider has not finished yet; {left} to go")
