@@ -61,6 +61,7 @@ from wsaios.sdk.handler_info import describe
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.operations import Operations
+from wsaios.sdk.provider_batches import connect_provider_batches
 from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.sdk.reload.models import ModelChanges
@@ -164,6 +165,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         registry, wiring = self._registry, self._wiring
         registry.connect(wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
         wiring.follow_workers(registry.take_offer)
+        connect_provider_batches(wiring, registry.handlers, registry.models.served)
         if registry.traces is not None:
             trace_loop(wiring.loop, registry.traces)
         self._built_in = BuiltinHandlers(registry, settings, wiring.log, wiring.lifecycle.leaving)
@@ -475,6 +477,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
                 has a template for each model in `then`, which also sees the previous ``{result}``. `id_column` names
                 the column that identifies each row. With any of these, or `store_columns`, exports have all columns.
                 With `reuse`, a model's row takes the answer that another batch has for the same request.
+                `provider_batch` sends the rows through the provider's batch API, at half the price; those that it is
+                too slow for go online if the batch has to finish within `finish_within_s`.
 
         Raises:
             InvalidInput: names the invalid row (counted from 1).
