@@ -18,11 +18,11 @@ LANES = ["ray"] if os.environ.get(INSIDE) else ["local", sampled("celery", pytes
 _SLOTS = 8
 
 
-def config_of(lane, fixture):
-    """Return the suite's configuration, with its models in a new lane of this kind."""
+def config_of(lane, fixture, handlers=("model/chat", "model/unpriced")):
+    """Return the suite's configuration, with these handlers in a new lane of this kind."""
     if lane == "local":
         return CONFIG
-    table = f'[lanes.lane{secrets.token_hex(3)}]\nengine = "{lane}"\nhandlers = ["model/chat", "model/unpriced"]\n'
+    table = f'[lanes.lane{secrets.token_hex(3)}]\nengine = "{lane}"\nhandlers = {list(handlers)}\n'
     if lane == "ray":
         check_isolated()
         table += f"slots = {_SLOTS}\n"

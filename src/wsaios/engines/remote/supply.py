@@ -1,6 +1,6 @@
 """Sum up what the workers of a lane offer, as the slots, resources and handlers that the scheduler plans with."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 import msgspec
@@ -27,6 +27,7 @@ def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) 
     total: Counter[str] = Counter()
     calls: Counter[str] = Counter()
     offers: dict[str, Offer] = {}
+    models: defaultdict[str, set[str]] = defaultdict(set)
     for each in sorted(workers, key=lambda each: each.registration.started_s):
         for unit, amount in each.resources.items():
             total[unit] += amount
@@ -34,7 +35,13 @@ def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) 
         # The description of the worker that started last wins, as it should during an upgrade.
         for name, offer in each.registration.handlers.items():
             offers[name] = _with_announced(offer, offers.get(name))
+            models[name].update(offer.spec.fingerprints[:1])
             calls[name] += min(each.slots, each.limits.get(name, each.slots))
+    for name, fingerprints in models.items():
+        if len(fingerprints) > 1:
+            # While workers run different models under one name, an answer must not be reused as that of either.
+            mixed = replace(offers[name].spec, fingerprints=("+".join(sorted(fingerprints)),))
+            offers[name] = replace(offers[name], spec=mixed)
     # The scheduler pauses a task that needs more than its lane has. That must not happen because a worker is away.
     resources = {unit: min(MAX_AMOUNT, max(total[unit], most) / MILLION) for unit, most in largest.items()}
     handlers = {name: _limited(offer, calls[name], slots) for name, offer in offers.items()}
