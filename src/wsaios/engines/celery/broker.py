@@ -17,6 +17,7 @@ CONTENT_TYPE: Final = "application/x-msgpack"
 TIMEOUT_S: Final = 5.0
 State = Callable[[Exception | None], None]
 """Takes the error whenever a use of the broker has failed, and None whenever one has succeeded."""
+_BODY: Final = msgspec.msgpack.Decoder(tuple[tuple[bytes], msgspec.Raw, msgspec.Raw])
 _KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 2, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 4, "TCP_USER_TIMEOUT": 10_000}
 KEEP_ALIVE: Final = {getattr(socket, name): value for name, value in _KEEP_ALIVE.items() if hasattr(socket, name)}
 """A `solo` worker that waits for a command sends nothing, so only TCP can notice that the broker's host is gone."""
@@ -55,6 +56,16 @@ def task_of(message: bytes) -> tuple[bytes, dict[str, str]]:
     `send_task` makes the same task, but takes several times as much CPU as scheduling it does.
     """
     return msgspec.msgpack.encode(((message,), {}, {})), {"task": TASK, "id": secrets.token_hex(16)}
+
+
+def message_in(body: object, headers: object) -> bytes | None:
+    """Return the message that a task of `task_of` carries, or None for anything else."""
+    if not isinstance(body, bytes) or not isinstance(headers, dict) or headers.get("task") != TASK:
+        return None
+    try:
+        return _BODY.decode(body)[0][0]
+    except (msgspec.DecodeError, RecursionError):
+        return None
 
 
 def is_amqp(url: str) -> bool:

@@ -1,6 +1,7 @@
 """Connections to Redis that follow a failover, for this package and for Celery."""
 
 import ssl
+from contextlib import suppress
 from functools import cache
 from typing import Any, Final
 
@@ -35,7 +36,7 @@ def pool_of(address: Address, *, retries: int = 0, connection: type | None = Non
         retries: How often to repeat a command on a new connection. A timeout is not retried.
         connection: A subclass of `connection_class(address)` to use instead.
     """
-    options: dict[str, Any] = {"socket_timeout": TIMEOUT_S, "socket_connect_timeout": TIMEOUT_S}
+    options: dict[str, Any] = {"socket_timeout": TIMEOUT_S, "socket_connect_timeout": TIMEOUT_S, "protocol": 2}
     options |= {"socket_keepalive": True, "socket_keepalive_options": KEEP_ALIVE, **address.options}
     if "path" in options:
         del options["socket_keepalive"], options["socket_keepalive_options"]
@@ -56,6 +57,33 @@ def pool_of(address: Address, *, retries: int = 0, connection: type | None = Non
     asking |= {"ssl": address.tls, "retry": Retry(NoBackoff(), 0)}
     manager = sentinel.Sentinel(address.sentinels, sentinel_kwargs=asking)  # type: ignore[no-untyped-call]
     return sentinel.SentinelConnectionPool(options.pop("master_name"), manager, **options)  # type: ignore[no-untyped-call]
+
+
+class RedisLine:
+    """One thread's connection. It skips redis-py's client, whose bookkeeping costs more CPU than a command does."""
+
+    def __init__(self, address: Address, *, retries: int = 0) -> None:
+        self._connection = pool_of(address, retries=retries).make_connection()
+
+    def call(self, *commands: tuple[object, ...]) -> Any:
+        """Send commands in one round trip, connecting first if necessary, and return the last reply as it came."""
+        return self._connection.retry.call_with_retry(lambda: self._exchange(commands), lambda *_: None)
+
+    def close(self) -> None:
+        """Disconnect. Never raises."""
+        with suppress(redis.RedisError, OSError):
+            self._connection.disconnect()
+
+    def _exchange(self, commands: tuple[tuple[object, ...], ...]) -> Any:
+        connection = self._connection
+        try:
+            connection.connect()
+            connection.send_packed_command(connection.pack_commands(commands))
+            return [connection.read_response() for _ in commands][-1]
+        except BaseException:
+            # Unread replies would be taken for those of later commands.
+            self.close()
+            raise
 
 
 @cache

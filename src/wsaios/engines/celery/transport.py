@@ -16,7 +16,7 @@ from wsaios.config.brokers import address_of
 from wsaios.config.convert import key_path
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.celery.app import new_app
-from wsaios.engines.celery.broker import TASK, TIMEOUT_S, Broker, is_amqp
+from wsaios.engines.celery.broker import TIMEOUT_S, Broker, is_amqp, message_in
 from wsaios.engines.celery.pieces import joining, split
 from wsaios.engines.celery.rabbitmq import RabbitMq
 from wsaios.engines.celery.redis_stream import RedisStream
@@ -114,7 +114,7 @@ class CelerySchedulerTransport(_End):
 
 
 class CeleryWorkerTransport(_End):
-    """The `WorkerTransport` over Celery: a ``solo`` Celery worker in a thread, whose one task hands over messages."""
+    """The `WorkerTransport` over Celery: a ``solo`` Celery worker in a thread, whose consumer hands over messages."""
 
     def __init__(self, lane: str, config: RemoteLane, warn: Warn) -> None:
         super().__init__(lane, config, warn)
@@ -134,12 +134,11 @@ class CeleryWorkerTransport(_End):
         self._sender, self._closed = Sender(self._state), threading.Event()
         self._controller: Any = None
 
-        def command(*arguments: object, **_: object) -> None:
+        def command(message: bytes) -> None:
             self._restarts = 0
-            receive(arguments[0] if arguments and isinstance(arguments[0], bytes) else b"")
+            receive(message)
 
-        app.task(command, name=TASK, shared=False, typing=False)
-        consumer = _consumer(partial(deliver, b""), self._closed)
+        consumer = _consumer(command, partial(deliver, b""), self._closed)
         loop = asyncio.get_running_loop()
 
         def consume() -> None:
@@ -202,14 +201,26 @@ def _publish(broker: Broker, commands: deque[tuple[str, bytes]]) -> None:
         broker.command([commands.popleft() for _ in range(len(commands))])
 
 
-def _consumer(malformed: Callable[[], None], closed: threading.Event) -> type:
-    """Return a Celery consumer that counts malformed messages, and reconnects sooner than Celery's 30 seconds."""
+def _hand_over(command: Deliver, malformed: Callable[[], None], message: Any) -> None:
+    """Deliver what a Celery message carries. Running it as a task, with Celery's tracer, would cost far more CPU."""
+    message.ack()
+    if (carried := message_in(message.body, message.headers)) is None:
+        malformed()
+    else:
+        command(carried)
+
+
+def _consumer(command: Deliver, malformed: Callable[[], None], closed: threading.Event) -> type:
+    """Return a Celery consumer that hands over commands, counts malformed messages, and reconnects every second."""
 
     def check_closed() -> None:
         if closed.is_set():
             raise SystemExit
 
     class CommandConsumer(Consumer):  # type: ignore[misc]
+        def create_task_handler(self, *_: object) -> Callable[[Any], None]:
+            return partial(_hand_over, command, malformed)
+
         def ensure_connected(self, conn: Any) -> Any:
             return conn.ensure_connection(interval_start=1, interval_step=0, interval_max=1, callback=check_closed)
 
@@ -230,10 +241,5 @@ def _consumer(malformed: Callable[[], None], closed: threading.Event) -> type:
             malformed()
             if not message.acknowledged:
                 message.ack()
-
-        def on_unknown_message(self, _: object, message: Any, error: Any = None) -> None:
-            self.on_decode_error(message, error)
-
-        on_unknown_task = on_invalid_task = on_unknown_message
 
     return CommandConsumer

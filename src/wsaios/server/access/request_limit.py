@@ -2,8 +2,10 @@
 
 import asyncio
 import logging
+import re
 import time
 from collections import deque
+from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput, MissingExtra
@@ -50,14 +52,20 @@ class RedisWindows:
             MissingExtra: the client library is not installed.
         """
         try:
-            from limits import RateLimitItemPerSecond  # noqa: PLC0415  # optional, like the next three
+            from limits import RateLimitItemPerSecond  # noqa: PLC0415  # optional, like the next four
             from limits.aio.storage import RedisStorage  # noqa: PLC0415  # see above
             from limits.aio.strategies import MovingWindowRateLimiter  # noqa: PLC0415  # see above
+            from redis import RedisError  # noqa: PLC0415  # see above
             from redis.asyncio import BlockingConnectionPool  # noqa: PLC0415  # see above
         except ImportError as error:
             raise MissingExtra("limits, which shares request limits through Redis,", "redis") from error
+        # Celery's manual spells this option differently from redis-py's.
+        url = re.sub(r"(?<=[?&]ssl_cert_reqs=)CERT_(\w+)", lambda found: found[1].lower(), url)
         try:
             pool: Any = BlockingConnectionPool.from_url(url, max_connections=32)
+            pool.make_connection()
+        except (TypeError, RedisError):
+            raise InvalidInput(variable, "has an option that redis-py does not accept") from None
         except ValueError:
             raise InvalidInput(variable, "must be set to a URL such as redis://127.0.0.1:6379/0") from None
         storage = RedisStorage(f"async+{url}", implementation="redispy", key_prefix="wsaios", connection_pool=pool)
@@ -81,6 +89,10 @@ class RedisWindows:
                 if time.monotonic() >= self._retry_s:
                     _LOG.warning("Redis fails (%s); this server applies request limits alone", type(error).__name__)
                 self._retry_s = time.monotonic() + _REDIS_RETRY_S
+                # After a failover, open connections lead to a replica.
+                with suppress(Exception):
+                    async with asyncio.timeout(_REDIS_TIMEOUT_S):
+                        await self._pool.disconnect(inuse_connections=False)
         return self._local.hit(subject, rate, time.monotonic())
 
     async def close(self) -> None:

@@ -7,10 +7,12 @@ time, and waits until the cluster should be able to work.
 import asyncio
 import signal
 import time
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+
+import redis.asyncio as redis
 
 from tests.acceptance.chaos.cluster.hosts import SILENCE_S, TIMEOUT_S, Violation
-from tests.acceptance.chaos.cluster.network import ETCD, WORKERS
+from tests.acceptance.chaos.cluster.network import ETCD, WORKERS, address
 from wsaios.engines.remote.capacity import ISOLATING_DEATHS
 
 FAULTS = {}
@@ -84,6 +86,39 @@ async def reboot_broker_host(hosts, load):
     await asyncio.sleep(1)
     hosts.reboot("redis")
     await hosts.start()
+    yield set()
+
+
+@_fault
+async def fail_over_broker(hosts, load):
+    host = address("redis")
+
+    async def replicates():
+        with suppress(redis.ConnectionError):
+            return (await new.info("replication"))["master_link_status"] == "up"
+
+    async with redis.Redis(host=host) as old, redis.Redis(host=host, port=6380) as new:
+        await old.config_set("repl-diskless-sync-delay", 0)
+        with hosts.replacing_redis("--port", 6380, "--replicaof", host, 6379, "--dbfilename", "replica.rdb"):
+            await hosts.until("the replica to catch up", replicates)
+            await new.replicaof("NO", "ONE")
+            # As with a managed Redis, the address leads to the new primary, and open connections stay with the old.
+            await old.config_set("port", 6381)
+            await new.config_set("port", 6379)
+            await old.replicaof(host, 6379)
+            load.finish_half()
+            yield set()
+    # A server that is restarted later must find no data.
+    (hosts.folder / "dump.rdb").unlink(missing_ok=True)
+
+
+@_fault
+async def fill_broker(hosts, load):
+    async with redis.Redis(host=address("redis")) as client:
+        await client.config_set("maxmemory", 1)
+        load.finish_half()
+        await asyncio.sleep(SILENCE_S + 2)
+        await client.config_set("maxmemory", 0)
     yield set()
 
 

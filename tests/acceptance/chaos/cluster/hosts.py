@@ -8,7 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 
 import asyncpg
 
@@ -89,6 +89,18 @@ class Hosts:
         self.kill(*exited)
         self._start(exited)
         return exited
+
+    @contextmanager
+    def replacing_redis(self, *options):
+        """Run a second Redis on the broker's host. After the block it replaces the first, which is killed."""
+        with (self.folder / "redis.log").open("ab") as log:
+            command = self.network.on("redis", *self._command("redis"), *options)
+            process = subprocess.Popen(command, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        try:
+            yield
+        finally:
+            self.kill("redis")
+            self._processes["redis"] = process
 
     def signal(self, host, number):
         """Send a signal to a host's program."""

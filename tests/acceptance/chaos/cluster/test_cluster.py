@@ -35,7 +35,8 @@ def run():
 @pytest.mark.timeout(900)
 def test_no_fault_loses_a_task_or_commits_a_result_twice(run, capfd):
     # The ones that are left out take longest.
-    names = [name for name in FAULTS if name not in {"partition_broker", "worker_killing_task"} or runs_all()]
+    long = {"fill_broker", "partition_broker", "worker_killing_task"}
+    names = [name for name in FAULTS if name not in long or runs_all()]
     status, output = run(names), capfd.readouterr()
     assert status == 0, output
     assert [line.split()[:2] for line in output.out.splitlines()] == [[name, "ok"] for name in names]
