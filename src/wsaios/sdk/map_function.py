@@ -52,9 +52,7 @@ def map(data: Any, /, **options: Any) -> Any:  # noqa: A001  # used as wsaios.ma
         if plan.remote and plan.request.callee in job.call.functions:
             raise InvalidInput("handler", "workers must import it, so give it as 'MODULE:FUNCTION'")
         if job.call.run.dry_run:
-            return job.preview(
-                plan.models.served.get(str(plan.request.model)), answered_rows(plan, job.call.run.ledger)
-            )
+            return job.preview(plan.models.served.get, answered_rows(plan, job.call.run.ledger))
         if plan.checked.rows:
             _in_background(_run(job), lambda: job.note(_stopping(job)))
         return job.rows()

@@ -215,6 +215,32 @@ def run(
     max_tokens: Annotated[
         int | None, typer.Option("--max-tokens", metavar="NUMBER", help="Another name for --token-budget.")
     ] = None,
+    cheap_model: Annotated[
+        str | None,
+        typer.Option(
+            "--cheap-model",
+            metavar="NAME",
+            help="Ask this model first, and keep its most confident answers. It must return logprobs.",
+        ),
+    ] = None,
+    agreement: Annotated[
+        float | None,
+        typer.Option(
+            "--agreement",
+            metavar="SHARE",
+            help="With --cheap-model: the share of all answers that must equal those of --model. Default: 0.95.",
+        ),
+    ] = None,
+    confidence: Annotated[
+        float | None,
+        typer.Option(
+            "--confidence", metavar="PROBABILITY", help="The probability that --agreement is reached. Default: 0.9."
+        ),
+    ] = None,
+    cheap_price: Annotated[
+        str | None,
+        typer.Option("--cheap-price", metavar="INPUT,OUTPUT", help="The price of --cheap-model, as for --price."),
+    ] = None,
     provider_batch: Annotated[
         bool,
         typer.Option(
@@ -279,6 +305,7 @@ def run(
     """
     from wsaios.cli.batch.run import run_batch
     from wsaios.sdk.batch.budget import Budget
+    from wsaios.sdk.batch.cheap_model import CheapModelOptions
     from wsaios.sdk.batch.plan import BatchRequest
     from wsaios.sdk.batch.prompts import PromptOptions
     from wsaios.sdk.batch.provider_batch import ProviderBatchOptions
@@ -320,6 +347,9 @@ def run(
         keep_columns=keep_columns,
         keep_failed=keep_failed,
         request_timeout_s=request_timeout_s,
+        cheap=CheapModelOptions(
+            cheap_model=cheap_model, agreement=agreement, confidence=confidence, cheap_price=cheap_price
+        ),
         provider=ProviderBatchOptions(provider_batch=provider_batch, finish_within_s=finish_within, no_wait=no_wait),
         outage_timeout_s=outage_timeout_s,
         keep_going=keep_going,

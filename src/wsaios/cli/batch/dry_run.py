@@ -4,16 +4,25 @@ import json
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
+from typing import Final
 
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
+from wsaios.inference.serving.cost_estimates import WayEstimate
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.sdk.batch.plan import BatchRequest, prepare
 from wsaios.sdk.batch.prompts import Preview, preview
 from wsaios.sdk.batch.reusable_rows import answered_rows
+
+_WAYS: Final = {
+    "online": "online",
+    "provider_batch": "--provider-batch",
+    "cheap_model": "--cheap-model",
+    "cheap_model_and_provider_batch": "both",
+}
 
 
 def print_preview(request: BatchRequest, *, ledger: str | None = None, as_json: bool) -> None:
@@ -24,7 +33,8 @@ def print_preview(request: BatchRequest, *, ledger: str | None = None, as_json: 
         with only_json() if as_json else nullcontext():
             plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr)
         model = str(plan.request.model)
-        found = preview(plan.arguments(), plan.models.served.get(model), answered_rows(plan, ledger))
+        cheap = plan.models.served.get(plan.request.cheap.name or "")
+        found = preview(plan.arguments(), plan.models.served.get(model), answered_rows(plan, ledger), cheap)
         if as_json:
             print_json(plain(found))
         else:
@@ -56,3 +66,15 @@ def _lines(found: Preview, model: str) -> Iterator[str]:
         output = "" if most is None else f", and at most {format_cost(most)} for the output"
         yield f"cost: about {format_cost(found.estimated_input_cost)} for the input{output}"
         yield f"price: {found.price}"
+        yield from _side_by_side(found.ways)
+
+
+def _side_by_side(ways: list[WayEstimate]) -> Iterator[str]:
+    def cost(amount: float | None) -> str:
+        return "-" if amount is None else format_cost(amount)
+
+    rows = [("way of running", "input", "output, at most", "")]
+    rows += [(_WAYS[each.way], cost(each.input_cost), cost(each.max_output_cost), each.note) for each in ways]
+    widths = [max(len(row[column]) for row in rows) for column in range(3)]
+    for way, read, written, note in rows:
+        yield f"  {way:<{widths[0]}}  {read:>{widths[1]}}  {written:>{widths[2]}}  {note}".rstrip()

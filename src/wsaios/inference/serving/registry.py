@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import os
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -240,10 +240,10 @@ class Models:
             config = ModelConfig(backend=ANTHROPIC if name.startswith(_ANTHROPIC_FORM) else OPENAI, base_url=base_url)
         return self.add(name, msgspec.structs.replace(config, running=running or config.running, **settings))
 
-    async def load(self, skip: str | None = None) -> None:
-        """Load all models but `skip` now. Raises `ModelUnavailable` for the first that fails."""
+    async def load(self, skip: Container[str] = ()) -> None:
+        """Load all models but those in `skip` now. Raises `ModelUnavailable` for the first that fails."""
         for name, model in self.served.items():
-            if name != skip:
+            if name not in skip:
                 await model.pool.load()
 
     def start(self) -> None:

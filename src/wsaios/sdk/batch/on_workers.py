@@ -1,6 +1,6 @@
 """A batch in a remote lane: its Ray actors, and stand-ins for a handler or model class that only workers can import."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -60,8 +60,8 @@ def allow_missing_class(model: ServedModel) -> None:
             model.backend.source = _AnyModel
 
 
-def with_own_actors(lane: RemoteLane, handler: str, batch_size: int | None) -> RemoteLane:
-    """Give a Ray lane actors that load the batch's handler and end with the command. Other lanes stay as they are."""
+def with_own_actors(lane: RemoteLane, handlers: Sequence[str], batch_size: int | None) -> RemoteLane:
+    """Give a Ray lane actors that load the batch's handlers and end with the command. Other lanes stay as they are."""
     if lane.ray is None:
         return lane
-    return replace(lane, handlers=(handler,), ray=replace(lane.ray, detached=False, batch_size=batch_size))
+    return replace(lane, handlers=tuple(handlers), ray=replace(lane.ray, detached=False, batch_size=batch_size))

@@ -14,7 +14,7 @@ from wsaios.config.lanes import local_lanes
 from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.batch_progress import BatchProgress
 from wsaios.kernel.ports.events import Hold, RestrictToBatch
-from wsaios.kernel.task import Batch
+from wsaios.kernel.task import MODEL, Batch
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, BatchEnd, Request
@@ -94,7 +94,7 @@ class OwnScheduler(Host):
         """
         wiring, plan = self.wiring, self._plan
         await refuse_paused(wiring, self._url, plan, batch)
-        await plan.models.load(skip=plan.request.model if plan.remote else None)
+        await plan.models.load(skip={name.removeprefix(MODEL) for name in plan.on_workers})
         TUNING.expect_requests(plan.models.concurrent_requests)
         for note in await describe_limits(wiring, plan, batch):
             listener.note(note)

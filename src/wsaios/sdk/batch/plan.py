@@ -33,6 +33,7 @@ from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.scheduler.service.batch_results import FIELDS
 from wsaios.sdk.batch.attachments import RUNNING_WITH_ATTACHMENTS, Attachments
 from wsaios.sdk.batch.budget import Budget
+from wsaios.sdk.batch.cheap_model import CheapModelOptions
 from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.sdk.batch.kept_columns import KeptColumns, answer_fields
 from wsaios.sdk.batch.on_workers import (
@@ -93,6 +94,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     budget: Budget = Budget()
     cache: bool = False
     provider: ProviderBatchOptions = ProviderBatchOptions()
+    cheap: CheapModelOptions = CheapModelOptions()
 
     @property
     def callee(self) -> str:
@@ -170,9 +172,19 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
     @property
     def remote(self) -> dict[str, RemoteLane]:
-        """The batch's lane by its name, if that lane is remote."""
-        lanes, request = _remote_lane(self.request, self.models), self.request
-        return {name: with_own_actors(lane, request.callee, request.batch_size) for name, lane in lanes.items()}
+        """The remote lanes in which the batch's first handler and its cheap model run, by name."""
+        lanes, on_workers = remote_lanes(self.models.config.lanes), self.on_workers
+        handlers = {lane: [name for name, own in on_workers.items() if own == lane] for lane in on_workers.values()}
+        return {name: with_own_actors(lanes[name], each, self.request.batch_size) for name, each in handlers.items()}
+
+    @property
+    def on_workers(self) -> dict[str, str]:
+        """The lane of each handler that runs on workers."""
+        request, remote = self.request, remote_lanes(self.models.config.lanes)
+        lanes = {request.callee: request.lane} | {
+            name: self.registry.specs[name].lane for name in request.cheap.handlers
+        }
+        return {name: lane for name, lane in lanes.items() if lane is not None and lane in remote}
 
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""
@@ -195,6 +207,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "revisions": self.revisions,
             **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
             **({"attach": list(request.prompt.attach)} if request.prompt.attach else {}),
+            **({"cheap": cheap} if (cheap := request.cheap.options()) else {}),
             "sent_columns": self.sent_columns,
             **_model_fingerprints(self.intake, self.models),
         }
@@ -212,7 +225,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     def definition(self) -> dict[str, Any]:
         """Return the options to submit with `rows`, which say what each row asks. None are needed for plain calls."""
         plain = self.openai_format or (self.request.model is None and not self.intake.then_prompts)
-        return {} if plain else definition_options(self.intake, self.request.then)
+        return {} if plain else definition_options(self.intake, self.request.then) | self.request.cheap.options()
 
     def rows(self) -> Iterator[Mapping[str, object]]:
         """Yield every row as it is submitted, in order.
@@ -274,16 +287,14 @@ def prepare(
     given = supplied or Supplied()
     file = given.rows or InputFile(request.source)
     request, lines = _with_request_lines(request, file)
-    if (request.handler is None) == (request.model is None):
-        raise InvalidInput("--handler", "give either --handler module:function or --model NAME")
-    if request.resume and request.fresh:
-        raise InvalidInput("--fresh", "it starts over, while --resume continues; give only one of them")
+    _check_choices(request)
     columns = ColumnMapping.parse(request.mapping)
     paths = _paths(request, file) if supplied is None else None
     registry = _registry_with_models(request, folder, given.config)
     handlers, models = registry.handlers, registry.models
     if models.config.limits:
         on_note("the file's [limits] apply only once a scheduler has stored them; for this run use --running or --rate")
+    _add_cheap_model(request, registry)
     request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
     _check_request_timeout(request, models)
     if request.model is not None and _remote_lane(request, models):
@@ -301,8 +312,7 @@ def prepare(
         chain = Chain("--then", (request.callee, *request.then), registry.specs.get, then_prompts)
         chain.check_answer({} if prompts is None else prompts.shared)
     specs = tuple(registry.specs.values())
-    request.budget.check(request.model, models, handlers)
-    _check_provider_batch(request, registry.specs[request.callee], prompts)
+    _check_spending(request, registry, prompts)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
     attachments = _attachments(request, file, folder, models, from_file=given.rows is None)
     wanted = tuple(dict.fromkeys((*wanted, *request.prompt.attach)))
@@ -332,7 +342,8 @@ def prepare(
             on_note(note)
     kept = KeptColumns(table, intake, checked) if request.keep_columns else None
     fields = answer_fields((request.callee, *request.then), prompts, models.served)
-    layout = ResultLayout.of(inputs=() if kept is None else kept.names, fields=fields, keep_failed=request.keep_failed)
+    inputs, names_model = () if kept is None else kept.names, bool(request.cheap.handlers)
+    layout = ResultLayout.of(inputs=inputs, fields=fields, keep_failed=request.keep_failed, names_model=names_model)
     if paths is not None:
         paths.check_format(checked.rows, layout)
     key = _key(
@@ -351,6 +362,16 @@ def handler_options(plan: BatchPlan, name: str) -> dict[str, Any]:
     """Return the options with which one of the plan's handlers is registered."""
     request = plan.request
     return _attempt_options(request) | (_limit_options(request, plan.models) if name == request.callee else {})
+
+
+def _check_choices(request: BatchRequest) -> None:
+    """Refuse options that exclude each other."""
+    if (request.handler is None) == (request.model is None):
+        raise InvalidInput("--handler", "give either --handler module:function or --model NAME")
+    if request.resume and request.fresh:
+        raise InvalidInput("--fresh", "it starts over, while --resume continues; give only one of them")
+    # What the models' settings rule out is checked once they are known.
+    request.cheap.check((request.callee, *request.then), {}, None, request.overflow)
 
 
 def _paths(request: BatchRequest, file: InputFile) -> Paths:
@@ -393,6 +414,8 @@ def _registry_with_models(request: BatchRequest, folder: Path, config: Config | 
         check_name("--model", request.callee)
         _limit_options(request, models)  # rejects an invalid --running before the model gets it
         models.find(request.model, base_url, request.running, **request.budget.model_settings(), **settings)
+    if (cheap := request.cheap.name) is not None:
+        models.find(cheap, base_url, **request.cheap.model_settings(), **settings)
     if request.cache and not models.served:
         raise InvalidInput("--cache", "applies only to a model, and not to the built-in one")
     if base_url is not None and models.served.keys() <= models.config.models.keys():
@@ -417,7 +440,11 @@ def _check_request_timeout(request: BatchRequest, models: Models) -> None:
         raise InvalidInput("--request-timeout", "does not reach workers; set the model's timeout_s in their settings")
 
 
-def _check_provider_batch(request: BatchRequest, spec: HandlerSpec, prompts: Prompts | None) -> None:
+def _check_spending(request: BatchRequest, registry: Registry, prompts: Prompts | None) -> None:
+    """Refuse a cheap model, a cap or a provider's batch that cannot work with these handlers."""
+    request.cheap.check((request.callee, *request.then), registry.specs, prompts, request.overflow)
+    request.budget.check(request.model, registry.models, registry.handlers)
+    spec = registry.specs[request.callee]
     params: Any = None if prompts is None or prompts.template is None else prompts.shared.get("params", {})
     request.provider.check(spec, params, capped=any(request.budget.caps().values()), overflow=request.overflow)
 
@@ -479,6 +506,21 @@ def _add_callee(
     )
     names = frozenset({model.argument})
     return handler, names, names
+
+
+def _add_cheap_model(request: BatchRequest, registry: Registry) -> None:
+    """Register the cheap model. It runs in the lane that the request names, or else in its own."""
+    if (name := request.cheap.name) is None:
+        return
+    models = registry.models
+    if (served := models.served.get(name)) is None:
+        resolve(name)  # raises the error for an unknown name
+        raise InvalidInput("--cheap-model", f"compares the texts of two models, and {name} is an embedding model")
+    lane = request.lane or routes_of(models.config.lanes).get(MODEL + name)
+    if lane in remote_lanes(models.config.lanes):
+        refuse_model_settings(models.config.models.get(name), base_url=request.base_url, cache=request.cache)
+        allow_missing_class(served)
+    registry.install_model(served, _attempt_options(request), lane=lane)
 
 
 def _add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder: Path, given: Supplied) -> None:
@@ -560,6 +602,7 @@ def _key(
             "batch_size": request.batch_size,
             "max_attempts": request.max_attempts,
             "way": request.way,
+            **request.cheap.options(),
             **fingerprints,
         },
         limit=request.limit,

@@ -10,13 +10,14 @@ import msgspec
 from wsaios.config.documents import read_document
 from wsaios.config.schema_file import read_schema
 from wsaios.inference.anthropic.model import AnthropicModel
-from wsaios.inference.formats.requests import outputs_of
 from wsaios.inference.huggingface.backend import TransformersBackend
+from wsaios.inference.openai.model import OpenAiModel
+from wsaios.inference.serving.cost_estimates import Candidate, CostEstimator, WayEstimate
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.prices import format_price
 from wsaios.scheduler.planning.batch_options import stage_prompts
-from wsaios.scheduler.planning.model_inputs import estimate_tokens, model_input, parse_params
+from wsaios.scheduler.planning.model_inputs import model_input, parse_params
 from wsaios.scheduler.planning.template import Template
 from wsaios.sdk.batch.abbreviation import abbreviated, count_attachments
 from wsaios.sdk.batch.input_file import is_text
@@ -58,6 +59,7 @@ class Preview(msgspec.Struct, frozen=True):
         price: That price, and where it came from.
         reused: The rows that the ledger has answers for. The tokens and costs leave them out.
         attachments: The number of images and documents, whose tokens and cost the estimates leave out.
+        ways: The cost of running the batch online, as a provider's batch, and with its cheap model.
     """
 
     rows: int
@@ -69,6 +71,7 @@ class Preview(msgspec.Struct, frozen=True):
     price: str | None = None
     reused: int = 0
     attachments: int = 0
+    ways: list[WayEstimate] = []
 
 
 def prompts_of(
@@ -119,16 +122,20 @@ def then_prompts_of(texts: Sequence[str], stages: Sequence[str]) -> dict[str, st
     return stage_prompts("--then-prompt", texts, stages)
 
 
-def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None, reused: Container[int] = ()) -> Preview:
-    """Render every row's arguments for `model` (None for a built-in one), without calling it.
+def preview(
+    rows: Iterable[Mapping[str, object]],
+    model: ServedModel | None,
+    reused: Container[int] = (),
+    cheap: ServedModel | None = None,
+) -> Preview:
+    """Render every row's arguments for `model` (None for a built-in one), without calling it or the `cheap` model.
 
     `reused` has the 0-based numbers of the rows that would make no call.
     """
     first: list[dict[str, Any]] = []
-    count = tokens = skipped = attached = 0
-    limits: int | None = 0
+    count = skipped = attached = 0
     price, now_us = None if model is None else model.price, time.time_ns() // 1000
-    input_cost = output_cost = 0.0
+    estimator = CostEstimator(_candidate(model), cheap and _candidate(cheap), now_us)
     for row in rows:
         given = model_input(row, embeds=True, system=None, params={}) if model is None else model.input_of(row)
         count += 1
@@ -138,20 +145,16 @@ def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None, reu
             skipped += 1
             continue
         attached += count_attachments(given.messages)
-        tokens += (read := estimate_tokens(given))
-        limit = given.params.get("max_completion_tokens", given.params.get("max_tokens"))
-        outputs = 1 if given.request is None else outputs_of(given.request)
-        limits = limits + limit * outputs if limits is not None and isinstance(limit, int) and limit > 0 else None
-        if price is not None:
-            rates = price.rates(now_us, read, str(given.params.get("service_tier") or ""))
-            input_cost += read * rates.input + rates.requests
-            output_cost += limit * outputs * rates.output if isinstance(limit, int) else 0
-    if price is None:
-        return Preview(count, first, tokens, limits, reused=skipped, attachments=attached)
-    most = None if limits is None else round(output_cost / 1e6, 9)
-    return Preview(
-        count, first, tokens, limits, round(input_cost / 1e6, 9), most, format_price(price, now_us), skipped, attached
-    )
+        estimator.add(given)
+    ways, described = estimator.ways(), None if price is None else format_price(price, now_us)
+    tokens, costs = (estimator.input_tokens, estimator.max_output_tokens), (ways[0].input_cost, ways[0].max_output_cost)
+    return Preview(count, first, *tokens, *costs, described, skipped, attached, ways)
+
+
+def _candidate(model: ServedModel | None) -> Candidate:
+    if model is None:
+        return Candidate("the built-in model", None, batch_api=False)
+    return Candidate(model.name, model.price, batch_api=isinstance(model.backend, OpenAiModel))
 
 
 def _shared(options: PromptOptions, folder: Path) -> dict[str, Any]:

@@ -91,9 +91,8 @@ class LocalScheduler(SharedScheduler):
     def _config(self) -> Config:
         return self._registry.models.config
 
-    def _model_to_preview(self, plan: BatchPlan) -> ServedModel | None:
-        models = plan.models if plan.request.callee in self._own else self._registry.models
-        return models.served.get(str(plan.request.model))
+    def _model_to_preview(self, plan: BatchPlan, name: str) -> ServedModel | None:
+        return (plan.models if MODEL + name in self._own else self._registry.models).served.get(name)
 
     async def _add_handlers(self) -> None:
         while self._own:

@@ -1,7 +1,7 @@
 """One call of `map`: plan the batch, run it on a scheduler, and return the rows."""
 
 import os
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from pathlib import Path
 from typing import Any, Final
@@ -100,11 +100,12 @@ class MapJob:
             self._frame = DictRows(row.values for row in plan.table.verified_rows(plan.checked.rows))
         return plan
 
-    def preview(self, model: ServedModel | None, reused: Container[int] = ()) -> Preview:
+    def preview(self, model_named: Callable[[str], ServedModel | None], reused: Container[int] = ()) -> Preview:
         """Return what the batch would send to its model. The rows with the 0-based numbers `reused` send nothing."""
-        if self.call.request.model is None:
+        model, cheap = self.call.request.model, self.call.request.cheap.name
+        if model is None:
             raise InvalidInput("dry_run", "applies only to a model; to try a handler, use limit")
-        return preview(self.plan.arguments(), model, reused)
+        return preview(self.plan.arguments(), model_named(model), reused, None if cheap is None else model_named(cheap))
 
     async def run(self, host: Host, alone: AbstractAsyncContextManager[Any] | None = None) -> None:
         """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""
@@ -126,7 +127,9 @@ class MapJob:
             BatchStopped: the batch has stopped by itself.
         """
         frame, driver = self._frame, self._driver
-        rows = frame.with_columns(self._results.columns(frame.names, self.plan.layout.fields), self.plan.checked.rows)
+        layout = self.plan.layout
+        columns = self._results.columns(frame.names, layout.fields, names_model=layout.model is not None)
+        rows = frame.with_columns(columns, self.plan.checked.rows)
         if driver is None or driver.batch is None:
             return rows
         name, done = encode(driver.batch.id, "batch"), self._results.errors.count(None)

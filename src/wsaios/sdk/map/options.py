@@ -152,7 +152,7 @@ def _convert(name: str, spelled: str, value: Any, kind: Any, functions: dict[str
         value = [f"{key}={msgspec.json.encode(each).decode()}" for key, each in plain.items()]
     elif name == "mapping" and isinstance(value, Mapping):
         value = [f"{argument}={column}" for argument, column in value.items()]
-    elif name == "price" and isinstance(value, list | tuple):
+    elif name in {"price", "cheap_price"} and isinstance(value, list | tuple):
         value = ",".join(map(str, value))
     elif name == "id_column" and type(value) is int:
         value = str(value)

@@ -4,6 +4,7 @@ import asyncio
 from abc import abstractmethod
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -31,6 +32,7 @@ _OF_BATCH: Final = frozenset(
         *("handler", "model", "then", "then_prompt", "buffer", "overflow", "mapping", "id_column", "limit", "attach"),
         *("lane", "max_attempts", "outage_timeout_s", "keep_going", "max_cost", "token_budget"),
         *("resume", "fresh", "reuse", "retry_failed", "quiet", "dry_run"),
+        *("cheap_model", "agreement", "confidence"),
     }
 ) | {name for name, option in OPTIONS.items() if option.group in {"prompt", "reading", "provider"}}
 """The options that travel with a batch. All others are settings of a handler or a model."""
@@ -50,7 +52,7 @@ class SharedScheduler(Host):
         with job.reporting():
             plan = await self._prepare(job)
             if job.call.run.dry_run:
-                return await asyncio.to_thread(job.preview, self._model_to_preview(plan))
+                return await asyncio.to_thread(job.preview, partial(self._model_to_preview, plan))
             if plan.checked.rows:
                 try:
                     # The lock keeps two equal calls from submitting the batch twice.
@@ -104,9 +106,9 @@ class SharedScheduler(Host):
     def _adds(self, name: str, call: MapCall) -> bool:
         """Return whether this call adds the handler to the scheduler, rather than using one that it has."""
 
-    def _model_to_preview(self, plan: BatchPlan) -> ServedModel | None:
-        """Return the model whose requests `dry_run` shows; None for a built-in one."""
-        raise InvalidInput("dry_run", f"only the scheduler knows the settings of {plan.request.callee}; use limit")
+    def _model_to_preview(self, plan: BatchPlan, name: str) -> ServedModel | None:  # noqa: ARG002  # for subclasses
+        """Return one of the plan's models, for `dry_run`; None for a built-in one."""
+        raise InvalidInput("dry_run", f"only the scheduler knows the settings of {MODEL}{name}; use limit")
 
     def _config(self) -> Config:
         """Return the configuration for the handlers that a call adds."""
@@ -117,14 +119,14 @@ class SharedScheduler(Host):
         if refused := call.given.keys() & _OF_SCHEDULER:
             raise InvalidInput(call.given[min(refused)], "is a setting of the scheduler; only wsaios.map takes it")
         offered: dict[str, HandlerInfo] = {}
-        for name in (request.callee, *request.then):
+        for name in (request.callee, *request.then, *request.cheap.handlers):
             if not self._adds(name, call):
                 offered[name] = await self.ask(HandlerOf(name))
-        if request.callee in offered and (refused := call.given.keys() - _OF_BATCH):
-            where = "the scheduler's configuration, add_model or add_handler"
-            raise InvalidInput(
-                call.given[min(refused)], f"the scheduler already has {request.callee}; set this in {where}"
-            )
+        for option in sorted(call.given.keys() - _OF_BATCH):
+            owners = request.cheap.handlers if option == "cheap_price" else (request.callee,)
+            for name in offered.keys() & owners:
+                where = "the scheduler's configuration, add_model or add_handler"
+                raise InvalidInput(call.given[option], f"the scheduler already has {name}; set this in {where}")
         of_rows = {"lane": request.lane, "max_attempts": request.max_attempts}
         self._row_options = {name: value for name, value in of_rows.items() if value is not None}
         job.call = replace(call, request=replace(request, lane=None))

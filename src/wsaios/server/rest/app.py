@@ -19,6 +19,7 @@ from wsaios.server.rest.openai import app as openai_api
 from wsaios.server.rest.routes import (
     accounts,
     alerts,
+    batch_estimates,
     batch_uploads,
     batches,
     config,
@@ -39,6 +40,7 @@ ROUTES: Final = (
     openai_api.ONLINE_ROUTES,
     tasks.routes,
     batch_uploads.routes,
+    batch_estimates.routes,
     batches.routes,
     workflows.routes,
     control.routes,

@@ -1,7 +1,7 @@
 """Submit a batch, from JSON rows or from an uploaded file."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from hashlib import sha256
 from itertools import islice
@@ -20,6 +20,7 @@ from wsaios.scheduler.planning.batch_options import identity_of
 from wsaios.scheduler.planning.row_checks import first_calls
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
+from wsaios.server.rest.gateway import Upload
 from wsaios.server.rest.models import Accepted, Seconds, TaskOptions
 from wsaios.server.rest.parameters import Name, idempotency_key, token_of
 from wsaios.server.rest.routing import Call, Routes
@@ -36,7 +37,7 @@ _DIGEST: Final = "request_digest"
 _IN_FORM: Final = {"prompt": "prompt", "system": "system", "id": "id_column"}
 """The fields of an upload's form that stand for an option."""
 _READING: Final = TableOptions.__struct_fields__
-_FORM: Final[dict[str, Any]] = {
+UPLOAD_FORM: Final[dict[str, Any]] = {
     "type": "object",
     "required": ["file", "handler"],
     "additionalProperties": False,
@@ -70,6 +71,9 @@ class BatchOptions(TaskOptions, kw_only=True):
 
     `provider_batch` sends the rows through the provider's batch API, at half the price. With `finish_within_s`, the
     rows that the provider is too slow for are sent online, so that the batch finishes that long after its submission.
+
+    `cheap_model` answers every row first, and its most confident answers are kept. With probability `confidence` (0.9),
+    at least `agreement` (0.95) of the final answers equal those of the batch's own model.
     """
 
     name: Name | None = None
@@ -89,6 +93,9 @@ class BatchOptions(TaskOptions, kw_only=True):
     reuse: bool | None = None
     provider_batch: bool | None = None
     finish_within_s: float | None = None
+    cheap_model: Name | None = None
+    agreement: float | None = None
+    confidence: float | None = None
 
 
 class NewBatch(BatchOptions, kw_only=True):
@@ -120,16 +127,33 @@ async def submit_batch(call: Call, body: NewBatch) -> AcceptedBatch:
 
 
 @routes.add(
-    "POST", "/batches/upload", Role.SUBMITTER, status=201, idempotent=True, consumes={"multipart/form-data": _FORM}
+    "POST",
+    "/batches/upload",
+    Role.SUBMITTER,
+    status=201,
+    idempotent=True,
+    consumes={"multipart/form-data": UPLOAD_FORM},
 )
 async def upload_batch(call: Call) -> AcceptedBatch:
     """Submit a batch with one task for each row of a file. If any row is invalid, none is accepted."""
+    async with uploaded(call) as (handler, given, options, rows):
+        call.guard.expect_upload(rows.count, 0)
+        ids = await in_thread(call, rows.ids) if rows.id_column else []
+        digest = partial(_digest, handler, rows, ids, identity_of(given.given()))
+        if ids:
+            await call.gateway.input_ids.delete_pruned()
+        return await _submit(call, handler, given, options, rows.stored(), digest, rows.notes)
+
+
+@asynccontextmanager
+async def uploaded(call: Call) -> AsyncIterator[tuple[str, BatchOptions, dict[str, Any], Upload]]:
+    """Read and check an upload. Yield its handler, its options as given and as they are submitted, and its rows."""
     form = await bodies.form(call.request, bodies.UPLOAD_BYTES)
     try:
         file, handler = form.get("file"), "".join(_texts(form, "handler")[-1:])
-        unknown = form.keys() - _FORM["properties"].keys()
+        unknown = form.keys() - UPLOAD_FORM["properties"].keys()
         if unknown or not handler or not isinstance(file, UploadFile):
-            others = ", ".join(name for name in _FORM["properties"] if name not in _FORM["required"])
+            others = ", ".join(name for name in UPLOAD_FORM["properties"] if name not in UPLOAD_FORM["required"])
             raise InvalidInput("form", f"needs a file named `file` and `handler`, and may have {others}")
         if not call.guard.offers(handler):
             raise UnknownHandler(handler)
@@ -141,14 +165,8 @@ async def upload_batch(call: Call) -> AcceptedBatch:
         async with turn("file", call.identity.tenant):
             rows = await in_thread(call, partial(opened, asked=options, stages=stages))
             await in_thread(call, call.gateway.catalog.check_rows, handler, bounded_calls(rows))
-            call.guard.expect_upload(rows.count, 0)
-            ids = await in_thread(call, rows.ids) if rows.id_column else []
-            digest = partial(_digest, handler, rows, ids, identity_of(given.given()))
             options.pop("params", None)  # a file of whole requests has them in its rows
-            options |= await in_thread(call, rows.definition)
-            if ids:
-                await call.gateway.input_ids.delete_pruned()
-            return await _submit(call, handler, given, options, rows.stored(), digest, rows.notes)
+            yield handler, given, options | await in_thread(call, rows.definition), rows
     finally:
         await form.close()
 

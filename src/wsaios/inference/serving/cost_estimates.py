@@ -1,0 +1,119 @@
+"""Estimate what a batch costs in each way of running it: online, as a provider's batch, and with a cheap model."""
+
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+
+from wsaios.inference.formats.requests import outputs_of
+from wsaios.kernel.ports.model import ModelInput
+from wsaios.kernel.prices import PriceList
+from wsaios.scheduler.planning.model_inputs import estimate_tokens
+
+ASSUMED_AVOIDED: Final = 0.5
+"""The share of the rows that a cheap model is assumed to answer. Only a run can show the real one."""
+_BATCH_DISCOUNT: Final = 0.5
+Way = Literal["online", "provider_batch", "cheap_model", "cheap_model_and_provider_batch"]
+
+
+class WayEstimate(msgspec.Struct, frozen=True):
+    """The cost of one way of running a batch.
+
+    Attributes:
+        input_cost: None if this way is not possible, or a price is missing; `note` then says which.
+        max_output_cost: What the longest allowed answers would cost; also None if their length has no limit.
+        note: What the estimate assumes, or why there is none.
+    """
+
+    way: Way
+    input_cost: float | None
+    max_output_cost: float | None
+    note: str = ""
+
+
+class Candidate(NamedTuple):
+    """A model's name and price, and whether its rows can go to a provider's batch API."""
+
+    name: str
+    price: PriceList | None
+    batch_api: bool
+
+
+class _Cost(NamedTuple):
+    """The cost of the input and of the longest answers, in millionths."""
+
+    input: float = 0.0
+    output: float = 0.0
+
+    def plus(self, other: "_Cost", times: float = 1.0) -> "_Cost":
+        return _Cost(self.input + other.input * times, self.output + other.output * times)
+
+
+class CostEstimator:
+    """Adds up the requests of a batch.
+
+    Attributes:
+        input_tokens: An estimate from the number of characters.
+        max_output_tokens: The sum of the requests' token limits; None if one has no limit.
+    """
+
+    def __init__(self, model: Candidate, cheap: Candidate | None, now_us: int) -> None:
+        self._model = model
+        self._cheap = cheap
+        self._now_us = now_us
+        self._costs: dict[tuple[str, bool], _Cost] = {}
+        self.input_tokens = 0
+        self.max_output_tokens: int | None = 0
+
+    def add(self, given: ModelInput) -> None:
+        """Count one request."""
+        read, limit = estimate_tokens(given), given.params.get("max_completion_tokens", given.params.get("max_tokens"))
+        outputs = 1 if given.request is None else outputs_of(given.request)
+        written = limit * outputs if isinstance(limit, int) and limit > 0 else 0
+        self.input_tokens += read
+        if self.max_output_tokens is not None:
+            self.max_output_tokens = self.max_output_tokens + written if written else None
+        tier = str(given.params.get("service_tier") or "")
+        for name, price, _ in filter(None, (self._model, self._cheap)):
+            if price is None:
+                continue
+            for batched in (False, True):
+                rates = price.rates(self._now_us, read, "" if batched else tier)
+                cost = _Cost(read * rates.input + rates.requests, written * rates.output)
+                before = self._costs.get((name, batched), _Cost())
+                self._costs[name, batched] = before.plus(cost, _BATCH_DISCOUNT if batched else 1.0)
+
+    def ways(self) -> list[WayEstimate]:
+        """Return the estimates, starting with that for online calls."""
+        found = [self._alone("online", batched=False), self._alone("provider_batch", batched=True)]
+        if self._cheap is None:
+            return [*found, WayEstimate("cheap_model", None, None, "no cheap model is named")]
+        both = self._with_cheap("cheap_model_and_provider_batch", self._cheap, batched=True)
+        return [*found, self._with_cheap("cheap_model", self._cheap, batched=False), both]
+
+    def _alone(self, way: Way, *, batched: bool) -> WayEstimate:
+        if reason := self._why_not(batched=batched):
+            return WayEstimate(way, None, None, reason)
+        note = "within 24 hours, if the provider has a batch API" if batched else ""
+        return self._estimate(way, self._cost(self._model, batched=batched), note)
+
+    def _with_cheap(self, way: Way, cheap: Candidate, *, batched: bool) -> WayEstimate:
+        if reason := self._why_not(batched=batched) or ("" if cheap.price else f"{cheap.name} has no price"):
+            return WayEstimate(way, None, None, reason)
+        first, second = self._cost(cheap, batched=batched and cheap.batch_api), self._cost(self._model, batched=batched)
+        note = f"if {cheap.name} answers {ASSUMED_AVOIDED:.0%} of the rows"
+        if sum(second):
+            ratio = sum(first) / sum(second)
+            note += f"; it pays for itself above {ratio:.0%}" if ratio < 1 else "; it cannot pay for itself"
+        return self._estimate(way, first.plus(second, 1 - ASSUMED_AVOIDED), note)
+
+    def _why_not(self, *, batched: bool) -> str:
+        if batched and not self._model.batch_api:
+            return f"{self._model.name} has no batch API"
+        return "" if self._model.price else f"{self._model.name} has no price"
+
+    def _cost(self, model: Candidate, *, batched: bool) -> _Cost:
+        return self._costs.get((model.name, batched), _Cost())
+
+    def _estimate(self, way: Way, cost: _Cost, note: str) -> WayEstimate:
+        most = None if self.max_output_tokens is None else round(cost.output / 1e6, 9)
+        return WayEstimate(way, round(cost.input / 1e6, 9), most, note)
