@@ -42,7 +42,8 @@ def _choice(values: Mapping[str, object], expected: str) -> _Option:
 
 def _at_least(least: float, kind: Callable[[str], float]) -> _Option:
     def parse(text: str) -> float:
-        if not least <= (number := kind(text)) < math.inf:
+        number = kind(text)
+        if number < least or not math.isfinite(number):
             raise ValueError
         return number
 
@@ -143,7 +144,7 @@ def _parse_option(name: str, text: str, known: Mapping[str, _Option]) -> Any:
         raise ValueError(f"has the unsupported option {name!r:.40}; the options are {', '.join(sorted(known))}")
     try:
         return known[name].parse(text)
-    except (KeyError, ValueError):
+    except (KeyError, ValueError, OverflowError):
         raise ValueError(f"has an invalid option: {name} must be {known[name].expected}") from None
 
 

@@ -60,7 +60,7 @@ def _amqp_connection(url: str, address: Address) -> tuple[str, dict[str, Any]]:
 
 
 def _redis_transport(address: Address) -> type:
-    base = connection_class(address)
+    base: Any = connection_class(address)
 
     class Channel(kombu_redis.Channel):
         connection_class = base
@@ -68,7 +68,8 @@ def _redis_transport(address: Address) -> type:
 
         def _get_pool(self, asynchronous: bool = False) -> Any:  # noqa: FBT001, FBT002  # kombu's signature
             self.keyprefix_fanout = self.keyprefix_fanout.format(db=address.options["db"])
-            return pool_of(address, connection=self._connparams(asynchronous=asynchronous)["connection_class"])
+            wanted = self._connparams(asynchronous=asynchronous)  # type: ignore[no-untyped-call]
+            return pool_of(address, connection=wanted["connection_class"])
 
     return type("Transport", (kombu_redis.Transport,), {"Channel": Channel})
 

@@ -1,12 +1,12 @@
 """Connections to Redis that follow a failover, for this package and for Celery."""
 
+import pkgutil
 import ssl
 from contextlib import suppress
 from functools import cache
 from typing import Any, Final
 
 import redis
-from kombu.utils.imports import symbol_by_name
 from redis import sentinel
 from redis.backoff import NoBackoff
 from redis.retry import Retry
@@ -45,7 +45,7 @@ def pool_of(address: Address, *, retries: int = 0, connection: type | None = Non
             "ssl_check_hostname", options.setdefault("ssl_cert_reqs", ssl.CERT_REQUIRED) != ssl.CERT_NONE
         )
     if "credential_provider" in options:
-        options["credential_provider"] = symbol_by_name(options["credential_provider"])()
+        options["credential_provider"] = pkgutil.resolve_name(options["credential_provider"])()
         options["username"] = options["password"] = None
     options["retry"] = Retry(NoBackoff(), retries, supported_errors=(redis.ConnectionError,))
     options["connection_class"] = connection or connection_class(address)
