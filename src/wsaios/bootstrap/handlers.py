@@ -69,7 +69,7 @@ def check_lane(handler: Handler, lanes: Mapping[str, LaneSpec], remote: Collecti
     lane = lanes.get(handler.lane)
     if lane is None:
         raise InvalidInput("lane", f"no lane {handler.lane!r}; known lanes: {', '.join(sorted([*lanes, *remote]))}")
-    if (lane.kind == "async") != handler.coroutine:
+    if (lane.kind == "async") != handler.coroutine and lane.kind != "process":
         runs, found = ("coroutines", "a plain function") if lane.kind == "async" else ("plain functions", "a coroutine")
         raise InvalidInput("lane", f"lane {lane.name!r} runs {runs}, but handler {handler.name!r} is {found}")
     if lane.kind == "process":

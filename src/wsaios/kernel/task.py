@@ -7,6 +7,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from wsaios.kernel.cascade import CascadeRow
+from wsaios.kernel.durable import Durable
 from wsaios.kernel.limit import Amounts, Limit
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.stage import Stage
@@ -239,6 +240,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
         spend: The tokens and cost of all its attempts and stages so far.
         thinking: What a model wrote before its latest answer.
         cascade: Set for a row of a batch with a cheap model.
+        durable: Set for a durable function and for its children.
         worker_deaths: The workers of remote lanes that died while running it, alone or not, since an attempt ended.
     """
 
@@ -268,6 +270,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
     thinking: str = ""
     worker_deaths: int = 0
     cascade: CascadeRow | None = None
+    durable: Durable | None = None
 
 
 class Task(msgspec.Struct, array_like=True, gc=False):
@@ -352,6 +355,7 @@ class NewTask(msgspec.Struct, array_like=True):
     elapsed_us: int = 0
     depth: int = 0
     transient: bool = False
+    max_cost: float | None = None
 
 
 class Shard(msgspec.Struct, frozen=True, array_like=True):

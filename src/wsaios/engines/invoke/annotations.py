@@ -44,9 +44,9 @@ def conversion_of(function: Callable[..., Any], context: str | None, *, batched:
     A value that does not fit its annotation is passed on unchanged.
     """
     if batched:
-        return _lenient(row_type(function))
+        return lenient_converter(row_type(function))
     taken = arguments_taken(function, context, batched=False)
-    converters = [(each.name, convert) for each in taken if (convert := _lenient(each.annotation))]
+    converters = [(each.name, convert) for each in taken if (convert := lenient_converter(each.annotation))]
 
     def convert_all(given: dict[str, Any]) -> dict[str, Any]:
         for name, convert in converters:
@@ -57,7 +57,19 @@ def conversion_of(function: Callable[..., Any], context: str | None, *, batched:
     return convert_all if converters else None
 
 
-def _lenient(annotation: Any) -> Convert | None:
+def return_type(function: Callable[..., Any]) -> Any:
+    """Return the evaluated annotation of a function's result, a class for itself, or else `Any`."""
+    while isinstance(function, functools.partial):
+        function = function.func
+    if inspect.isclass(function):
+        return function
+    annotated = function if inspect.isroutine(function) else type(function).__call__
+    annotation = getattr(annotated, "__annotations__", {}).get("return", Any)
+    return annotation if annotation is Any or type(annotation) is type else _evaluated(annotation, _globals(function))
+
+
+def lenient_converter(annotation: Any) -> Convert | None:
+    """Return a conversion that leaves a value which does not fit as it is, or None if JSON already has the type."""
     convert = None if is_json_type(annotation) else converter_of(annotation)
     if convert is None:
         return None

@@ -2,10 +2,10 @@
 
 import asyncio
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Protocol, cast
+from typing import TYPE_CHECKING, Any, Final, ParamSpec, Protocol, TypeVar, cast, overload
 
 import msgspec
 
@@ -22,8 +22,11 @@ from wsaios.kernel.task import Failure
 from wsaios.kernel.usage import INPUT_TOKENS, OUTPUT_TOKENS, TOKENS, Charge
 
 if TYPE_CHECKING:
+    from wsaios.engines.invoke.durable.journal import Journal
     from wsaios.scheduler.api.requests import A, Request
 
+P = ParamSpec("P")
+T = TypeVar("T")
 MAX_NOTE_CHARS: Final = 500
 
 
@@ -48,7 +51,7 @@ class Context:
     """Gives a running handler its task's ids, progress reporting, checkpoints and cancellation state.
 
     A handler receives one by declaring a parameter named ``context`` or annotated with `Context`. It can be used from
-    any thread.
+    any thread, except for the methods of durable functions: `step`, `call`, `call_many`, `sleep`, `wait_for` and `key`.
 
     In a batched handler, one context covers all rows of the call: `progress` applies to every row, and `task_ids` lists
     the rows in order. `task_id`, `batch_id`, `attempt`, `tenant` and `traceparent` describe the first row.
@@ -61,6 +64,7 @@ class Context:
         "_chunks",
         "_dirty",
         "_handler",
+        "_journal",
         "_logger",
         "_note",
         "_owner",
@@ -96,6 +100,7 @@ class Context:
         self._sent = (self._note, self._saved, None)
         self._dirty = False
         self._logger: Any = None
+        self._journal: Journal | None = None
         self._chunks: list[Chunk] = []
 
     def progress(self, fraction: float | None = None, note: str = "") -> None:
@@ -163,6 +168,97 @@ class Context:
         Otherwise this costs one iteration of the event loop. In a thread or worker process it does nothing.
         """
         await self._call.checkpoint()
+
+    @overload
+    async def step(self, name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+
+    @overload
+    async def step(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+
+    async def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """Run a function in this call, a plain one in a thread, and return its result once that is durable.
+
+        When the handler starts again, the step with this name returns its stored result, or raises its stored exception
+        if the handler had caught that. A step that was running at a crash runs again; see `key`. The result is stored
+        as JSON, and is returned as the function's annotated type. A repeated name counts up: ``poll``, ``poll#2``.
+
+        Raises:
+            InvalidInput: a step with this name is in progress, or the result is not JSON or is too large.
+        """
+        return await self._steps().step(name, function, args, kwargs)
+
+    async def call(
+        self,
+        name: str,
+        handler: str,
+        arguments: Mapping[str, object] | None = None,
+        /,
+        *,
+        result_type: Any = Any,
+        **options: Any,
+    ) -> Any:
+        """Run a child task as the step `name`, and return its result, converted to `result_type`.
+
+        `options` are those of `Scheduler.submit`, without `idempotency_key`, `depends_on` and `tenant`. The child has
+        this task's tenant and, by default, its priority. Its usage is added to this task's, and it is cancelled if this
+        task ends first. Its arguments are deleted when it succeeds.
+
+        Raises:
+            TaskFailed: the child did not succeed or, with the kind ``MaxCostReached``, was not started.
+        """
+        return await self._steps().call(name, handler, arguments, result_type, options)
+
+    async def call_many(
+        self,
+        name: str,
+        handler: str,
+        rows: Iterable[Mapping[str, object]],
+        /,
+        *,
+        result_type: Any = Any,
+        **options: Any,
+    ) -> list[Any]:
+        """Run a child batch as the step `name`, and return its results in the order of the rows; see `call`.
+
+        `options` are those of `Scheduler.submit_many`. A replay runs only the rows that did not succeed.
+
+        Raises:
+            TaskFailed: for the first row that did not succeed, after all rows have finished.
+        """
+        return await self._steps().call_many(name, handler, rows, result_type, options)
+
+    async def sleep(self, name: str, seconds: float) -> None:
+        """Wait until `seconds` have passed since this step first began, across restarts."""
+        await self._steps().sleep(name, seconds)
+
+    async def wait_for(
+        self, event: str, *, timeout_s: float | None = None, show: object = None, result_type: Any = Any
+    ) -> Any:
+        """Wait until `Task.signal` sends this task the event, and return its data, converted to `result_type`.
+
+        An event that came earlier counts. The step has the event's name. `show` is JSON of at most 16,000 bytes for the
+        person who is to send it.
+
+        Raises:
+            TimeoutError: the event did not come within `timeout_s` after this step first began.
+        """
+        return await self._steps().wait_for(event, timeout_s, show, result_type)
+
+    def key(self, name: str) -> str:
+        """Return an idempotency key for the step `name` that is in progress, or else for the next one with that name.
+
+        It is the same in every attempt and after a replay, and differs for each task and each repetition of the name.
+        """
+        return self._steps().key(self._handler, name)
+
+    def _steps(self) -> "Journal":
+        if self._journal is None:
+            from wsaios.engines.invoke.durable.journal import Journal  # noqa: PLC0415  # it would slow every worker's start
+
+            if len(self._attempts) != 1 or getattr(getattr(self._call, "handler", None), "batched", False):
+                raise InvalidInput("step", "a batched handler has no steps; register the handler unbatched")
+            self._journal = Journal(self._owner, self._attempts, self._writer, self._call)
+        return self._journal
 
     @property
     def state(self) -> StateAccess:

@@ -4,6 +4,7 @@ import inspect
 from collections.abc import Coroutine, Iterable
 from typing import Any, Final
 
+from wsaios.engines.invoke.durable.errors import origins
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.failures import failure_of, message_of
 from wsaios.engines.invoke.usage import Metered
@@ -69,9 +70,14 @@ def raised(attempts: Iterable[Attempt], error: BaseException) -> list[Ended]:
     else:
         cause, source, wait_s = classify(error) or ProviderError(Cause.NONE, error)
         verdict, failure = _VERDICTS.get(cause, Verdict.FAILED), failure_of(error, source)
-    return [
+    ends = [
         Ended(each.task, each.fence, verdict, failure=failure, retry_after_s=wait_s, cause=cause) for each in attempts
     ]
+    if len(ends) == 1 and (steps := origins(error, ends[0].task)):
+        ends[0].failed_steps = tuple(step.name for step in steps if step.name)
+        if any(step.final for step in steps) and not isinstance(error, RetryAfter):
+            ends[0].verdict, ends[0].cause = Verdict.GIVEN_UP, Cause.NONE
+    return ends
 
 
 def failed(attempts: Iterable[Attempt], kind: str, message: str, *, permanent: bool = False) -> list[Ended]:

@@ -218,7 +218,7 @@ class LocalEngine:
         run = tracker.admit(work, handler, lane)
         if run is None:
             return Receipt.ACCEPTED
-        if handler.coroutine is not isinstance(lane, CoroutineLane):
+        if handler.coroutine is not isinstance(lane, CoroutineLane) and not isinstance(lane, ProcessLane):
             what, other = ("a coroutine", "async") if handler.coroutine else ("a plain function", "thread")
             message = f"{handler.name} is {what} and cannot run in lane {work.lane!r}; use a lane of kind {other!r}"
             tracker.finish(run, failed(run.attempts, "WrongLane", message, permanent=True))

@@ -34,3 +34,17 @@ def run_on_loop(
     if error is not None:
         raise error
     return value
+
+
+async def until_cancelled(coroutine: Coroutine[Any, Any, Any], run: Execution) -> Any:
+    """Await the coroutine on an event loop of its own, as in a worker process, and cancel it with its call."""
+    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+
+    def check() -> None:
+        if run.cancelled and task is not None:
+            task.cancel()
+        else:
+            loop.call_later(_CANCEL_CHECK_S, check)
+
+    loop.call_later(_CANCEL_CHECK_S, check)
+    return await coroutine

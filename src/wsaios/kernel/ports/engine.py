@@ -138,6 +138,7 @@ class Ended(msgspec.Struct, gc=False):
         spend: The tokens of the attempt, whatever its verdict, and any cost that the handler reported itself.
         charges: For a model, the requests that `spend` sums up.
         thinking: What a model wrote before its answer.
+        failed_steps: The steps of a durable function whose exceptions ended the attempt.
     """
 
     task: int
@@ -153,6 +154,7 @@ class Ended(msgspec.Struct, gc=False):
     spend: Spend | None = None
     charges: tuple[Charge, ...] = ()
     thinking: str = ""
+    failed_steps: tuple[str, ...] = ()
 
 
 class Freed(msgspec.Struct):

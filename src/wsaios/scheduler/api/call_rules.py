@@ -133,6 +133,13 @@ async def _only_default(caller: Caller, request: Any) -> Any:
     return request
 
 
+async def _own_step(caller: Caller, request: Any) -> Any:
+    """Allow a request about the steps of the call's own attempt."""
+    if not any((each.task, each.fence) == (request.task, request.fence) for each in caller.attempts):
+        raise Forbidden("a call can use no steps but its own")
+    return request
+
+
 _RULES: Final[dict[type, Rule]] = {
     requests.SubmitOne: _submitted,
     requests.ResultOf: owned("task"),
@@ -142,6 +149,14 @@ _RULES: Final[dict[type, Rule]] = {
     requests.WhyOf: owned("task"),
     requests.ListTasks: of_tenant,
     requests.ActOn: _acted,
+    requests.SignalTask: owned("task"),
+    requests.TaskSteps: owned("task"),
+    requests.ListWaits: of_tenant,
+    requests.LoadSteps: _own_step,
+    requests.SaveStep: _own_step,
+    requests.AwaitStep: _own_step,
+    requests.StopAwaiting: _own_step,
+    requests.SuspendCall: _own_step,
     requests.FollowOpen: _followed,
     requests.FollowNext: unchanged,
     requests.FollowEnd: unchanged,

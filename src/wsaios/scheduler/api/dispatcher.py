@@ -21,6 +21,7 @@ from wsaios.scheduler.api.requests import (
     AddGoal,
     ApplyConfig,
     ArgumentsOf,
+    AwaitStep,
     BatchAbort,
     BatchDefine,
     BatchEnd,
@@ -59,7 +60,9 @@ from wsaios.scheduler.api.requests import (
     ListRuns,
     ListTasks,
     ListTriggers,
+    ListWaits,
     ListWorkers,
+    LoadSteps,
     LockAct,
     OrderBy,
     OverviewOf,
@@ -78,12 +81,17 @@ from wsaios.scheduler.api.requests import (
     RunStart,
     RunStatus,
     RunSteps,
+    SaveStep,
     ScanRecords,
     SignalOn,
+    SignalTask,
     StartRollout,
     StateHistory,
     StatusOf,
+    StopAwaiting,
     SubmitOne,
+    SuspendCall,
+    TaskSteps,
     TimedWait,
     TriggerAct,
     WhyOf,
@@ -112,7 +120,7 @@ class Dispatcher:
 
     def __init__(self, service: Service, *, first_handle: int = 1) -> None:
         self._service = service
-        inspector = service.inspector
+        inspector, durable = service.inspector, service.durable
         self._feeds: dict[int, BatchFeed] = {}
         self._streams: dict[int, CompletionStream] = {}
         self._handles = count(first_handle)
@@ -135,6 +143,18 @@ class Dispatcher:
             ArgumentsOf: self._arguments,
             WhyOf: lambda request: inspector.why(request.task),
             ActOn: self._act,
+            SignalTask: lambda each: durable.signal(
+                each.task, each.event, each.data, ClientToken(each.token, each.again)
+            ),
+            TaskSteps: lambda request: durable.steps(request.task),
+            ListWaits: lambda request: durable.waits(request.tenant, request.cursor, request.limit),
+            LoadSteps: lambda each: durable.read(each.task, each.fence, each.after),
+            SaveStep: lambda each: durable.write(each.task, each.fence, each.step, each.ran_us),
+            AwaitStep: lambda each: durable.watch(
+                each.task, each.fence, each.wait, [arguments_of(row) for row in each.rows], each.options
+            ),
+            StopAwaiting: lambda each: durable.unwatch(each.task, each.fence, each.name),
+            SuspendCall: lambda each: durable.suspend(each.task, each.fence, each.names),
             RunStart: self._run_start,
             PublishOn: self._publish,
             RouteOn: lambda request: service.workflows.versions.route(request.name, request.shares),

@@ -11,6 +11,7 @@ import msgspec
 from wsaios.kernel.alert import AlertList
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch, HandlerInfo
 from wsaios.kernel.config_version import ConfigVersion
+from wsaios.kernel.durable import StepPage, StepRecord, StepWait, TaskStep, WaitView
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import GoalVerb, GoalView
 from wsaios.kernel.limit import Limit, LimitView
@@ -713,6 +714,90 @@ class ScanRecords(Read[list[Record]], frozen=True, tag="records_scan"):
     after: str
     limit: int
     descending: bool
+
+
+class SignalTask(Write[None], frozen=True, tag="task_signal"):
+    """Deliver an event to one task, for its `Context.wait_for`."""
+
+    deduplicated: ClassVar[bool] = True
+    task: Number
+    event: str
+    data: Any
+    token: Token = ""
+    again: bool = False
+
+    def inspects(self) -> int:
+        """Return the task's id."""
+        return self.task
+
+    def changes(self) -> Changes:
+        """Return ``"tasks"``: it wakes the task."""
+        return "tasks"
+
+
+class TaskSteps(Read[list[TaskStep]], frozen=True, tag="task_steps"):
+    """List the steps of a durable function, in the order in which they started."""
+
+    task: Number
+
+
+class ListWaits(Read[list[WaitView]], frozen=True, tag="waits"):
+    """List the tasks of a tenant (empty: all) that wait for an event, after the `cursor` of an earlier page."""
+
+    tenant: str
+    cursor: str
+    limit: int
+
+
+class LoadSteps(Write[StepPage | None], frozen=True, tag="steps_load"):
+    """Return a page of the ended steps of a running call.
+
+    Like the next four requests, only that call can make it, and the answer is None if its attempt is over.
+    """
+
+    task: Number
+    fence: int
+    after: str
+
+
+class SaveStep(Write[bool | None], frozen=True, tag="step_save"):
+    """Store the outcome of a step that ran in the call."""
+
+    prechecked: ClassVar[bool] = True
+    task: Number
+    fence: int
+    step: StepRecord
+    ran_us: int
+
+
+class AwaitStep(Write[StepRecord | None], frozen=True, tag="step_await"):
+    """Start a step that waits, unless it has started before, and return it when it has ended.
+
+    `rows` are the arguments of its children, each a JSON object.
+    """
+
+    waits: ClassVar[bool] = True
+    task: Number
+    fence: int
+    wait: StepWait
+    rows: list[bytes]
+    options: dict[str, Any]
+
+
+class StopAwaiting(Write[bool], frozen=True, tag="step_unawait"):
+    """Stop waiting for a step, so that it takes no event."""
+
+    task: Number
+    fence: int
+    name: str
+
+
+class SuspendCall(Write[bool | None], frozen=True, tag="call_suspend"):
+    """End the attempt until one of these steps can end. Return False if not all of them are waiting."""
+
+    task: Number
+    fence: int
+    names: list[str]
 
 
 TimedWait = ResultOf | BatchEnd | RunEnd | RunResult

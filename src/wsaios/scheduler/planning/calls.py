@@ -94,6 +94,11 @@ class TaskBuilder:
         options = with_defaults(options, spec)
         if options:
             self.choose(new, options, now_us)
+        if new.max_cost is not None and (
+            new.handler.startswith(MODEL) or (spec is not None and not spec.reports_usage)
+        ):
+            reason = f"it bounds the children of a durable function, and {new.handler} cannot have any"
+            raise InvalidInput("max_cost", reason)
         return new
 
     def encode(self, arguments: Mapping[str, object] | None, spec: HandlerSpec | None, *, keyed: bool = False) -> bytes:
@@ -146,7 +151,7 @@ class TaskBuilder:
             elif key in _SETTERS:
                 _SETTERS[key](new, value, now_us)
             else:
-                known = ", ".join(sorted((*CALL_OPTIONS, *ATTEMPT_OPTIONS, *USAGE_OPTIONS)))
+                known = ", ".join(sorted((*CALL_OPTIONS, *ATTEMPT_OPTIONS, *USAGE_OPTIONS, "max_cost")))
                 raise InvalidInput(key, f"unknown option; valid options: {known}")
         if "delay_s" in options and "run_at" in options and None not in (options["delay_s"], options["run_at"]):
             raise InvalidInput("delay_s", "give either delay_s or run_at, not both")
@@ -391,6 +396,10 @@ def _set_callback(new: NewTask, value: object, _: int) -> None:
     new.callback = str.__str__(address("callback", value))
 
 
+def _set_max_cost(new: NewTask, value: object, _: int) -> None:
+    new.max_cost = seconds("max_cost", value, 0.0, 1e9, what="number")
+
+
 def _set_transient(new: NewTask, value: object, _: int) -> None:
     new.transient = value is True
 
@@ -432,6 +441,8 @@ _SETTERS: Final[dict[str, Callable[[NewTask, object, int], None]]] = {
     "traceparent": _set_traceparent,
     "then": _set_then,
     "callback": _set_callback,
+    # Only for single tasks; a batch has an option of the same name.
+    "max_cost": _set_max_cost,
     # Only for online calls, so it is not in CALL_OPTIONS.
     "transient": _set_transient,
 }

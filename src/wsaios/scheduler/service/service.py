@@ -19,6 +19,7 @@ from wsaios.scheduler.service.batch_runs import BatchRunService
 from wsaios.scheduler.service.blobs import BlobService
 from wsaios.scheduler.service.component_calls import ComponentCallService
 from wsaios.scheduler.service.control import ControlService
+from wsaios.scheduler.service.durable import DurableService
 from wsaios.scheduler.service.goals import GoalService
 from wsaios.scheduler.service.inspect import Inspector, Read
 from wsaios.scheduler.service.locks import LockService
@@ -89,6 +90,7 @@ class Service:
             loop, reads, read, clock, expressions, signs_callbacks=signs_callbacks, prepare=importers.for_workflow
         )
         self.control = ControlService(loop, self.workflows)
+        self.durable = DurableService(loop, self.submissions, self.records, self.inspector)
         self.settings = SettingsService(loop)
         self.component_calls = ComponentCallService(loop, reads, read)
         self.workers = WorkerService()

@@ -135,6 +135,20 @@ class SubmitService:
         sent: ClientToken = FROM_HERE,
     ) -> "asyncio.Future[list[int]]":
         """Accept one task without a coroutine. Validation errors are raised here, later ones by the future."""
+        new = self._built(handler, arguments, options)
+        # The arguments of an online call are erased when it ends, so they must not be left behind in a blob.
+        if len(new.payload) > self._limits.payload_bytes and not new.transient:
+            return asyncio.ensure_future(self._accept_large(new, sent))
+        return self._accept(new, sent)
+
+    async def prepare(self, handler: str, arguments: Mapping[str, object], options: Mapping[str, Any]) -> NewTask:
+        """Validate a task and store the large parts of its arguments, for a caller that has the core accept it."""
+        new = self._built(handler, arguments, options)
+        if handler.startswith(MODEL) and len(new.payload) > self._limits.payload_bytes:
+            new.payload = await self._large.stored(new.tenant, new.payload)
+        return new
+
+    def _built(self, handler: str, arguments: Mapping[str, object] | None, options: Mapping[str, Any]) -> NewTask:
         is_model = str(handler).startswith(MODEL)  # `build` refuses a name that is not text
         calls = self._large.builder if is_model else self._calls
         new = calls.build(handler, arguments, options, self._spec(handler), self._clock.now_us())
@@ -143,10 +157,7 @@ class SubmitService:
         refuse_unsigned(new.callback, signs=self._signs)
         if is_model:
             self._large.check(new.payload)
-            # The arguments of an online call are erased when it ends, so they must not be left behind in a blob.
-            if len(new.payload) > self._limits.payload_bytes and not new.transient:
-                return asyncio.ensure_future(self._accept_large(new, sent))
-        return self._accept(new, sent)
+        return new
 
     async def _accept_large(self, new: NewTask, sent: ClientToken) -> list[int]:
         new.payload = await self._large.stored(new.tenant, new.payload)
@@ -213,12 +224,13 @@ class SubmitService:
         key: str | None = None,
         meta: Mapping[str, Any] | None = None,
         checked: bool = False,
+        seal: Callable[[Token, int], Event] = SealBatch,
     ) -> Batch:
         """Accept a batch atomically: if any row cannot be read or is invalid, no row is accepted.
 
         If a batch already has the option `idempotency_key`, return that one. The options of the batch as a whole are
         applied to it, and it is resumed if a stop has paused it. `checked` says that the caller has already checked the
-        rows against the definition and the stages.
+        rows against the definition and the stages. The reply to the event from `seal` is returned.
 
         Raises:
             IdempotencyConflict: the key belongs to a batch with other handlers, rows, prompts or callback.
@@ -250,7 +262,7 @@ class SubmitService:
             gathered = KeyedRowBuffer(calls, spec, check, template.digest + identity_of(own))
             running = {name: value for name, value in own.items() if name in CHANGEABLE}
             return await self._submit_once(batch, template, rows, gathered, running)
-        sealed: Batch = await self._upload(batch, template, rows, RowBuffer(calls, spec, check), SealBatch)
+        sealed: Batch = await self._upload(batch, template, rows, RowBuffer(calls, spec, check), seal)
         return sealed
 
     async def _submit_once(

@@ -33,8 +33,8 @@ class Registration:
 
         Args:
             name: defaults to the function's name.
-            lane: by default, coroutines run on the event loop and plain functions in threads. With ``"process"``, a
-                plain function runs in a worker process, which imports it by name.
+            lane: by default, coroutines run on the event loop and plain functions in threads. With ``"process"``,
+                either runs in a worker process, which imports it by name.
             batch_size: makes the handler batched: it takes a list of at most this many argument dicts, and returns one
                 result for each.
             max_wait_s: how long a partial batch waits for more rows, counted from its oldest row.

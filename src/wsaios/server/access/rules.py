@@ -64,6 +64,11 @@ async def _batch_rows(caller: Caller, request: requests.BatchRowsOf) -> Any:
     return await caller.forward(request)
 
 
+async def _signal_task(caller: Caller, request: requests.SignalTask) -> None:
+    await caller.check_task(request.task)
+    await caller.forward(replace(request, token=caller.token(request.token)))
+
+
 async def _lock(caller: Caller, request: requests.LockAct) -> Any:
     if caller.tenant_filter(request.tenant) == SERVER_TENANT:
         raise Forbidden(f"the locks of the tenant {SERVER_TENANT!r} are not available over the network")
@@ -107,6 +112,14 @@ RULES: Final[dict[type, Rule]] = {
     requests.WhyOf: Rule(Role.VIEWER, tasks.why),
     requests.ListTasks: Rule(Role.VIEWER, of_tenant),
     requests.ActOn: Rule(Role.SUBMITTER, tasks.act, _acted),
+    requests.SignalTask: Rule(Role.SUBMITTER, _signal_task),
+    requests.TaskSteps: Rule(Role.VIEWER, owned("task")),
+    requests.ListWaits: Rule(Role.VIEWER, of_tenant),
+    requests.LoadSteps: NEVER,
+    requests.SaveStep: NEVER,
+    requests.AwaitStep: NEVER,
+    requests.StopAwaiting: NEVER,
+    requests.SuspendCall: NEVER,
     requests.FollowOpen: Rule(Role.VIEWER, tasks.open_stream),
     requests.FollowNext: Rule(Role.VIEWER, tasks.read_stream),
     requests.FollowEnd: Rule(Role.VIEWER, tasks.close_stream),

@@ -52,6 +52,7 @@ from wsaios.engines.local.process.wire import (
     read_control,
     read_jobs,
 )
+from wsaios.engines.local.returned_coroutine import until_cancelled
 from wsaios.engines.local.slot_release import CALL
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
@@ -255,8 +256,10 @@ class Child:
             with self._fork_guard:
                 value = run.handler.function(**self._arguments(run))
                 if type(value) is CoroutineType:
-                    value = asyncio.run(value)
+                    value = asyncio.run(until_cancelled(value, run))
             return [returned(run.attempts[0], value, self._writer)]
+        except asyncio.CancelledError as error:
+            return stopped(run, run.attempts) if run.cancelled else raised(run.attempts, error)
         except BaseException as error:  # noqa: BLE001  # a handler's SystemExit must end its attempt, not the worker
             return raised(run.attempts, error)
 
@@ -384,7 +387,9 @@ def _import_failure(ref: FunctionRef, error: BaseException) -> Failure:
 
 
 def _end(end: Ended) -> RowOutcome:
-    return RowOutcome(end.task, end.fence, end.verdict, end.result, end.failure, end.retry_after_s, end.cause)
+    return RowOutcome(
+        end.task, end.fence, end.verdict, end.result, end.failure, end.retry_after_s, end.cause, end.failed_steps
+    )
 
 
 _NULL_LANE: Final = NullLane()

@@ -566,5 +566,13 @@ def _settle(over: "asyncio.Future[None]") -> None:
 def _ended(end: RowOutcome, ran_us: int) -> Ended:
     verdict = Verdict(end.verdict)
     return Ended(
-        end.task, end.fence, verdict, end.result, end.failure, end.retry_after_s, ran_us=ran_us, cause=end.cause
+        end.task,
+        end.fence,
+        verdict,
+        end.result,
+        end.failure,
+        end.retry_after_s,
+        ran_us=ran_us,
+        cause=end.cause,
+        failed_steps=end.failed_steps,
     )

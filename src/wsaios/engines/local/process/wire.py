@@ -111,6 +111,7 @@ class RowOutcome(msgspec.Struct, array_like=True, gc=False):
     failure: Failure | None = None
     retry_after_s: float = 0.0
     cause: Cause = Cause.NONE
+    failed_steps: tuple[str, ...] = ()
 
 
 class JobFinished(msgspec.Struct, array_like=True, tag=0, gc=False):

@@ -142,6 +142,10 @@ class WorkingSet:
         """Include a batch in the commit."""
         self._touched_batches[batch.id] = batch
 
+    def touched_batches(self) -> list[Batch]:
+        """Return the batches that are in the commit so far."""
+        return list(self._touched_batches.values())
+
     def finish(self) -> tuple[Effects, list[tuple[Query, Any]]]:
         """Complete the commit and evict what is no longer needed. Return the effects and the pending queries."""
         commit, covers = self.commit, self.executor.covers

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from wsaios.kernel.durable import Budget, Durable
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownLane, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.intake import LANE_OF, NOT_ADMITTED
@@ -10,6 +11,7 @@ from wsaios.kernel.ports.events import AdmitBatch, AdmitTasks, Scope, Submit
 from wsaios.kernel.ports.ledger import Answer, ById, IdempotencyOf, IdempotencyRow, Payload
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Failure, Flag, NewTask, Options, Task, clamp_priority, lane_of
+from wsaios.kernel.usage import BILLION
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _READY: Final = int(State.READY)
@@ -275,6 +277,8 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
     body.depth, body.callback = depth or new.depth, new.callback
     if new.transient and not batch:
         body.flags = Flag.TRANSIENT
+    if new.max_cost is not None and not batch:
+        body.durable = Durable(budget=Budget(round(new.max_cost * BILLION)))
     if new.path_us:
         body.path_us, body.elapsed_us = new.path_us, new.elapsed_us
     if new.then:

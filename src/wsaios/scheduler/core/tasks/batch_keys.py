@@ -12,7 +12,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Pair
 from wsaios.scheduler.core.tasks.batches import Batches
 
-_BATCH: Final = "\0batch\0"
+BATCH: Final = "\0batch\0"
 """Prefix of the tenant in idempotency keys that identify a batch."""
 _Then = Callable[[Batch | None], None]
 
@@ -29,11 +29,11 @@ class BatchKeys:
 
     def find(self, event: FindKeyedBatch) -> None:
         """Reply with the batch that has the key, or with None."""
-        self._look_up((_BATCH + event.tenant, event.key), partial(self._table.reply, event.token))
+        self._look_up((BATCH + event.tenant, event.key), partial(self._table.reply, event.token))
 
     def seal(self, event: SealKeyedBatch) -> None:
         """Seal a batch under its key. If another batch has the key by now, discard this one and reply with that."""
-        pair = _BATCH + event.tenant, event.key
+        pair = BATCH + event.tenant, event.key
         self._look_up(pair, partial(self._seal, event, pair))
 
     def _seal(self, event: SealKeyedBatch, pair: Pair, found: Batch | None) -> None:

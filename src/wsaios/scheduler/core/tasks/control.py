@@ -235,16 +235,17 @@ class TaskControl:
         if task is not None and task.id not in self._table.ended_now:
             self._act_on_task(event, task)
         else:
-            self._table.ask(ById((event.scope.number,)), partial(self._found, event))
+            self._table.ask(ById((event.scope.number,)), partial(self.found, event))
 
-    def _found(self, event: Act, answer: Answer) -> None:
+    def found(self, event: Act, answer: Answer) -> None:
+        """Apply an operation to one task, given the ledger's answer about it."""
         tasks = self._table.adopt(answer.tasks)
         name = encode(event.scope.number)
         if tasks:
             self._act_on_task(event, tasks[0])
         elif answer.outcomes and event.verb == "replay":
             if self._missing(answer.outcomes):
-                self._table.ask(ById((event.scope.number,)), partial(self._found, event))
+                self._table.ask(ById((event.scope.number,)), partial(self.found, event))
             else:
                 self._replay_one(event, answer.outcomes[0])
         elif answer.outcomes or event.scope.number in self._table.ended_now:
@@ -304,6 +305,9 @@ class TaskControl:
             name, run = encode(outcome.id), encode(outcome.body.step[0], "run")
             hint = f"it belongs to a workflow step; retry the run: {run}"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
+        elif parent := _parent_of(outcome):
+            name, hint = encode(outcome.id), f"it is a step of a durable function; replay that: {encode(parent)}"
+            self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
         elif outcome.state not in _REPLAYABLE or _has_unmet_dependencies(outcome):
             name = encode(outcome.id)
             hint = "only failed, lost and cancelled tasks can be replayed"
@@ -318,6 +322,9 @@ class TaskControl:
         if outcome.id in table.tasks or table.shards.get(outcome.shard) is None:
             return State.READY
         task = table.replay(outcome)
+        if (durable := task.body.durable) is not None and durable.budget is not None:
+            # Its children were cancelled when it ended.
+            durable.budget.running = durable.budget.reserved = 0
         if task.state == State.READY:
             table.executor.offer(task, table.shards[task.shard])
         table.executor.due.add(task)
@@ -448,14 +455,25 @@ class TaskControl:
         return True
 
 
+def may_replay(outcome: Outcome) -> bool:
+    """Return whether a request to replay this one task is granted."""
+    belongs = outcome.body.step is not None or _parent_of(outcome)
+    return outcome.state in _REPLAYABLE and not (belongs or _has_unmet_dependencies(outcome))
+
+
+def _parent_of(outcome: Outcome) -> int:
+    return 0 if outcome.body.durable is None else outcome.body.durable.parent
+
+
 def _sweep_may_replay(outcome: Outcome) -> bool:
     """Return whether a sweep may replay this task.
 
-    It may not if the task belongs to a workflow run, which is retried as a unit, if its dependencies had not succeeded,
-    or if a full stage queue dropped it.
+    It may not if the task belongs to a workflow run or a durable function, which is retried as a unit, if its
+    dependencies had not succeeded, or if a full stage queue dropped it.
     """
     return (
         outcome.body.step is None
+        and not _parent_of(outcome)
         and not _has_unmet_dependencies(outcome)
         and not (outcome.body.reason or "").startswith(DROPPED)
     )

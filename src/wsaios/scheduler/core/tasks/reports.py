@@ -33,6 +33,7 @@ from wsaios.kernel.ports.engine import (
 from wsaios.kernel.ports.events import Event, Reported
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.retry import (
+    CALL_OUTAGE_S,
     MIN_REFUSED_WAIT_S,
     OVERLOADS_AN_ATTEMPT,
     POISON_LOSSES,
@@ -58,6 +59,7 @@ from wsaios.scheduler.core.tasks.stages import Stages
 _SUCCEEDED: Final = Verdict.SUCCEEDED
 _ASKED_TO_WAIT: Final = frozenset({Verdict.RETRY_AFTER, Verdict.REFUSED})
 _FOR_ALL_ROWS: Final = frozenset({Cause.OUTAGE, Cause.ACCOUNT})
+_PASSING: Final = frozenset({Cause.OUTAGE, Cause.OVERLOAD})
 _DONE: Final = State.SUCCEEDED
 _RUNNING: Final = int(State.RUNNING)
 _INTERRUPTED: Final = "its program was interrupted"
@@ -205,7 +207,7 @@ class Reports:
             assert type(report) is Started
             self._table.counts["started"] += 1
 
-    def _ended(self, report: Ended) -> None:
+    def _ended(self, report: Ended) -> None:  # noqa: C901  # one branch per verdict
         ref = (report.task, report.fence)
         reservation = (
             self._table.free(ref, report.ran_us) if report.freed else self._table.executor.slots.reservation(ref)
@@ -222,7 +224,12 @@ class Reports:
         self._jitter.of(reservation)
         size = self.sizes.pop(AttemptRef(*ref), 1) if reservation is None else reservation.size
         excused = self._excuse(task, report, failure)
-        if report.verdict == Verdict.FAILED and excused:
+        if report.failed_steps and (durable := task.body.durable) is not None:
+            durable.retry = list(dict.fromkeys((*durable.retry, *report.failed_steps)))
+        if (outage_s := self._outage_wait_s(task, report, options)) is not None:
+            task.body.attempts -= 1
+            self._retry(task, outage_s, f"the provider failed: {failure}")
+        elif report.verdict == Verdict.FAILED and excused:
             task.body.attempts -= 1
             self._retry(task, MIN_REFUSED_WAIT_S, f"the provider failed: {failure}")
         elif report.verdict == Verdict.FAILED:
@@ -267,6 +274,19 @@ class Reports:
             return False
         self._move_to_back(task)
         return True
+
+    def _outage_wait_s(self, task: Task, report: Ended, options: Effective) -> float | None:
+        """Return the wait of a durable function's model call that has met an outage; None if the usual rules apply."""
+        durable, table = task.body.durable, self._table
+        if durable is None or not durable.parent or options.at_most_once or report.cause not in _PASSING:
+            return None
+        if report.verdict not in {Verdict.FAILED, Verdict.REFUSED} or not table.shards[task.shard].handler.startswith(
+            MODEL
+        ):
+            return None
+        if table.now_us - task.body.accepted_us > wait_us(CALL_OUTAGE_S):
+            return None
+        return refused_wait_s(report.retry_after_s, task.fence, self._jitter)
 
     def _move_to_back(self, task: Task) -> None:
         """Give a task that is not ready the sort key of a new task, and in any case a later one than it had."""

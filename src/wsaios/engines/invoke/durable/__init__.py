@@ -1,0 +1,1 @@
+"""The side of durable functions that runs in the call."""

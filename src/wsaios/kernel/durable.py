@@ -1,0 +1,225 @@
+"""What the ledger stores about durable functions: their steps, events, children and budgets."""
+
+from datetime import datetime
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+
+from wsaios.kernel.usage import Spend, Usage
+
+STEPS: Final = "durable.steps"
+"""The record collection of `StepRecord`, by `step_key`."""
+SIGNALS: Final = "durable.signals"
+"""The record collection of the events that no step has taken yet, by task, event name and arrival."""
+APPROVALS: Final = "durable.waits"
+"""The record collection of `WaitView`, by tenant and `step_key`."""
+FUNCTIONS: Final = "durable.functions"
+"""The record collection with one empty record for each task that has steps or events."""
+KEPT: Final = "durable.kept"
+"""The record collection of the tasks, batches and runs that are kept as long as a parent. The pruning SQL reads it."""
+PARENT: Final = "parent_step"
+"""The key of `ParentStep` in the metadata of a batch."""
+MAX_SIGNALS: Final = 1000
+MAX_COST_REACHED: Final = "MaxCostReached"
+NEVER_US: Final = 1 << 62
+
+StepKind = Literal["step", "call", "call_many", "sleep", "wait_for"]
+StepState = Literal["waiting", "succeeded", "failed", "cancelled"]
+"""A step is ``cancelled`` if its task ended while it waited. It starts again if the task is replayed."""
+
+
+class StepError(msgspec.Struct, frozen=True, array_like=True):
+    """Why a step failed.
+
+    Attributes:
+        state: For a child task, the state in which it ended.
+        exception: What is needed to raise the exception of a `step` again, as JSON.
+    """
+
+    kind: str
+    message: str
+    traceback: str = ""
+    state: str = "failed"
+    exception: bytes = b""
+
+
+class StepRecord(msgspec.Struct, array_like=True, gc=False):
+    """One step of a durable function.
+
+    Attributes:
+        result: JSON. The results of ``call_many`` stay in the rows of its batch.
+        child: The id of its task or batch.
+        wake_us: The end of a sleep, or the timeout of a wait for an event.
+        show: JSON for the person who is to send the event.
+        reserved: The part of the budget that its batch holds, in billionths.
+    """
+
+    name: str
+    kind: StepKind
+    state: StepState = "waiting"
+    started_us: int = 0
+    ended_us: int = 0
+    result: bytes = b""
+    error: StepError | None = None
+    child: int = 0
+    spend: Spend | None = None
+    wake_us: int | None = None
+    show: bytes = b""
+    reserved: int = 0
+
+
+class StepPage(msgspec.Struct, frozen=True, array_like=True):
+    """Finished steps that a new attempt must not run again.
+
+    Attributes:
+        after: Where the next page begins; empty if this is the last.
+        suspend_after_s: How long the call may wait for a child in memory; None if it must never be suspended.
+    """
+
+    steps: list[StepRecord]
+    after: str
+    suspend_after_s: float | None
+
+
+class StepWait(msgspec.Struct, frozen=True, array_like=True):
+    """A step that waits. `subject` is the name of its event or handler; `seconds` is the sleep or the timeout."""
+
+    name: str
+    kind: StepKind
+    subject: str = ""
+    seconds: float | None = None
+    show: bytes = b""
+
+
+class Budget(msgspec.Struct, array_like=True, gc=False):
+    """The `max_cost` of a task, and what the tasks below it have used. Amounts are in billionths.
+
+    Attributes:
+        running: Children that have started, and whose cost is not known yet.
+        measured: Children that have finished.
+        paid: Those of them that cost anything.
+        reserved: What running batches may spend.
+    """
+
+    most: int
+    spent: int = 0
+    running: int = 0
+    measured: int = 0
+    paid: int = 0
+    reserved: int = 0
+
+
+class Durable(msgspec.Struct, array_like=True, gc=False):
+    """The part of a task's record that only durable functions and their children have.
+
+    Attributes:
+        recorded: It has steps or events.
+        has_waited: It may have left children or waits behind when it ends.
+        retry: The failed steps whose exceptions it did not catch, and which therefore run again.
+        waits: What it was waiting for when it was last suspended; empty once it has started again.
+        signals: The number of events that no step has taken yet.
+        delegated: The part of its cost that its children have spent, in billionths.
+        parent: For a child, the id of the task that called it.
+        step: For a child, the `step_key` of that call.
+        root: The id of the task above it whose `max_cost` bounds it.
+        counted: It is one of the `Budget.running` of `root`.
+        orphaned: It is cancelled because its parent has ended.
+    """
+
+    recorded: bool = False
+    has_waited: bool = False
+    retry: list[str] = []
+    waits: list[StepWait] = []
+    signals: int = 0
+    delegated: int = 0
+    budget: Budget | None = None
+    parent: int = 0
+    step: str = ""
+    root: int = 0
+    counted: bool = False
+    orphaned: bool = False
+
+
+class ParentStep(msgspec.Struct, frozen=True):
+    """The ``call_many`` that a batch belongs to: its task, its `step_key`, and the task whose `max_cost` bounds it."""
+
+    task: int
+    step: Annotated[str, msgspec.Meta(pattern=r"^\d{19}/\d+/[^\x00]{1,220}$")]
+    root: int
+
+
+class TaskStep(msgspec.Struct, frozen=True):
+    """One step of a durable function. Times are UTC.
+
+    Attributes:
+        name: A repeated name ends in ``#2``, ``#3`` and so on.
+        kind: The method of `Context`: step, call, call_many, sleep or wait_for.
+        state: waiting, succeeded, failed or cancelled. A `step` is listed once it has ended.
+        result: None for ``call_many``, whose results are those of the batch.
+        child: The id of its task or batch.
+        usage: The tokens and cost of that child.
+        due_at: The end of a sleep, or the timeout of a wait for an event.
+        show: What `wait_for` shows to the person who is to send the event.
+    """
+
+    name: str
+    kind: str
+    state: str
+    started_at: datetime
+    ended_at: datetime | None = None
+    result: Any = None
+    error: str | None = None
+    child: str | None = None
+    usage: Usage | None = None
+    due_at: datetime | None = None
+    show: Any = None
+
+
+class WaitView(msgspec.Struct, frozen=True):
+    """A task that waits for an event. Times are UTC. Pass the last `cursor` of a page to get the next one."""
+
+    task: str
+    handler: str
+    tenant: str
+    event: str
+    show: Any
+    since: datetime
+    timeout_at: datetime | None
+    cursor: str
+
+
+def parent_of(meta: dict[str, Any]) -> ParentStep | None:
+    """Return the step that a batch belongs to, or None. A client may have put anything into its metadata."""
+    try:
+        return msgspec.convert(meta[PARENT], ParentStep) if PARENT in meta else None
+    except msgspec.ValidationError:
+        return None
+
+
+def prefix_of(number: int) -> str:
+    """Return how the keys of the records about a task, batch or run begin. They sort like the ids."""
+    return f"{number:019d}/"
+
+
+def step_key(task: int, stages_left: int, name: str = "") -> str:
+    """Return the key of a step. Each handler that a task passes through has steps of its own."""
+    return f"{task:019d}/{stages_left}/{name}"
+
+
+def name_in(key: str) -> str:
+    """Return the name of the step that has this key."""
+    return key.split("/", 2)[2]
+
+
+def approval_key(tenant: str, step: str = "") -> str:
+    """Return the key in `APPROVALS` of a step's key."""
+    return f"{tenant}\x1f{step}"
+
+
+def end_of(prefix: str) -> str:
+    """Return an upper bound on the keys that start with `prefix`."""
+    return prefix + "\U0010ffff"
+
+
+encode_step: Final = msgspec.msgpack.Encoder().encode
+decode_step: Final = msgspec.msgpack.Decoder(StepRecord).decode

@@ -1,0 +1,90 @@
+"""The events of durable functions. One that has a `fence` is answered with None if that attempt is over."""
+
+from typing import Any
+
+import msgspec
+
+from wsaios.kernel.durable import StepRecord, StepWait
+from wsaios.kernel.task import NewTask
+
+
+class ReadSteps(msgspec.Struct):
+    """Read the finished steps that follow the key `after`. The reply is a `StepPage`."""
+
+    token: Any
+    task: int
+    fence: int
+    after: str
+
+
+class WriteStep(msgspec.Struct):
+    """Store the outcome of a step that ran in the call for `ran_us`. The reply is True."""
+
+    token: Any
+    task: int
+    fence: int
+    step: StepRecord
+    ran_us: int
+
+
+class WatchStep(msgspec.Struct):
+    """Start a step that waits, unless it has started before. The reply is its `StepRecord`, once it has ended.
+
+    Attributes:
+        child: The task of a ``call``.
+        batch: The open batch of a ``call_many``. If it is needed and 0, the reply is False.
+    """
+
+    token: Any
+    task: int
+    fence: int
+    wait: StepWait
+    child: NewTask | None = None
+    batch: int = 0
+
+
+class UnwatchStep(msgspec.Struct):
+    """Stop waiting for a step, so that it takes no event. The reply is True."""
+
+    token: Any
+    task: int
+    fence: int
+    name: str
+
+
+class Suspend(msgspec.Struct):
+    """End the attempt until one of these steps can end. The reply is False if not all of them are waiting."""
+
+    token: Any
+    task: int
+    fence: int
+    names: list[str]
+
+
+class DeliverSignal(msgspec.Struct):
+    """Keep an event for a task, and wake the task if it waits for it. `data` is JSON. The reply is None.
+
+    With `again`, a `client_token` that was accepted before does not deliver the event twice.
+    """
+
+    token: Any
+    task: int
+    event: str
+    data: bytes
+    client_token: str = ""
+    again: bool = False
+
+
+class KeepSubtask(msgspec.Struct):
+    """Keep a task, batch or run, and its idempotency key, as long as the task `parent`. The reply is None.
+
+    `tenant` is as the ledger stores it with the key.
+    """
+
+    token: Any
+    parent: int
+    tenant: str
+    key: str
+
+
+DurableEvent = ReadSteps | WriteStep | WatchStep | UnwatchStep | Suspend | DeliverSignal | KeepSubtask

@@ -1,0 +1,1 @@
+"""Durable functions: their steps, waits, children and budgets."""

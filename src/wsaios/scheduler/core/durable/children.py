@@ -1,0 +1,132 @@
+"""Starting the child task of a ``call`` and the child batch of a ``call_many``."""
+
+from collections.abc import Callable
+
+import msgspec
+
+from wsaios.kernel.batch_definition import definition_of, handlers_of, put_definition
+from wsaios.kernel.durable import KEPT, PARENT, Durable, ParentStep, StepRecord, prefix_of
+from wsaios.kernel.ports.durable_events import WatchStep
+from wsaios.kernel.ports.events import Act, Scope, SealBatch, Submit
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.states import State
+from wsaios.kernel.task import MODEL, Batch, Task
+from wsaios.kernel.usage import BILLION
+from wsaios.scheduler.core.durable import budgets
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.state.working_set import finished
+from wsaios.scheduler.core.tasks.admission import Admission
+from wsaios.scheduler.core.tasks.batches import Batches
+from wsaios.scheduler.core.tasks.control import TaskControl
+
+
+class Children:
+    """Starts children in the commit that records their steps, as far as a `max_cost` above them allows.
+
+    A batch may spend all that is left of a budget, so it runs while no other child does.
+    """
+
+    def __init__(
+        self,
+        table: TaskTable,
+        admission: Admission,
+        batches: Batches,
+        control: TaskControl,
+        retry: Callable[[WatchStep], None],
+    ) -> None:
+        """`retry` handles a request again after it has waited for room in a budget."""
+        self._table = table
+        self._admission = admission
+        self._batches = batches
+        self._control = control
+        self._retry = retry
+        self._held: dict[int, list[WatchStep]] = {}
+
+    def hold(self, request: WatchStep, root: Task) -> bool:
+        """Hold a request until running children show what they cost, if it has to wait for that."""
+        budget = budgets.budget_of(root)
+        assert budget is not None
+        alone = not (budget.running or budget.reserved)
+        if alone or (request.wait.kind == "call" and budgets.room(root, budget)):
+            return False
+        self._held.setdefault(root.id, []).append(request)
+        return True
+
+    def release(self, root: Task) -> None:
+        """Try again as many held requests as may start, or all of them if no end of a child is going to follow."""
+        held, budget = self._held.pop(root.id, []), budgets.budget_of(root)
+        if budget is not None and (budget.running or budget.reserved):
+            count = budgets.room(root, budget)
+            held, later = held[:count], held[count:]
+            if later:
+                self._held[root.id] = later
+        for request in held:
+            self._retry(request)
+
+    def dismiss(self, root: int) -> None:
+        """Tell the requests held under the budget of a task that has ended that their attempts are over."""
+        for request in self._held.pop(root, ()):
+            self.discard_upload(request)
+            self._table.reply(request.token)
+
+    def discard_upload(self, request: WatchStep) -> None:
+        """Discard the open batch of a request that turns out not to need it."""
+        if request.batch and (batch := self._batches.staging(None, "abort", request.batch)) is not None:
+            self._batches.discard(batch)
+        request.batch = 0
+
+    def start_task(self, request: WatchStep, key: str, step: StepRecord, root: Task | None) -> None:
+        """Accept the task of a ``call``, whose lane has been checked."""
+        new = request.child
+        assert new is not None
+        self._admission.submit(Submit(None, [new]))
+        durable = self._table.tasks[new.id].body.durable = self._table.tasks[new.id].body.durable or Durable()
+        durable.parent, durable.step, step.child = request.task, key, new.id
+        if root is not None and (budget := budgets.budget_of(root)) is not None:
+            durable.root, durable.counted = root.id, True
+            budget.running += 1
+            self._table.touch(root)
+        self._keep(new.id, request.task)
+
+    def start_batch(self, request: WatchStep, key: str, step: StepRecord, root: Task | None) -> bool:
+        """Seal the batch of a ``call_many``. If it is no longer open, reply with that error and return False."""
+        batch = self._batches.staging(request.token, "seal", request.batch)
+        if batch is None:
+            return False
+        step.child, request.batch = batch.id, 0
+        batch.meta[PARENT] = msgspec.to_builtins(ParentStep(request.task, key, 0 if root is None else root.id))
+        if root is not None and self._may_cost(batch):
+            definition, most = definition_of(batch.meta), self._reserve(step, root) / BILLION
+            own = most if definition.max_cost is None else definition.max_cost
+            put_definition(batch.meta, msgspec.structs.replace(definition, max_cost=min(most, own)))
+        self._batches.seal(SealBatch(None, batch.id))
+        self._keep(batch.id, request.task)
+        return True
+
+    def restart_batch(self, batch: Batch, step: StepRecord, root: Task | None) -> None:
+        """Replay the rows that did not succeed. The others keep their results."""
+        if root is not None and self._may_cost(batch):
+            self._reserve(step, root)
+        batch = self._table.batches.setdefault(batch.id, batch)
+        self._table.visited.append(batch.id)
+        if finished(batch) and not any(batch.ended.get(each) for each in (State.FAILED, State.LOST, State.CANCELLED)):
+            # No row changes, so this alone ends the step.
+            self._table.touch_batch(batch)
+        else:
+            self._control.act(Act(None, "replay", Scope("batch", batch.id)))
+
+    def _may_cost(self, batch: Batch) -> bool:
+        specs = self._table.executor.handlers
+        return any(
+            name.startswith(MODEL) or name not in specs or specs[name].reports_usage for name in handlers_of(batch)
+        )
+
+    def _reserve(self, step: StepRecord, root: Task) -> int:
+        budget = budgets.budget_of(root)
+        assert budget is not None
+        budget.reserved = step.reserved = budgets.left(root)
+        self._table.touch(root)
+        return step.reserved
+
+    def _keep(self, child: int, parent: int) -> None:
+        self._table.commit.records.append(RecordChange(KEPT, f"{prefix_of(child)}{parent}", b""))

@@ -1,0 +1,231 @@
+"""The core's side of durable functions: it stores their steps, suspends them and replays them."""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.durable import (
+    KEPT,
+    NEVER_US,
+    STEPS,
+    StepPage,
+    StepWait,
+    decode_step,
+    end_of,
+    parent_of,
+    prefix_of,
+    step_key,
+)
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports import durable_events as ev
+from wsaios.kernel.ports.events import Act
+from wsaios.kernel.ports.ledger import Answer, IdempotencyOf, RecordsBetween
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.states import State
+from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, Flag, Task, lane_of
+from wsaios.kernel.views import moment
+from wsaios.scheduler.core.durable.children import Children
+from wsaios.scheduler.core.durable.notices import Notices
+from wsaios.scheduler.core.durable.store import Store
+from wsaios.scheduler.core.durable.waits import Waits
+from wsaios.scheduler.core.durable.watchers import Watcher, Watchers
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import Admission
+from wsaios.scheduler.core.tasks.batches import Batches
+from wsaios.scheduler.core.tasks.control import TaskControl, may_replay
+
+SUSPEND_AFTER_S: Final = 2.0
+"""How long a call waits for a child in memory, if that takes neither a slot nor time of a timeout."""
+_PAGE_STEPS: Final = 200
+_PAGE_BYTES: Final = 2 << 20
+_NAMED: Final = 3
+
+
+class Functions:
+    """Handles the events of durable functions.
+
+    A suspended function is a pending task. Like any such task, it is in memory only if it is among the next due.
+
+    Attributes:
+        handlers: The method for each event.
+    """
+
+    def __init__(self, table: TaskTable, admission: Admission, batches: Batches, control: TaskControl) -> None:
+        self._table = table
+        self._control = control
+        self._seen = 0
+        self._store = store = Store(table)
+        self.watchers = Watchers(table)
+        self._notices = Notices(table, store, self.watchers, control)
+        self._children = Children(table, admission, batches, control, self._watch)
+        self._notices.budget_changed = self._children.release
+        self._waits = Waits(table, store, self.watchers, self._children, self._notices.wake)
+        self.handlers: dict[type, Callable[[Any], None]] = {
+            ev.ReadSteps: self._read,
+            ev.WriteStep: self._write,
+            ev.WatchStep: self._watch,
+            ev.UnwatchStep: self._waits.unwatch,
+            ev.Suspend: self._suspend,
+            ev.DeliverSignal: self._waits.signal,
+            ev.KeepSubtask: self._keep,
+        }
+
+    def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
+        """Continue what the previous owner left unfinished."""
+        self._notices.recover(facts)
+
+    def run(self) -> bool:
+        """Pass on the ends of tasks, and look at the steps that are due. Return whether there were any ends."""
+        closed = self._table.effects.closed
+        ends = [each for each in closed[self._seen :] if each.outcome.body.durable is not None]
+        self._seen = len(closed)
+        for each in ends:
+            self._children.dismiss(each.outcome.id)
+            self._notices.task_ended(each)
+        for request in self.watchers.due():
+            self._watch(request)
+        return bool(ends)
+
+    def settle(self) -> None:
+        """Complete the commit under construction."""
+        if len(self._table.effects.closed) > self._seen and self.run():
+            # The dispatch cycle is over, so it takes another step to start a parent that this has woken.
+            self._table.ask(self._store.tasks(()), lambda _: None)
+        for batch in self._table.touched_batches():
+            if parent_of(batch.meta) is not None:
+                self._notices.batch_changed(batch)
+        self._seen = 0
+        self._store.committed()
+
+    def replay_from(self, event: Act) -> None:
+        """Replay a task after deleting the step `event.scope.name` and those that started after it."""
+        number = event.scope.number
+        queries = self._store.tasks([number]), self._store.under(STEPS, prefix_of(number))
+        self._store.ask(queries, partial(self._replay_from, event))
+
+    def _replay_from(self, event: Act, found: Answer, answer: Answer) -> None:
+        store, number, name = self._store, event.scope.number, event.scope.name
+        if found.outcomes and may_replay(found.outcomes[0]) and number not in self._table.tasks:
+            prefix = step_key(number, len(found.outcomes[0].body.then))
+            steps = {key: decode_step(value) for key, value in store.records_in(answer, STEPS, number, prefix)}
+            first = steps.get(prefix + name)
+            if first is None:
+                known = ", ".join(step.name for key, step in steps.items() if key.startswith(prefix)) or "none"
+                reason = f"{encode(number)} has no step {name!r}; its steps: {known:.1000}"
+                self._table.reply(event.token, error=InvalidInput("from_step", reason))
+                return
+            for key, step in steps.items():
+                if step.started_us >= first.started_us:
+                    store.put(STEPS, number, key, None)
+        self._control.found(event, found)
+
+    def _watch(self, request: ev.WatchStep) -> None:
+        self._waits.watch(request)
+
+    def _read(self, event: ev.ReadSteps) -> None:
+        task = self._store.running(event.task, event.fence)
+        if task is None or task.body.durable is None or not task.body.durable.recorded:
+            self._table.reply(event.token, task and StepPage([], "", self._suspend_after_s(task)))
+            return
+        if not event.after:
+            task.body.durable.waits = []
+            for name, watcher in list(self.watchers.of(task.id).items()):
+                if watcher.requests[0].fence != event.fence:
+                    for request in self.watchers.take(task.id, name):
+                        self._table.reply(request.token)
+        prefix = step_key(task.id, len(task.body.then))
+        low = f"{event.after}\0" if event.after else prefix
+        query = RecordsBetween(STEPS, low, end_of(prefix), _PAGE_STEPS, descending=False, now_us=0)
+        self._table.ask(query, partial(self._page_loaded, event))
+
+    def _page_loaded(self, event: ev.ReadSteps, answer: Answer) -> None:
+        task = self._store.running(event.task, event.fence)
+        if task is None:
+            self._table.reply(event.token)
+            return
+        retry, steps, size_bytes, after = self._store.enrol(task).retry, [], 0, ""
+        for count, record in enumerate(answer.records, start=1):
+            step = decode_step(record.value)
+            if step.state in {"succeeded", "failed"} and step.name not in retry:
+                steps.append(step)
+            size_bytes += len(record.value)
+            if count == _PAGE_STEPS or size_bytes > _PAGE_BYTES:
+                after = record.key
+                break
+        self._table.reply(event.token, StepPage(steps, after, self._suspend_after_s(task)))
+
+    def _suspend_after_s(self, task: Task) -> float | None:
+        executor, shard = self._table.executor, self._table.shards[task.shard]
+        if task.body.flags & (Flag.ONCE | Flag.TRANSIENT):
+            return None
+        lane = lane_of(shard, executor.handlers)
+        frees_slot = executor.kinds.get(lane) == "async" and lane not in executor.remote
+        return SUSPEND_AFTER_S if frees_slot and executor.options(task, shard.handler).timeout_s is None else 0.0
+
+    def _write(self, event: ev.WriteStep) -> None:
+        table, step = self._table, event.step
+        task = self._store.running(event.task, event.fence)
+        if task is None:
+            table.reply(event.token)
+            return
+        body, durable = task.body, self._store.enrol(task)
+        if body.deaths or body.losses or body.worker_deaths or step.name in durable.retry:
+            # A function that makes progress is not the cause of the crashes that it has seen.
+            body.deaths = body.losses = body.worker_deaths = 0
+            durable.retry = [name for name in durable.retry if name != step.name]
+            table.touch(task)
+        step.started_us, step.ended_us = table.now_us - event.ran_us, table.now_us
+        self._store.put_step(task.id, step_key(task.id, len(body.then), step.name), step)
+        table.reply(event.token, value=True)
+
+    def _suspend(self, event: ev.Suspend) -> None:
+        table, watchers = self._table, self.watchers.of(event.task)
+        task = self._store.running(event.task, event.fence)
+        if task is None or not event.names or any(name not in watchers for name in event.names):
+            table.reply(event.token, None if task is None else False)
+            return
+        waiting = [watchers[name] for name in event.names]
+        waits = [each.requests[0].wait for each in waiting]
+        self._store.enrol(task).waits = [StepWait(wait.name, wait.kind, wait.subject) for wait in waits]
+        table.cancel_attempt(task)
+        task.body.attempts -= 1
+        task.body.deaths = task.body.losses = task.body.worker_deaths = 0
+        table.move(task, State.PENDING, describe(waiting), fence=True)
+        task.due_us = min((each.wake_us for each in waiting if each.wake_us is not None), default=None)
+        table.executor.due.add(task)
+        self.watchers.dismiss(task.id)
+        table.reply(event.token)
+
+    def _keep(self, event: ev.KeepSubtask) -> None:
+        query = IdempotencyOf(((event.tenant, event.key),), self._table.now_us)
+        self._table.ask(query, partial(self._key_loaded, event))
+
+    def _key_loaded(self, event: ev.KeepSubtask, answer: Answer) -> None:
+        """Let a key last for ever. Its record has the row that pruning restores when the parent is gone."""
+        table = self._table
+        for row in answer.keys:
+            usual = msgspec.structs.replace(row, until_us=table.now_us + int(IDEMPOTENCY_WINDOW_S * 1e6))
+            table.commit.keys.append(msgspec.structs.replace(row, until_us=NEVER_US))
+            table.commit.records.append(
+                RecordChange(KEPT, f"{prefix_of(row.task)}{event.parent}", msgspec.json.encode(usual))
+            )
+        table.reply(event.token)
+
+
+def describe(waiting: list[Watcher]) -> str:
+    """Say what a function waits for."""
+    parts = []
+    for watcher in waiting[:_NAMED]:
+        wait = watcher.requests[0].wait
+        until = "" if watcher.wake_us is None else f" until {moment(watcher.wake_us):%Y-%m-%d %H:%M:%S} UTC"
+        if wait.kind == "wait_for":
+            parts.append(f"for the event {wait.subject!r}{until}")
+        elif wait.kind == "sleep":
+            parts.append(f"in the sleep {wait.name!r}{until}")
+        else:
+            parts.append(f"for {wait.subject} in the step {wait.name!r}")
+    more = f", and for {len(waiting) - _NAMED} more steps" if len(waiting) > _NAMED else ""
+    return f"waits {', and '.join(parts)}{more}"

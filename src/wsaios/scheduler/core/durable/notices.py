@@ -1,0 +1,249 @@
+"""What the end of a task or batch means for its parent and for its children."""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Any, Final, Literal
+
+import msgspec
+
+from wsaios.kernel import blobs
+from wsaios.kernel.batch_definition import stop_of
+from wsaios.kernel.durable import (
+    APPROVALS,
+    MAX_COST_REACHED,
+    STEPS,
+    Durable,
+    ParentStep,
+    StepError,
+    StepRecord,
+    approval_key,
+    decode_step,
+    name_in,
+    parent_of,
+    prefix_of,
+)
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Act, Closed, Scope
+from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, Codec, Failure, Task
+from wsaios.kernel.usage import BY_BATCH, NOTHING, Spend, Subtotal
+from wsaios.scheduler.core.durable.budgets import budget_of
+from wsaios.scheduler.core.durable.store import Store
+from wsaios.scheduler.core.durable.watchers import Watchers
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.state.working_set import finished
+from wsaios.scheduler.core.tasks.control import TaskControl
+
+_FACT: Final = "durable"
+_decode_subtotal: Final = msgspec.json.Decoder(Subtotal).decode
+
+
+class Notice(msgspec.Struct, omit_defaults=True):
+    """Work that needs a task or batch which may not be in memory.
+
+    Attributes:
+        kind: ``child``: add `spend` to the parent `number`, and wake it if it waits for the step `name`.
+            ``budget``: charge `cost` to the budget of `number`, which gets `running` and `reserved` back.
+            ``batch``: the batch `number` has finished. ``ended``: cancel what the task `number` has left behind.
+    """
+
+    kind: Literal["child", "budget", "batch", "ended"]
+    number: int
+    name: str = ""
+    spend: Spend | None = None
+    cost: int = 0
+    running: int = 0
+    reserved: int = 0
+
+
+class Notices:
+    """Passes ends on. A notice that cannot be applied at once is stored as a fact until it is, so it survives a crash.
+
+    Attributes:
+        budget_changed: Called with a task whose budget may have room again.
+    """
+
+    def __init__(self, table: TaskTable, store: Store, watchers: Watchers, control: TaskControl) -> None:
+        self._table = table
+        self._store = store
+        self._watchers = watchers
+        self._control = control
+        self._stored = 0
+        self._stopping: set[int] = set()
+        self.budget_changed: Callable[[Task], None] = lambda _: None
+
+    def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
+        """Apply the notices that the previous owner left."""
+        for component, key, value in facts:
+            if component == _FACT:
+                self._load(key, msgspec.convert(value, Notice))
+
+    def task_ended(self, closed: Closed) -> None:
+        """Handle the end of a durable function or of a child."""
+        number, durable = closed.outcome.id, closed.outcome.body.durable
+        assert durable is not None
+        self._watchers.dismiss(number)
+        if durable.has_waited:
+            self._keep(Notice("ended", number))
+        if durable.parent:
+            self._child_ended(closed, durable)
+
+    def batch_changed(self, batch: Batch) -> None:
+        """Handle the end of a ``call_many``. If a stop has paused its batch, cancel the rows that remain."""
+        stop = stop_of(batch.meta)
+        if finished(batch):
+            self._stopping.discard(batch.id)
+            self._keep(Notice("batch", batch.id, "" if stop is None else stop.reason))
+        elif stop is not None and batch.id not in self._stopping and f"batch:{batch.id}" in self._table.paused:
+            self._stopping.add(batch.id)
+            self._control.act(Act(None, "cancel", Scope("batch", batch.id), str(stop)))
+
+    def wake(self, task: Task, reason: str) -> None:
+        """Make a suspended task ready."""
+        table = self._table
+        if task.state == State.PENDING:
+            table.move(task, State.READY, reason)
+            task.due_us = None
+            table.executor.offer(task, table.shards[task.shard])
+        elif task.state == State.PAUSED:
+            task.body.resume_to = State.READY
+            table.touch(task)
+
+    def _child_ended(self, closed: Closed, durable: Durable) -> None:
+        outcome, body = closed.outcome, closed.outcome.body
+        step = StepRecord(name_in(durable.step), "call", "succeeded", body.accepted_us, outcome.ended_us, closed.result)
+        step.child, step.spend = outcome.id, body.spend
+        if outcome.state == State.SUCCEEDED:
+            # An agent sends the whole conversation each turn, so keeping the arguments would take quadratic space.
+            self._table.commit.erased.append(Payload(outcome.id, Codec.JSON, b"{}"))
+            self._table.commit.records.append(RecordChange(blobs.USES, str(outcome.id), None))
+        else:
+            failure = outcome.failure or Failure("", body.reason or "")
+            step.state = "cancelled" if durable.orphaned else "failed"
+            step.error = StepError(failure.kind, failure.message, failure.traceback, State(outcome.state).word)
+        self._end_step(durable.parent, durable.step, step, body.spend)
+        if durable.root:
+            cost = 0 if body.spend is None else body.spend.nanocost - durable.delegated
+            self._send(Notice("budget", durable.root, cost=cost, running=durable.counted))
+
+    def _end_step(self, parent: int, key: str, step: StepRecord, spend: Spend | None) -> None:
+        self._store.put_step(parent, key, step)
+        self._watchers.answer(parent, step)
+        self._send(Notice("child", parent, step.name, spend))
+
+    def _send(self, notice: Notice) -> None:
+        task = self._table.tasks.get(notice.number)
+        if task is None:
+            self._keep(notice)
+        else:
+            self._apply(notice, task)
+
+    def _keep(self, notice: Notice) -> None:
+        self._stored += 1
+        key = f"{self._table.epoch}.{self._table.now_us}.{self._stored}"
+        self._table.commit.facts.append((_FACT, key, msgspec.to_builtins(notice)))
+        self._load(key, notice)
+
+    def _done(self, key: str) -> None:
+        self._table.commit.facts.append((_FACT, key, None))
+
+    def _load(self, key: str, notice: Notice) -> None:
+        store, number = self._store, notice.number
+        if notice.kind == "batch":
+            store.ask([BatchById(number)], partial(self._batch_loaded, key, notice))
+        elif notice.kind == "ended":
+            queries = store.tasks([number]), store.under(STEPS, prefix_of(number))
+            store.ask(queries, partial(self._cancel_steps, key, number))
+        else:
+            store.ask([store.tasks([number])], partial(self._task_loaded, key, notice))
+
+    def _task_loaded(self, key: str, notice: Notice, answer: Answer) -> None:
+        self._done(key)
+        if (task := self._store.live(answer, notice.number)) is not None:
+            self._apply(notice, task)
+
+    def _apply(self, notice: Notice, task: Task) -> None:
+        body, durable = task.body, self._store.enrol(task)
+        self._table.touch(task)
+        if notice.kind == "child":
+            if notice.spend is not None:
+                # The parent's own result is not a model's answer.
+                added = msgspec.structs.replace(notice.spend, truncated=0, finish_reason=None)
+                body.spend = (body.spend or NOTHING) + added
+                durable.delegated += added.nanocost
+            if any(wait.name == notice.name for wait in durable.waits):
+                self.wake(task, f"step {notice.name!r} has ended")
+        elif (budget := budget_of(task)) is not None:
+            budget.spent += notice.cost
+            budget.paid += notice.cost > 0
+            budget.measured += notice.running
+            budget.running = max(0, budget.running - notice.running)
+            budget.reserved = max(0, budget.reserved - notice.reserved)
+            self.budget_changed(task)
+
+    def _batch_loaded(self, key: str, notice: Notice, answer: Answer) -> None:
+        parent = parent_of(answer.batches[0].meta) if answer.batches else None
+        if parent is None or not finished(answer.batches[0]):
+            self._done(key)
+            return
+        batch, store = answer.batches[0], self._store
+        queries = store.one(parent.step), store.under(BY_BATCH, Subtotal.prefix(batch.id))
+        store.ask(queries, partial(self._batch_ended, key, notice.name, batch, parent))
+
+    def _batch_ended(self, key: str, stop: str, batch: Batch, parent: ParentStep, found: Answer, usage: Answer) -> None:
+        self._done(key)
+        step = self._store.step_in(found, parent.task, parent.step)
+        if step is None or step.child != batch.id:
+            return
+        total = sum((_decode_subtotal(record.value).spend for record in usage.records), NOTHING)
+        added, reserved = _since(total, step.spend or NOTHING), step.reserved
+        failed = batch.rows - batch.ended.get(State.SUCCEEDED, 0)
+        step.spend, step.reserved, step.ended_us = total if total.calls else None, 0, self._table.now_us
+        if not failed:
+            step.state, step.error = "succeeded", None
+        elif step.state != "cancelled":
+            kind = MAX_COST_REACHED if stop == "cap" else "RowsFailed"
+            step.state, step.error = "failed", StepError(kind, f"{failed} of {batch.rows} rows did not succeed")
+        self._end_step(parent.task, parent.step, step, added if added.calls else None)
+        if parent.root:
+            self._send(Notice("budget", parent.root, cost=added.nanocost, reserved=reserved))
+
+    def _cancel_steps(self, key: str, number: int, found: Answer, steps: Answer) -> None:
+        """Cancel the steps that a finished task was waiting for, unless it has been replayed since."""
+        store, children = self._store, []
+        if store.live(found, number) is not None or not found.outcomes:
+            self._done(key)
+            return
+        outcome = found.outcomes[0]
+        reason = f"its parent {encode(number)} is {State(outcome.state).word}"
+        for step_key, value in store.records_in(steps, STEPS, number, prefix_of(number)):
+            step = decode_step(value)
+            if step.state != "waiting":
+                continue
+            if step.kind == "call":
+                children.append(step.child)
+            elif step.kind == "wait_for":
+                store.put(APPROVALS, number, approval_key(self._table.shards[outcome.shard].tenant, step_key), None)
+            elif step.kind == "call_many":
+                step.state = "cancelled"
+                store.put_step(number, step_key, step)
+                self._control.act(Act(None, "cancel", Scope("batch", step.child), reason))
+        if children:
+            store.ask([store.tasks(children)], partial(self._cancel_children, key, reason))
+        else:
+            self._done(key)
+
+    def _cancel_children(self, key: str, reason: str, answer: Answer) -> None:
+        self._done(key)
+        for child in self._table.adopt(answer.tasks):
+            assert child.body.durable is not None
+            child.body.durable.orphaned = True
+            self._control.cancel(child, reason)
+
+
+def _since(total: Spend, before: Spend) -> Spend:
+    """Return the usage in `total` that `before` does not have."""
+    amounts = {name: value for name, value in msgspec.structs.asdict(total).items() if isinstance(value, int)}
+    return msgspec.structs.replace(total, **{name: value - getattr(before, name) for name, value in amounts.items()})

@@ -1,0 +1,92 @@
+"""The records of durable functions, as the ledger has them together with the commit under construction."""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from wsaios.kernel.durable import FUNCTIONS, STEPS, Durable, StepRecord, decode_step, encode_step, end_of, prefix_of
+from wsaios.kernel.ports.ledger import Answer, ById, Query, RecordsBetween, RecordsByKey
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Task
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+_ALL: Final = 10_000_000
+
+
+class Store:
+    """Reads and writes records.
+
+    An answer shows the ledger as of the previous commit. Other answers are applied in the same step, so whatever they
+    have written is laid over it.
+    """
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self._written: dict[tuple[str, int], dict[str, bytes | None]] = {}
+
+    def committed(self) -> None:
+        """Note that the commit under construction is complete, so that later answers include it."""
+        self._written.clear()
+
+    def running(self, number: int, fence: int) -> Task | None:
+        """Return a task if this attempt holds its fence."""
+        task = self._table.tasks.get(number)
+        return task if task is not None and task.state == State.RUNNING and task.fence == fence else None
+
+    def enrol(self, task: Task) -> Durable:
+        """Return the durable part of a task, and note that it has records, which pruning has to find."""
+        durable = task.body.durable = task.body.durable or Durable()
+        if not durable.recorded:
+            durable.recorded = True
+            self._table.commit.records.append(RecordChange(FUNCTIONS, prefix_of(task.id), b""))
+            self._table.touch(task)
+        return durable
+
+    def put(self, collection: str, task: int, key: str, value: bytes | None) -> None:
+        """Write a record of a task, or delete it if `value` is None."""
+        self._table.commit.records.append(RecordChange(collection, key, value))
+        self._written.setdefault((collection, task), {})[key] = value
+
+    def put_step(self, task: int, key: str, step: StepRecord) -> None:
+        """Write a step."""
+        self.put(STEPS, task, key, encode_step(step))
+
+    def ask(self, queries: Sequence[Query], then: Callable[..., None]) -> None:
+        """Send queries with one commit, and pass all their answers to `then`."""
+        answers: list[Answer] = []
+
+        def last(answer: Answer) -> None:
+            then(*answers, answer)
+
+        for query in queries[:-1]:
+            self._table.ask(query, answers.append)
+        self._table.ask(queries[-1], last)
+
+    def tasks(self, numbers: Iterable[int]) -> ById:
+        """Return the query for these tasks, ignoring 0."""
+        return ById(tuple(sorted(set(numbers) - {0})))
+
+    def live(self, answer: Answer, number: int) -> Task | None:
+        """Return an unfinished task that is in memory or in an answer."""
+        self._table.adopt(task for task in answer.tasks if task.id == number)
+        return self._table.tasks.get(number)
+
+    def one(self, key: str) -> RecordsByKey:
+        """Return the query for one step."""
+        return RecordsByKey(STEPS, (key,), 0)
+
+    def under(self, collection: str, prefix: str, limit: int = _ALL) -> RecordsBetween:
+        """Return the query for the records whose keys start with `prefix`."""
+        return RecordsBetween(collection, prefix, end_of(prefix), limit, descending=False, now_us=0)
+
+    def step_in(self, answer: Answer, task: int, key: str) -> StepRecord | None:
+        """Return the step that `one` asked for."""
+        stored = answer.records[0].value if answer.records else None
+        value = self._written.get((STEPS, task), {}).get(key, stored)
+        return None if value is None else decode_step(value)
+
+    def records_in(self, answer: Answer, collection: str, task: int, prefix: str) -> list[tuple[str, bytes]]:
+        """Return the records that `under` asked for, ordered by key."""
+        found: dict[str, bytes | None] = {record.key: record.value for record in answer.records}
+        found.update(each for each in self._written.get((collection, task), {}).items() if each[0].startswith(prefix))
+        return [(key, value) for key, value in sorted(found.items()) if value is not None]

@@ -1,0 +1,239 @@
+"""The steps that wait: for a time, an event, a child task or a child batch."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.durable import (
+    APPROVALS,
+    MAX_SIGNALS,
+    SIGNALS,
+    StepError,
+    StepRecord,
+    WaitView,
+    approval_key,
+    prefix_of,
+    step_key,
+)
+from wsaios.kernel.errors import NotPossible, UnknownTask
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.durable_events import DeliverSignal, UnwatchStep, WatchStep
+from wsaios.kernel.ports.ledger import Answer, BatchById, IdempotencyOf, IdempotencyRow, Query
+from wsaios.kernel.retry import wait_us
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Task
+from wsaios.kernel.views import moment, moment_or_none
+from wsaios.scheduler.core.durable import budgets
+from wsaios.scheduler.core.durable.children import Children
+from wsaios.scheduler.core.durable.store import Store
+from wsaios.scheduler.core.durable.watchers import Watchers
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import CLIENT, CLIENT_WINDOW_US
+
+_SIGNAL: Final = msgspec.msgpack.Decoder(tuple[int, bytes])
+"""When an event arrived, and its data."""
+
+
+class Waits:
+    """Answers `WatchStep`. Whenever a step may have ended, its request is handled again from the start."""
+
+    def __init__(
+        self, table: TaskTable, store: Store, watchers: Watchers, children: Children, wake: Callable[[Task, str], None]
+    ) -> None:
+        self._table = table
+        self._store = store
+        self._watchers = watchers
+        self._children = children
+        self._wake = wake
+        self._signals = 0
+
+    def watch(self, request: WatchStep, batch: int = 0) -> None:
+        """Load what the step depends on, including the `batch` that it has started before."""
+        task, store, wait = self._holder(request), self._store, request.wait
+        if task is None:
+            return
+        key = step_key(task.id, len(task.body.then), wait.name)
+        above = 0 if task.body.durable is None else task.body.durable.root
+        queries: list[Query] = [store.one(key), store.tasks([above])]
+        if wait.kind == "wait_for":
+            queries.append(store.under(SIGNALS, _signal_prefix(task.id, wait.subject), 1))
+        elif batch:
+            queries.append(BatchById(batch))
+        store.ask(queries, partial(self._loaded, request, key))
+
+    def unwatch(self, request: UnwatchStep) -> None:
+        """Stop waiting for a step."""
+        task = self._store.running(request.task, request.fence)
+        if task is not None:
+            for watching in self._watchers.take(task.id, request.name):
+                self._table.reply(watching.token)
+            self._list_wait(task, request.name, None)
+        self._table.reply(request.token, value=True)
+
+    def signal(self, event: DeliverSignal) -> None:
+        """Keep an event for its task."""
+        sent = IdempotencyOf(((CLIENT, event.client_token),) if event.again else (), self._table.now_us)
+        self._store.ask([self._store.tasks([event.task]), sent], partial(self._deliver, event))
+
+    def _holder(self, request: WatchStep) -> Task | None:
+        task = self._store.running(request.task, request.fence)
+        if task is None:
+            self._children.discard_upload(request)
+            self._table.reply(request.token)
+        return task
+
+    def _loaded(self, request: WatchStep, key: str, found: Answer, tasks: Answer, more: Answer | None = None) -> None:
+        task, wait = self._holder(request), request.wait
+        if task is None:
+            return
+        durable, step = self._store.enrol(task), self._store.step_in(found, task.id, key)
+        if not durable.has_waited or durable.counted:
+            self._begins_to_wait(task, tasks)
+        if step is not None and step.state != "cancelled" and wait.name not in durable.retry:
+            self._children.discard_upload(request)
+        else:
+            step = self._start(request, task, key, step, tasks, more)
+            if step is None:
+                return
+            # A function that makes progress is not the cause of the crashes that it has seen.
+            task.body.deaths = task.body.losses = task.body.worker_deaths = 0
+            durable.retry = [name for name in durable.retry if name != wait.name]
+            self._table.touch(task)
+            self._store.put_step(task.id, key, step)
+        if step.state == "waiting" and step.kind == wait.kind and self._ends(request, task, step, more):
+            step.ended_us = self._table.now_us
+            self._store.put_step(task.id, key, step)
+            self._watchers.answer(task.id, step)
+        if step.state == "waiting" and step.kind == wait.kind:
+            self._watchers.add(request, step.wake_us)
+        else:
+            self._table.reply(request.token, step)
+
+    def _begins_to_wait(self, task: Task, tasks: Answer) -> None:
+        """Note that a task waits. It then reserves none of a budget, which its own children may need."""
+        durable = self._store.enrol(task)
+        durable.has_waited = True
+        self._table.touch(task)
+        root = self._store.live(tasks, durable.root) if durable.counted else None
+        durable.counted = False
+        if root is not None and (budget := budgets.budget_of(root)) is not None:
+            budget.running = max(0, budget.running - 1)
+            self._table.touch(root)
+            self._children.release(root)
+
+    def _start(
+        self, request: WatchStep, task: Task, key: str, before: StepRecord | None, tasks: Answer, more: Answer | None
+    ) -> StepRecord | None:
+        """Start a step and return its record, or return None if the request has been answered or put off."""
+        wait, now_us = request.wait, self._table.now_us
+        step = StepRecord(wait.name, wait.kind, started_us=now_us, show=wait.show)
+        if wait.kind in {"sleep", "wait_for"}:
+            step.wake_us = None if wait.seconds is None else now_us + wait_us(wait.seconds)
+            return step
+        if before is not None and before.kind == wait.kind == "call_many":
+            step.child, step.spend, step.started_us = before.child, before.spend, before.started_us
+        root = self._store.live(tasks, budgets.root_of(task))
+        if root is not None and (budget := budgets.budget_of(root)) is not None:
+            if budgets.left(root) <= 0:
+                self._children.discard_upload(request)
+                step.state, step.error, step.ended_us = "failed", budgets.reached(root, budget), now_us
+                return step
+            if self._children.hold(request, root):
+                return None
+        return step if self._start_child(request, key, step, root, more) else None
+
+    def _start_child(
+        self, request: WatchStep, key: str, step: StepRecord, root: Task | None, more: Answer | None
+    ) -> bool:
+        if step.kind == "call" and request.child is not None:
+            self._children.start_task(request, key, step, root)
+        elif step.child and more is None:
+            self.watch(request, step.child)
+            return False
+        elif step.child and more is not None and more.batches:
+            self._children.discard_upload(request)
+            self._children.restart_batch(more.batches[0], step, root)
+        elif request.batch:
+            return self._children.start_batch(request, key, step, root)
+        else:
+            self._table.reply(request.token, value=False)
+            return False
+        return True
+
+    def _ends(self, request: WatchStep, task: Task, step: StepRecord, signals: Answer | None) -> bool:
+        """End a sleep or a wait for an event if it can end now, and return whether it did."""
+        due = step.wake_us is not None and step.wake_us <= self._table.now_us
+        if step.kind == "sleep" and due:
+            step.state = "succeeded"
+        elif step.kind == "wait_for" and signals is not None:
+            event = request.wait.subject
+            if not self._take_signal(task, event, step, signals) and due:
+                waited_s = ((step.wake_us or 0) - step.started_us) / 1e6
+                step.state, step.error = (
+                    "failed",
+                    StepError("TimeoutError", f"no event {event!r} within {waited_s:g} s"),
+                )
+            self._list_wait(task, step.name, (event, step) if step.state == "waiting" else None)
+        return step.state != "waiting"
+
+    def _take_signal(self, task: Task, event: str, step: StepRecord, answer: Answer) -> bool:
+        """Give a step the oldest event of its name, unless that came after the timeout."""
+        for key, value in self._store.records_in(answer, SIGNALS, task.id, _signal_prefix(task.id, event))[:1]:
+            at_us, data = _SIGNAL.decode(value)
+            if step.wake_us is None or at_us <= step.wake_us:
+                step.state, step.result = "succeeded", data
+                self._store.put(SIGNALS, task.id, key, None)
+                self._store.enrol(task).signals -= 1
+                self._table.touch(task)
+                return True
+        return False
+
+    def _list_wait(self, task: Task, name: str, waiting: tuple[str, StepRecord] | None) -> None:
+        """Add an event and its step to the list of what people can answer, or remove the step from it."""
+        shard, value = self._table.shards[task.shard], None
+        if waiting is not None:
+            event, step = waiting
+            show, times = msgspec.Raw(step.show or b"null"), (moment(step.started_us), moment_or_none(step.wake_us))
+            value = msgspec.json.encode(WaitView(encode(task.id), shard.handler, shard.tenant, event, show, *times, ""))
+        key = approval_key(shard.tenant, step_key(task.id, len(task.body.then), name))
+        self._store.put(APPROVALS, task.id, key, value)
+
+    def _deliver(self, event: DeliverSignal, found: Answer, sent: Answer) -> None:
+        table, task, name = self._table, self._store.live(found, event.task), encode(event.task)
+        ended = found.outcomes[0].state if found.outcomes else table.ended_now.get(event.task)
+        if sent.keys:
+            table.reply(event.token)
+        elif task is None and ended is None:
+            table.reply(event.token, error=UnknownTask(name))
+        elif task is None:
+            table.reply(event.token, error=NotPossible("signal", name, State(ended or 0).word, "it has ended"))
+        elif self._store.enrol(task).signals >= MAX_SIGNALS:
+            hint = f"it has {MAX_SIGNALS} events that it has not waited for"
+            table.reply(event.token, error=NotPossible("signal", name, State(task.state).word, hint))
+        else:
+            self._keep_signal(event, task)
+            table.reply(event.token)
+
+    def _keep_signal(self, event: DeliverSignal, task: Task) -> None:
+        table, durable = self._table, self._store.enrol(task)
+        self._signals += 1
+        key = f"{_signal_prefix(task.id, event.event)}{table.now_us:019d}.{table.epoch:012d}.{self._signals:012d}"
+        self._store.put(SIGNALS, task.id, key, msgspec.msgpack.encode((table.now_us, event.data)))
+        durable.signals += 1
+        table.touch(task)
+        if event.client_token:
+            table.commit.keys.append(
+                IdempotencyRow(CLIENT, event.client_token, task.id, "", table.now_us + CLIENT_WINDOW_US)
+            )
+        for wait in [*durable.waits, *(each.requests[0].wait for each in self._watchers.of(task.id).values())]:
+            if wait.kind == "wait_for" and wait.subject == event.event:
+                self._list_wait(task, wait.name, None)
+                self._wake(task, f"event {event.event!r} has arrived")
+                for request in self._watchers.take(task.id, wait.name):
+                    self.watch(request)
+
+
+def _signal_prefix(task: int, event: str) -> str:
+    return f"{prefix_of(task)}{event}\x1f"

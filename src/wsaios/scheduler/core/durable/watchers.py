@@ -1,0 +1,76 @@
+"""The requests of running calls that wait for a step to end."""
+
+from heapq import heapify, heappop, heappush
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.ports.durable_events import WatchStep
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+_STALE_TIMERS: Final = 1000
+
+
+class Watcher(msgspec.Struct):
+    """The request that waits for a step, with any copies of it that were sent again."""
+
+    requests: list[WatchStep]
+    wake_us: int | None
+
+
+class Watchers:
+    """Holds requests in memory only. When the core is rebuilt, their calls send them again."""
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self._by_task: dict[int, dict[str, Watcher]] = {}
+        self._timers: list[tuple[int, int, str]] = []
+        self._compact_at = _STALE_TIMERS
+
+    def of(self, task: int) -> dict[str, Watcher]:
+        """Return the watchers of a task by the name of the step."""
+        return self._by_task.get(task, {})
+
+    def add(self, request: WatchStep, wake_us: int | None) -> None:
+        """Hold a request until its step ends or `wake_us` comes."""
+        name = request.wait.name
+        request.child = None
+        self._by_task.setdefault(request.task, {}).setdefault(name, Watcher([], wake_us)).requests.append(request)
+        if wake_us is not None:
+            heappush(self._timers, (wake_us, request.task, name))
+            if len(self._timers) > self._compact_at:
+                self._timers = [each for each in self._timers if each[2] in self.of(each[1])]
+                heapify(self._timers)
+                self._compact_at = _STALE_TIMERS + 2 * len(self._timers)
+
+    def take(self, task: int, name: str) -> list[WatchStep]:
+        """Remove and return the requests that wait for a step."""
+        watchers = self.of(task)
+        watcher = watchers.pop(name, None)
+        if not watchers:
+            self._by_task.pop(task, None)
+        return [] if watcher is None else watcher.requests
+
+    def answer(self, task: int, step: StepRecord) -> None:
+        """Answer the requests that wait for a step which has ended."""
+        for request in self.take(task, step.name):
+            self._table.reply(request.token, step)
+
+    def dismiss(self, task: int) -> None:
+        """Tell all requests of a task that their attempt is over."""
+        for watcher in self._by_task.pop(task, {}).values():
+            for request in watcher.requests:
+                self._table.reply(request.token)
+
+    def next_us(self) -> int | None:
+        """Return the earliest time at which a step may be due."""
+        return self._timers[0][0] if self._timers else None
+
+    def due(self) -> list[WatchStep]:
+        """Remove and return the requests whose time has come."""
+        found: list[WatchStep] = []
+        while self._timers and self._timers[0][0] <= self._table.now_us:
+            _, task, name = heappop(self._timers)
+            found += self.take(task, name)
+        return found

@@ -1,0 +1,89 @@
+"""Delete the steps and events of pruned tasks, and let go of the children and keys that were kept for them."""
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.durable import FUNCTIONS, KEPT, SIGNALS, STEPS, end_of, prefix_of
+from wsaios.kernel.ports.ledger import Answer, ById, Commit, IdempotencyRow, Ledger, Query, RecordsBetween
+from wsaios.kernel.record import Record, RecordChange
+
+_PAGE: Final = 1000
+_TASKS_PER_STEP: Final = 100
+
+
+class StepSweep:
+    """One pass over the records that live as long as a task.
+
+    Attributes:
+        deleted: The number of records deleted so far.
+    """
+
+    def __init__(self, ledger: Ledger) -> None:
+        self.deleted = 0
+        self._ledger = ledger
+        self._epoch = self._now_us = 0
+        self._steps = self._sweep()
+
+    def step(self, epoch: int, now_us: int) -> bool:
+        """Do a small part of the pass as the ledger's owner, and return whether more remains. Blocks."""
+        self._epoch, self._now_us = epoch, now_us
+        return next(self._steps, False)
+
+    def _sweep(self) -> Iterator[bool]:
+        for page in self._pages(FUNCTIONS, ""):
+            gone = sorted(self._gone({int(record.key.rstrip("/")) for record in page}))
+            for start in range(0, len(gone), _TASKS_PER_STEP):
+                self._delete_functions(gone[start : start + _TASKS_PER_STEP])
+                yield True
+            yield True
+        for page in self._pages(KEPT, ""):
+            parents = self._gone({_parent(record) for record in page})
+            self._release([record for record in page if _parent(record) in parents])
+            yield True
+
+    def _delete_functions(self, tasks: list[int]) -> None:
+        changes = [
+            RecordChange(collection, record.key, None)
+            for task in tasks
+            for collection in (STEPS, SIGNALS, FUNCTIONS)
+            for page in self._pages(collection, prefix_of(task))
+            for record in page
+        ]
+        self._write(Commit(self._epoch, self._now_us, records=changes))
+
+    def _release(self, records: list[Record]) -> None:
+        """Delete records that keep children. A key that no other parent keeps gets its usual lifetime back."""
+        going, keys = {record.key for record in records}, {}
+        for record in records:
+            if record.value:
+                row = msgspec.json.decode(record.value, type=IdempotencyRow)
+                if all(each.key in going for page in self._pages(KEPT, prefix_of(row.task)) for each in page):
+                    keys[row.tenant, row.key] = row
+        changes = [RecordChange(KEPT, key, None) for key in sorted(going)]
+        self._write(Commit(self._epoch, self._now_us, records=changes, keys=list(keys.values())))
+
+    def _gone(self, tasks: set[int]) -> set[int]:
+        answer = self._ask(ById(tuple(tasks)))
+        return tasks - {task.id for task in answer.tasks} - {outcome.id for outcome in answer.outcomes}
+
+    def _pages(self, collection: str, prefix: str) -> Iterator[list[Record]]:
+        low, high = prefix, end_of(prefix)
+        while page := self._ask(RecordsBetween(collection, low, high, _PAGE, descending=False, now_us=0)).records:
+            yield page
+            if len(page) < _PAGE:
+                return
+            low = page[-1].key + "\0"
+
+    def _ask(self, query: Query) -> Answer:
+        return self._ledger.commit(Commit(self._epoch, self._now_us, questions=[query])).answers[0]
+
+    def _write(self, commit: Commit) -> None:
+        if commit.records:
+            self._ledger.commit(commit)
+            self.deleted += len(commit.records)
+
+
+def _parent(record: Record) -> int:
+    return int(record.key.partition("/")[2])

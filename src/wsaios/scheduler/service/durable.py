@@ -1,0 +1,196 @@
+"""Durable functions: the requests of their running calls, events for them, and views of their steps."""
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any, Final, Literal
+
+import msgspec
+
+from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.durable import (
+    APPROVALS,
+    STEPS,
+    StepPage,
+    StepRecord,
+    StepWait,
+    TaskStep,
+    WaitView,
+    approval_key,
+    decode_step,
+    prefix_of,
+)
+from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports import durable_events as ev
+from wsaios.kernel.retry import CALL_OUTAGE_S
+from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES, Failure
+from wsaios.kernel.views import moment, moment_or_none
+from wsaios.scheduler.core.tasks.admission import RUN
+from wsaios.scheduler.core.tasks.batch_keys import BATCH
+from wsaios.scheduler.planning.calls import check_integer, check_name, seconds
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.inspect import Inspector
+from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.records import RecordService
+from wsaios.scheduler.service.submit import SubmitService
+from wsaios.scheduler.service.workflows import ClientToken
+
+_MAX_LIST: Final = 1000
+_PAGE: Final = 1000
+_SHOWN_BYTES: Final = 8 << 20
+_REFUSED: Final = {
+    "idempotency_key": "the name of the step already keeps it from running twice",
+    "depends_on": "await the other steps first",
+    "transient": "a child is not an online call",
+    "tenant": "a child belongs to the tenant of its parent",
+}
+Subtask = Literal["task", "batch", "run"]
+_KEY_SPACES: Final = {"task": "", "batch": BATCH, "run": RUN}
+_WRITER: Final = JsonWriter(MAX_PAYLOAD_BYTES)
+
+
+class DurableService:
+    """Passes the requests of durable functions to the core. An answer of None means that the attempt is over."""
+
+    def __init__(self, loop: Loop, submissions: SubmitService, records: RecordService, inspector: Inspector) -> None:
+        self._loop = loop
+        self._post = partial(post, loop)
+        self._submissions = submissions
+        self._records = records
+        self._inspector = inspector
+
+    async def read(self, task: int, fence: int, after: str) -> StepPage | None:
+        """Return a page of the steps that have ended."""
+        page: StepPage | None = await self._post(lambda token: ev.ReadSteps(token, task, fence, after))
+        return page
+
+    async def write(self, task: int, fence: int, step: StepRecord, ran_us: int) -> bool | None:
+        """Store the outcome of a step, and return once it is durable."""
+        done: bool | None = await self._post(
+            lambda token: ev.WriteStep(token, task, fence, step, ran_us), 1, len(step.result)
+        )
+        return done
+
+    async def watch(
+        self, task: int, fence: int, wait: StepWait, rows: Sequence[Mapping[str, object]], options: Mapping[str, Any]
+    ) -> StepRecord | None:
+        """Start a step unless it has started before, and return it when it has ended.
+
+        `rows` are the arguments of its children.
+
+        Raises:
+            InvalidInput, UnknownLane: the step has not started.
+        """
+        if wait.seconds is not None:
+            seconds("seconds" if wait.kind == "sleep" else "timeout_s", wait.seconds)
+        child = None
+        if wait.kind in {"call", "call_many"}:
+            inherited = self._inherited(task, fence, options)
+            if inherited is None:
+                return None
+            options = inherited
+        if wait.kind == "call":
+            child = await self._submissions.prepare(wait.subject, rows[0], options)
+        step = await self._post(lambda token: ev.WatchStep(token, task, fence, wait, child))
+        if step is False:
+            step = await self._submissions.submit_many(
+                wait.subject,
+                rows,
+                {"outage_timeout_s": CALL_OUTAGE_S, **options},
+                seal=lambda token, batch: ev.WatchStep(token, task, fence, wait, None, batch),
+            )
+        return step if isinstance(step, StepRecord) else None
+
+    async def unwatch(self, task: int, fence: int, name: str) -> bool:
+        """Stop waiting for a step."""
+        return bool(await self._post(lambda token: ev.UnwatchStep(token, task, fence, name)))
+
+    async def suspend(self, task: int, fence: int, names: list[str]) -> bool | None:
+        """End the attempt until one of these steps can end. Return False if not all of them are waiting."""
+        refused: bool | None = await self._post(lambda token: ev.Suspend(token, task, fence, names))
+        return refused
+
+    async def keep(self, parent: int, kind: Subtask, options: Mapping[str, Any]) -> None:
+        """Keep the work that the task `parent` has submitted with these options, and its key, as long as that task."""
+        if key := options.get("idempotency_key"):
+            tenant = _KEY_SPACES[kind] + (options.get("tenant") or DEFAULT_TENANT)
+            await self._post(lambda token: ev.KeepSubtask(token, parent, tenant, key))
+
+    async def signal(self, task: int, event: str, data: object, sent: ClientToken) -> None:
+        """Deliver an event to a task, and return once it is durable.
+
+        Raises:
+            InvalidInput, UnknownTask, NotPossible: nothing was delivered.
+        """
+        name, encoded = check_name("event", event), _WRITER.write(data, "data")
+        if isinstance(encoded, Failure):
+            raise InvalidInput("data", encoded.message)
+        await self._post(lambda token: ev.DeliverSignal(token, task, name, encoded, *sent), 1, len(encoded))
+
+    async def steps(self, task: int) -> list[TaskStep]:
+        """Return the steps of a task in the order in which they started. Beyond 8 MiB, results are left out.
+
+        Raises:
+            UnknownTask: no task has this id.
+        """
+        view = await self._inspector.view(task)
+        found: list[tuple[int, TaskStep]] = []
+        after, room = "", _SHOWN_BYTES
+        while view.row.body.durable and (
+            page := await self._records.scan(STEPS, prefix_of(task), after, _PAGE, descending=False)
+        ):
+            after = page[-1].key
+            for step in (decode_step(record.value) for record in page):
+                if len(step.result) > room:
+                    step.result = b""
+                room -= len(step.result)
+                found.append((step.started_us, _view(step, ended=view.outcome is not None)))
+        return [step for _, step in sorted(found, key=lambda each: each[0])]
+
+    async def waits(self, tenant: str, cursor: str, limit: int) -> list[WaitView]:
+        """Return the tasks of a tenant (empty: of all) that wait for an event, by tenant and then oldest task first."""
+        try:
+            after = bytes.fromhex(cursor).decode()
+        except ValueError:
+            raise InvalidInput("cursor", f"must be the cursor of an earlier page, not {cursor!r:.80}") from None
+        prefix = approval_key(check_name("tenant", tenant)) if tenant else ""
+        most = check_integer("limit", limit, 1, _MAX_LIST)
+        return [
+            msgspec.structs.replace(msgspec.json.decode(record.value, type=WaitView), cursor=record.key.encode().hex())
+            for record in await self._records.scan(APPROVALS, prefix, after, most, descending=False)
+        ]
+
+    def _inherited(self, task: int, fence: int, options: Mapping[str, Any]) -> dict[str, Any] | None:
+        """Return the options of a child with what it inherits, or None if its parent's attempt is over."""
+        core = self._loop.core
+        if core is None:
+            raise LedgerUnavailable(self._loop.name, "the scheduler is reconnecting to it")
+        parent = core.table.tasks.get(task)
+        if parent is None or parent.fence != fence:
+            return None
+        tenant, given = core.table.shards[parent.shard].tenant, {k: v for k, v in options.items() if v is not None}
+        for option, reason in _REFUSED.items():
+            if option in given and (option, given[option]) != ("tenant", tenant):
+                raise InvalidInput(option, f"not an option of a child: {reason}")
+        durable = parent.body.durable
+        if "max_cost" in given and durable is not None and (durable.root or durable.budget):
+            raise InvalidInput(
+                "max_cost", "a task above it already has a max_cost, which bounds it; remove one of them"
+            )
+        return {"priority": parent.body.priority, "traceparent": parent.body.traceparent, "tenant": tenant, **given}
+
+
+def _view(step: StepRecord, *, ended: bool) -> TaskStep:
+    return TaskStep(
+        name=step.name,
+        kind=step.kind,
+        state="cancelled" if ended and step.state == "waiting" else step.state,
+        started_at=moment(step.started_us),
+        ended_at=moment_or_none(step.ended_us or None),
+        result=msgspec.json.decode(step.result or b"null"),
+        error=None if step.error is None else ": ".join(filter(None, (step.error.kind, step.error.message))),
+        child=encode(step.child, "task" if step.kind == "call" else "batch") if step.child else None,
+        usage=None if step.spend is None else step.spend.view(),
+        due_at=moment_or_none(step.wake_us),
+        show=msgspec.json.decode(step.show or b"null"),
+    )
