@@ -213,9 +213,10 @@ def test_a_name_that_means_something_else_is_refused(tmp_path: Path, monkeypatch
         scheduler(tmp_path).add_handler("double", function, lane="process")
 
 
-def test_a_coroutine_is_refused(tmp_path: Path) -> None:
+def test_a_coroutine_is_refused_only_in_a_lane_of_threads(tmp_path: Path) -> None:
+    scheduler(tmp_path).add_handler("coroutine", handlers.coroutine, lane="process")
     with pytest.raises(errors.InvalidInput, match="runs plain functions"):
-        scheduler(tmp_path).add_handler("coroutine", handlers.coroutine, lane="process")
+        scheduler(tmp_path).add_handler("coroutine", handlers.coroutine, lane="thread")
 
 
 async def test_a_static_method_and_a_lane_of_ones_own_work(tmp_path: Path) -> None:

@@ -9,6 +9,7 @@ from wsaios.kernel.alert import Degradation
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
+from wsaios.kernel.ports.durable_events import DurableEvent
 from wsaios.kernel.ports.engine import AttemptRef, Report, Resumed, Work
 from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.provider_batch import JobAction
@@ -361,6 +362,7 @@ class Emit(msgspec.Struct):
 
 Event = (
     RequeueRunning
+    | DurableEvent
     | Submit
     | AdmitTasks
     | AdmitBatch

@@ -26,6 +26,7 @@ from wsaios.scheduler.core.dispatch.limits import LimitSettings
 from wsaios.scheduler.core.dispatch.provider_rows import SENDING, at_provider
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.dispatch.shard_cleanup import ShardCleanup
+from wsaios.scheduler.core.durable.functions import Functions
 from wsaios.scheduler.core.goal_loop import GoalLoop
 from wsaios.scheduler.core.goals.plans import Plans
 from wsaios.scheduler.core.handover import Handover
@@ -102,6 +103,7 @@ class Core:
         self._cascades = Cascades(table, self.cycle, rng, self._control.is_sweeping)
         table.cascade_rows = self._cascades.rows
         self.cycle.awaits_answers = lambda shard: self._reuse.holds(shard) or self._cascades.holds(shard)
+        self.functions = Functions(table, self._admission, self._batches, self._control)
         self._shard_cleanup = ShardCleanup(table)
         self._catalog = Catalog(table, opening.facts)
         self.runs = Runs(table, self._admission, self._control, serves=recover)
@@ -164,6 +166,7 @@ class Core:
             ev.ActOnTrigger: self.triggers.act,
             ev.QueryTriggers: self.triggers.ask,
             ev.Emit: self.triggers.events.emit,
+            **self.functions.handlers,
         }
 
     def step(self, events: Sequence[ev.Event], now_us: int, answer: Committed | None = None) -> ev.Effects:
@@ -206,6 +209,7 @@ class Core:
             self._handle[type(event)](event)
         self._timers()
         self.cycle.emptied, self.cycle.stalled = self._control.cancel_ahead()
+        self.functions.run()
         self.triggers.events.deliver()
         self.runs.run()
         self.triggers.run(self._goal_loop.run() if self._goal_loop is not None else self._store_changes())
@@ -219,6 +223,7 @@ class Core:
             self._dependencies.release()
         self.triggers.settle()
         self.runs.settle()
+        self.functions.settle()
         self._refill()
         if self.spending.unwritten:
             self.spending.write()
@@ -269,7 +274,12 @@ class Core:
         """Return when to step again if no event arrives (µs UTC), or None to wait for an event."""
         executor = self.executor
         first = self._goal_loop.next_us() if self._goal_loop is not None else None
-        own = (self.triggers.next_us(), self.runs.next_us(), self.degraded_mode.until_us)
+        own = (
+            self.functions.watchers.next_us(),
+            self.triggers.next_us(),
+            self.runs.next_us(),
+            self.degraded_mode.until_us,
+        )
         for at_us in (executor.due.next_us(), executor.expiring.next_us(), self.cycle.next_us(), *own):
             if at_us is not None and (first is None or at_us < first):
                 first = at_us
@@ -359,6 +369,7 @@ class Core:
         # A stored pause may never have reached the engine.
         table.effects.recalls |= bool(table.paused)
         self._control.recover()
+        self.functions.recover(opening.facts)
         self.runs.recover(opening.runs)
         if self._goal_loop is not None:
             self._goal_loop.recover(opening.facts)
@@ -420,7 +431,10 @@ class Core:
 
     def _act(self, event: ev.Act) -> None:
         self._reuse.acted(event)
-        (self.runs if event.scope.kind == "run" else self._control).act(event)
+        if event.verb == "replay" and event.scope.kind == "task" and event.scope.name:
+            self.functions.replay_from(event)
+        else:
+            (self.runs if event.scope.kind == "run" else self._control).act(event)
 
     def _reported(self, event: ev.Reported) -> None:
         self._reports.take(event.reports)

@@ -23,7 +23,7 @@ from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports import durable_events as ev
 from wsaios.kernel.retry import CALL_OUTAGE_S
-from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES, Failure
+from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES, MODEL, Failure
 from wsaios.kernel.views import moment, moment_or_none
 from wsaios.scheduler.core.tasks.admission import RUN
 from wsaios.scheduler.core.tasks.batch_keys import BATCH
@@ -93,10 +93,11 @@ class DurableService:
             child = await self._submissions.prepare(wait.subject, rows[0], options)
         step = await self._post(lambda token: ev.WatchStep(token, task, fence, wait, child))
         if step is False:
+            of_model = wait.subject.startswith(MODEL)
             step = await self._submissions.submit_many(
                 wait.subject,
                 rows,
-                {"outage_timeout_s": CALL_OUTAGE_S, **options},
+                {"outage_timeout_s": CALL_OUTAGE_S, **options} if options.get("hold", of_model) else options,
                 seal=lambda token, batch: ev.WatchStep(token, task, fence, wait, None, batch),
             )
         return step if isinstance(step, StepRecord) else None

@@ -3,10 +3,9 @@
 import asyncio
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn, Protocol, TypeVar
 
 from wsaios.engines.invoke.owner import Owner
-from wsaios.engines.local.slot_release import releasing_slot
 from wsaios.kernel.durable import StepRecord
 from wsaios.kernel.errors import Fenced, Interrupted, LedgerUnavailable, NotPossible, NotRunning, Unacknowledged
 from wsaios.kernel.ports.engine import Attempt
@@ -20,6 +19,12 @@ _CANCEL_S: Final = 0.5
 _TRANSIENT: Final = (Unacknowledged, LedgerUnavailable, Interrupted)
 
 
+class RunningCall(Protocol):
+    """The call of a durable function."""
+
+    cancelled: bool
+
+
 class Connection:
     """The requests of one attempt.
 
@@ -31,11 +36,12 @@ class Connection:
         suspend_after_s: As in `StepPage`.
     """
 
-    def __init__(self, owner: Owner, attempts: Sequence[Attempt]) -> None:
+    def __init__(self, owner: Owner, attempts: Sequence[Attempt], call: RunningCall) -> None:
         self._ref = attempts[0].task, attempts[0].fence
         self.over = False
         self.suspend_after_s: float | None = None
         self._owner = owner
+        self._call = call
         self._attempts = attempts
         self._working = 0
         self._waiting: set[str] = set()
@@ -55,14 +61,15 @@ class Connection:
         self._waiting.add(wait.name)
         self._short_waits += short
         self._changed()
+        self._release_slot(released=True)
         try:
-            with releasing_slot():
-                return await self.ask(request)
+            return await self.ask(request)
         except asyncio.CancelledError:
             if wait.kind == "wait_for" and not self.over:
                 self._start(self._stop_awaiting(wait.name))
             raise
         finally:
+            self._release_slot(released=False)
             self._waiting.remove(wait.name)
             self._short_waits -= short
             self._changed()
@@ -99,6 +106,11 @@ class Connection:
         # The engine is about to cancel the whole call, which `gather(return_exceptions=True)` cannot swallow either.
         await asyncio.sleep(_CANCEL_S)
         raise asyncio.CancelledError
+
+    def _release_slot(self, *, released: bool) -> None:
+        """Give up the call's slot or take it back. Only a lane of coroutines can do that without a suspension."""
+        if (track_wait := getattr(getattr(self._call, "lane", None), "track_wait", None)) is not None:
+            track_wait(self._call, waiting=released)
 
     def _changed(self) -> None:
         if self._timer is not None:

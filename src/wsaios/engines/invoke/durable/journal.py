@@ -5,11 +5,11 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
-from wsaios.engines.invoke.durable.connection import Connection
+from wsaios.engines.invoke.durable.connection import Connection, RunningCall
 from wsaios.engines.invoke.durable.errors import Origin, from_step, revived, stored
 from wsaios.engines.invoke.durable.names import ENCLOSING, Enclosing, StepNames
 from wsaios.engines.invoke.durable.step_functions import as_type, call_step, result_of
@@ -23,9 +23,6 @@ from wsaios.kernel.task import Failure
 from wsaios.scheduler.api.requests import AwaitStep, BatchResults, LoadSteps, SaveStep
 from wsaios.scheduler.planning.calls import check_name, seconds
 
-if TYPE_CHECKING:
-    from wsaios.engines.invoke.context import CallState
-
 _ARGUMENTS: Final = JsonWriter(1 << 30)
 """The scheduler applies the limit of the handler."""
 _SHOW: Final = JsonWriter(16_000, "show a summary, or a link")
@@ -35,9 +32,9 @@ _ROWS_PER_PAGE: Final = 1000
 class Journal:
     """Implements the durable methods of `Context`. Use it on one event loop at a time."""
 
-    def __init__(self, owner: Owner, attempts: Sequence[Attempt], writer: JsonWriter, call: "CallState") -> None:
+    def __init__(self, owner: Owner, attempts: Sequence[Attempt], writer: JsonWriter, call: RunningCall) -> None:
         self._names = StepNames()
-        self._connection = Connection(owner, attempts)
+        self._connection = Connection(owner, attempts, call)
         self._ref = attempts[0].task, attempts[0].fence
         self._writer = writer
         self._call = call
