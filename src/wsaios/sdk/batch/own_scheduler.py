@@ -26,6 +26,7 @@ from wsaios.sdk.batch.on_workers import is_stand_in
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.worker_signature import planned_for
 from wsaios.sdk.handler_info import described_by
+from wsaios.sdk.provider_batches import connect_provider_batches
 from wsaios.sdk.working_dir import lanes_from
 
 
@@ -44,6 +45,7 @@ class OwnScheduler(Host):
         self.wiring = Wiring(url, settings, plan.registry.handlers, plan.registry.specs, plan.remote)
         self._dispatcher = Dispatcher(self.wiring.service)
         self.wiring.follow_workers(plan.registry.take_offer)
+        connect_provider_batches(self.wiring, plan.registry.handlers, plan.models.served)
         plan.registry.connect(self.wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
 
     async def start(self, who: str) -> None:
