@@ -13,6 +13,9 @@ import pytest
 
 import wsaios
 from tests.integration.cluster.helpers import joined, until
+from tests.integration.handler_features import suite
+from tests.integration.handler_features.sites import started, with_remote_lane
+from tests.selection import runs_all
 from tests.servers.postgres import free_port
 from tests.servers.ray import served_ray
 from tests.servers.wsaios_serve import Served
@@ -245,3 +248,16 @@ def test_a_server_that_uses_ray_client_stops_without_a_traceback(tmp_path, clien
         while not (task := served.http.get(f"/tasks/{posted.json()['id']}?wait=30").json()).get("result"):
             assert task["state"] in {"ready", "running"}
     assert "Traceback" not in served.output
+
+
+class TestHandlerFeatures(suite.EveryLane, suite.OutsideTheScheduler):
+    @pytest.fixture(params=["coroutine", "thread", "process"] if runs_all() else ["coroutine"])
+    def handler(self, request):
+        return request.param
+
+    @pytest.fixture(scope="class")
+    @staticmethod
+    def scheduler(address, tmp_path_factory):
+        lane = f'engine = "ray"\naddress = "{address}"\napp = "features:scheduler"\ncpus = 0.1\nslots = 2\n'
+        with started(with_remote_lane(tmp_path_factory.mktemp("features"), lane), workers=1) as running:
+            yield running

@@ -68,6 +68,11 @@ class ActorTransport:
             reader.messages.append(message)
             reader.filled.set()
 
+    def wake_readers(self) -> None:
+        """End the polls in progress."""
+        for reader in self.readers.values():
+            reader.filled.set()
+
     async def close(self) -> None:
         """Do nothing: the driver fetches the last messages before it removes the actor."""
 
@@ -133,7 +138,7 @@ class WorkerActor:
 
     def _on_worker(self, function: Callable[[Worker], None]) -> None:
         """Call a function on the worker's event loop, if the worker is running by then."""
-        self._on_loop(lambda: self._worker and function(self._worker))
+        self._on_loop(lambda: None if self._worker is None else function(self._worker))
 
     def _on_loop(self, function: Callable[[], object]) -> None:
         if self._loop is not None:
@@ -159,7 +164,7 @@ class WorkerActor:
             target=copy_context().run, args=(asyncio.run, run()), name="wsaios-worker", daemon=True
         ).start()
         running = asyncio.wrap_future(ended)
-        running.add_done_callback(lambda _: [reader.filled.set() for reader in transport.readers.values()])
+        running.add_done_callback(lambda _: transport.wake_readers())
         return running
 
     async def _run(self, transport: ActorTransport) -> str:

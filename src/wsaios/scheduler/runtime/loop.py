@@ -149,6 +149,10 @@ class Loop:
         if not self._ignore_posts and not self._defers_events():
             self._wake()
 
+    def take_inbox_next(self) -> None:
+        """Make the next step take the posted events, so that they share a commit with the components' changes."""
+        self._skipped_inbox = True
+
     def will_end(self, number: int) -> bool:
         """Return whether this task's outcome has yet to be delivered to `waiters`: it is unfinished or uncommitted."""
         core = self.core

@@ -52,6 +52,7 @@ class Receipts:
             check()
             receipt = self._uncommitted[key] = number, call.answer(self._calls.components)
         change = RecordChange(RECEIPTS, key, msgspec.msgpack.encode(receipt), self._clock.now_us() + _KEEP_US)
+        self._loop.take_inbox_next()
         try:
             await self._records.write([change])
         except WsaiosError as error:

@@ -151,7 +151,6 @@ class CallClient(AsyncClient):
     """An `AsyncClient` for whichever call uses it, on any event loop."""
 
     def __init__(self) -> None:
-        self.url = "http://owner"
         self._own: Any = _CallTransport()
         # The owner applies its own limits.
         self._calls = TaskBuilder(MAX_MODEL_BYTES)
