@@ -7,6 +7,7 @@ from pathlib import Path
 
 import wsaios
 from wsaios import errors
+from wsaios.scheduler.api.requests import GetRecords
 
 scheduler = wsaios.Scheduler("sqlite:///:memory:", lanes={"default": 2, "thread": 2, "process": 2})
 
@@ -141,6 +142,10 @@ async def other_tenant(_context, task, batch):
     ]
     tenants = {each.tenant for each in [await own.status(), await rows.status(), *await scheduler.tasks()]}
     return [sorted(tenants), [await error_of(each) for each in refused]]
+
+
+async def records(context, collections):
+    return [await error_of(context._ask(GetRecords(each, ["key"]))) for each in collections]  # noqa: SLF001
 
 
 async def owner_only(_context):

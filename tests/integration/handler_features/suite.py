@@ -85,3 +85,7 @@ class OutsideTheScheduler:
 
     async def test_components_that_only_the_owner_has_are_refused(self, scheduler, handler):
         assert "only in the scheduler's process" in await run(scheduler, handler, "owner_only")
+
+    async def test_only_the_records_of_models_can_be_read(self, scheduler, handler):
+        collections = ["model_cache", "response_ids", "write_receipts"]
+        assert await run(scheduler, handler, "records", {"collections": collections}) == [None, None, "Forbidden"]

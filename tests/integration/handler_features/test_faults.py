@@ -131,7 +131,7 @@ async def test_a_subtask_is_accepted_once_across_a_change_of_leader(site):
 @pytest.mark.parametrize("handler", ["coroutine", "thread"])
 async def test_the_next_leader_knows_that_waiting_parents_hold_no_slots(site, handler):
     async def all_wait():
-        return len(await leader.tasks(handler="double")) == 2 and not (await leader.workers()).items[0].busy
+        return len(await leader.tasks(handler="double")) == 2 and not (await leader.workers()).items[0].running
 
     given = {"handler": "double", "arguments": {"number": 4}, "delay_s": 3600}
     async with site.leader() as leader:

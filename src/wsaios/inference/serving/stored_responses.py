@@ -17,10 +17,9 @@ from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 from wsaios.kernel.record import Record
+from wsaios.scheduler.api.call_rules import RESPONSE_IDS
 from wsaios.scheduler.api.records import Records
 
-RESPONSE_IDS: Final = "response_ids"
-"""The collection of records. A key is a digest of a tenant and an id, and there is no value."""
 _KEPT_S: Final = 30 * 86_400
 """As long as OpenAI keeps a response."""
 

@@ -19,6 +19,8 @@ from wsaios.scheduler.service.service import Service
 
 MODEL_CACHE: Final = "model_cache"
 """The collection of records with the cached answers of models. Each key is a hash that includes the tenant."""
+RESPONSE_IDS: Final = "response_ids"
+"""The collection that says who owns a provider's stored response. A key is a hash of a tenant and an id."""
 Kind = Literal["task", "batch", "run"]
 _UNKNOWN: Final = {"task": UnknownTask, "batch": UnknownBatch, "run": UnknownRun}
 
@@ -119,10 +121,10 @@ async def _locked(caller: Caller, request: requests.LockAct) -> requests.LockAct
     return request
 
 
-async def _cached(_: Caller, request: requests.GetRecords | requests.PutRecords) -> Request[Any]:
+async def _of_models(_: Caller, request: requests.GetRecords | requests.PutRecords) -> Request[Any]:
     named = request.edits if isinstance(request, requests.PutRecords) else [request]
-    if any(each.collection != MODEL_CACHE for each in named):
-        raise Forbidden("a call can use no records but the cached answers of models")
+    if any(each.collection not in {MODEL_CACHE, RESPONSE_IDS} for each in named):
+        raise Forbidden("a call can use no records but those that models keep")
     return request
 
 
@@ -190,8 +192,8 @@ _RULES: Final[dict[type, Rule]] = {
     requests.LockAct: _locked,
     requests.CallComponent: unchanged,
     requests.StateHistory: unchanged,
-    requests.GetRecords: _cached,
-    requests.PutRecords: _cached,
+    requests.GetRecords: _of_models,
+    requests.PutRecords: _of_models,
     requests.Flush: unchanged,
 }
 
