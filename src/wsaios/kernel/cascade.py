@@ -59,6 +59,7 @@ class Cascade(msgspec.Struct):
         cheap_nanocost: What the cheap model has cost.
         kept_tokens, compared_tokens: Its tokens for the kept rows, and for those that both models answered.
         compared_nanocost: What the expensive model has cost for the latter.
+        online_nanocost: In a batch that uses the provider's batch API, what the online sample has cost extra.
         cheap_unpriced: Whether the cost of a cheap call is unknown.
         usd: Whether the expensive model's cost is known to be in US dollars.
     """
@@ -76,6 +77,7 @@ class Cascade(msgspec.Struct):
     kept_tokens: int = 0
     compared_tokens: int = 0
     compared_nanocost: int = 0
+    online_nanocost: int = 0
     cheap_unpriced: bool = False
     usd: bool = False
 
@@ -146,7 +148,7 @@ def view_of(cheap_model: str, agreement: float, confidence: float, cascade: Casc
         sampled=cascade.sampled,
         agreed=cascade.agreed,
         cheap_cost=None if cascade.cheap_unpriced else cascade.cheap_nanocost / BILLION,
-        saved=None if avoided is None else round(avoided - cascade.cheap_nanocost) / BILLION,
+        saved=None if avoided is None else round(avoided - cascade.cheap_nanocost - cascade.online_nanocost) / BILLION,
         usd=cascade.usd,
         abandoned=cascade.abandoned,
     )

@@ -94,8 +94,11 @@ class PriceList(msgspec.Struct, frozen=True):
     def nanocost(self, charge: Charge, now_us: int) -> int:
         """Return the cost of a request in billionths."""
         cost = self.rates(now_us, charge.input_tokens, charge.service_tier).nanocost(charge)
-        is_halved = charge.service_tier == BATCH_TIER and all(each.service_tier != BATCH_TIER for each in self.periods)
-        return round(cost / 2) if is_halved else cost
+        return round(cost / 2) if self.is_halved(charge.service_tier) else cost
+
+    def is_halved(self, service_tier: str) -> bool:
+        """Return whether a service tier costs half of what `rates` returns for it."""
+        return service_tier == BATCH_TIER and all(each.service_tier != BATCH_TIER for each in self.periods)
 
 
 def priced(spend: Spend, charges: Sequence[Charge], price_of: Callable[[str], PriceList | None], now_us: int) -> Spend:

@@ -29,7 +29,9 @@ def test_a_file_of_prompts_becomes_a_file_of_answers(folder, service):
 def test_a_dry_run_calls_nothing_and_creates_nothing(folder, service):
     before = folder.names()
     options = ("--prompt", "Mood: {review}", "--param", "max_tokens=5", "--limit", "1", "--dry-run", "--json")
-    assert folder.run(*COMMAND, *options, **service.environment).json == {
+    found = folder.run(*COMMAND, *options, **service.environment).json
+    assert [each["way"] for each in found.pop("ways")] == ["online", "provider_batch", "cheap_model"]
+    assert found == {
         "rows": 1,
         "first": [{"messages": [{"role": "user", "content": "Mood: great tea"}], "params": {"max_tokens": 5}}],
         "estimated_input_tokens": 8,

@@ -19,6 +19,7 @@ from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.cascade import describe_cascade
 from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import amount
 from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
@@ -32,7 +33,11 @@ from wsaios.sdk.progress.eta import speed
 from wsaios.sdk.remote.owner_lookup import refuse_owned
 
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
-_BEFORE_RESUMING: Final = {"cap": "raise the cap, and ", "uncounted": "remove the cap, and "}
+_BEFORE_RESUMING: Final = {
+    "cap": "raise the cap, and ",
+    "uncounted": "remove the cap, and ",
+    "cheap_model": "name another --cheap-model, or fix its server and ",
+}
 _SHOW_CURSOR: Final = b"\x1b[?25h"
 _CLEAR_LINE: Final = b"\r\x1b[2K"
 
@@ -183,6 +188,8 @@ def _usage_lines(summary: Summary) -> Iterator[str]:
             yield from (printable(f"price of {model}: {price}") for model, price in summary.prices.items())
     if summary.provider_batches and summary.finished:
         yield f"provider batches, at the batch price: {printable(', '.join(summary.provider_batches))}"
+    if summary.cascade is not None and summary.finished:
+        yield from map(printable, describe_cascade(summary.cascade, summary.rows))
     if summary.reused:
         yield f"reused: {amount(summary.reused, 'row')} from earlier batches, at no cost (use --fresh to ask again)"
     if summary.cache_hits is not None and summary.ran:

@@ -6,12 +6,11 @@ import msgspec
 
 from wsaios.inference.formats.requests import outputs_of
 from wsaios.kernel.ports.model import ModelInput
-from wsaios.kernel.prices import PriceList
+from wsaios.kernel.prices import BATCH_TIER, PriceList
 from wsaios.scheduler.planning.model_inputs import estimate_tokens
 
 ASSUMED_AVOIDED: Final = 0.5
 """The share of the rows that a cheap model is assumed to answer. Only a run can show the real one."""
-_BATCH_DISCOUNT: Final = 0.5
 Way = Literal["online", "provider_batch", "cheap_model", "cheap_model_and_provider_batch"]
 
 
@@ -72,15 +71,15 @@ class CostEstimator:
         self.input_tokens += read
         if self.max_output_tokens is not None:
             self.max_output_tokens = self.max_output_tokens + written if written else None
-        tier = str(given.params.get("service_tier") or "")
+        online_tier = str(given.params.get("service_tier") or "")
         for name, price, _ in filter(None, (self._model, self._cheap)):
             if price is None:
                 continue
-            for batched in (False, True):
-                rates = price.rates(self._now_us, read, "" if batched else tier)
+            for batched, tier in ((False, online_tier), (True, BATCH_TIER)):
+                rates = price.rates(self._now_us, read, tier)
                 cost = _Cost(read * rates.input + rates.requests, written * rates.output)
                 before = self._costs.get((name, batched), _Cost())
-                self._costs[name, batched] = before.plus(cost, _BATCH_DISCOUNT if batched else 1.0)
+                self._costs[name, batched] = before.plus(cost, 0.5 if price.is_halved(tier) else 1.0)
 
     def ways(self) -> list[WayEstimate]:
         """Return the estimates, starting with that for online calls."""

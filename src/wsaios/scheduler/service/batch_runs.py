@@ -115,7 +115,9 @@ class BatchRunService:
             return BatchProgress(view, spent, outage, soonest.body.reason or "")
         if any(task.state == State.RUNNING for task in rows):
             return BatchProgress(view, spent, outage)
-        waiting = await self._inspector.tasks(TaskFilter(_WAITING, batch=number), 0, 1)
+        # The pending rows of a batch with a cheap model only wait for its ready ones.
+        waiting = await self._inspector.tasks(TaskFilter((State.READY,), batch=number), 0, 1)
+        waiting = waiting or await self._inspector.tasks(TaskFilter(_WAITING, batch=number), 0, 1)
         return BatchProgress(view, spent, outage, waiting=decode(waiting[0].id) if waiting else 0)
 
     async def _replaced_rows(self, batch: Batch) -> list[int]:

@@ -21,6 +21,7 @@ from wsaios.kernel.views import amount
 from wsaios.scheduler.api.blob_upload import upload_blob
 from wsaios.scheduler.api.requests import A, ActOn, BatchLookUp, BatchProgressOf, BatchResume, Request, WhyOf
 from wsaios.scheduler.service.explain import NO_WORKER
+from wsaios.sdk.batch.cascade_progress import CascadeProgress
 from wsaios.sdk.batch.conflicts import unless_outdated
 from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.plan import BatchPlan
@@ -111,6 +112,7 @@ class BatchDriver:
         self._handler_wait_s = handler_wait_s
         self._held = False
         self.provider = ProviderProgress(listener.note, no_wait=plan.request.provider.no_wait)
+        self.cascade = CascadeProgress(listener.note)
         self.batch: Batch | None = None
         self.before = 0
         self.spent = NOTHING
@@ -142,7 +144,9 @@ class BatchDriver:
         """Report the progress of the batch that `start` returned, until it has finished or stopped."""
         host, listener = self._host, self._listener
         if is_finished(batch):
-            self.spent = (await host.final_progress(batch)).spent
+            final = await host.final_progress(batch)
+            self.spent = final.spent
+            self.cascade.report(final.view)
             return
         await host.release(batch, listener)
         finished = asyncio.ensure_future(host.wait(batch))
@@ -210,8 +214,8 @@ class BatchDriver:
                     self.stopped = waiting
                     return
                 self._report_outage(progress.outage)
-                if view.done != done or self._held or progress.waits_for_provider:
-                    done, moved_s, explained_s, stall_s = view.done, now_s, now_s, STALL_S
+                if view.done + self.cascade.asked != done or self._held or progress.waits_for_provider:
+                    done, moved_s, explained_s, stall_s = view.done + self.cascade.asked, now_s, now_s, STALL_S
                 elif now_s - explained_s > stall_s:
                     await self._explain_stall(batch, now_s - moved_s)
                     explained_s, stall_s = time.monotonic(), 2 * stall_s
@@ -228,6 +232,7 @@ class BatchDriver:
         ended = {state: view.ended.get(state.word, 0) for state in ENDED}
         self.batch = replace(batch, ended=ended, meta=batch.meta | {REUSED: view.reused})
         self.provider.report(progress)
+        self.cascade.report(view)
         if self.spent.tokens or self.spent.nanocost:
             self._listener.used(self.spent.view())
         self._listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))

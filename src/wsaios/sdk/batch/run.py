@@ -116,7 +116,13 @@ class BatchRun:
         expected_rows = zip(walk(ranges), plan.row_ids(), strict=True)
         stages = (plan.request.callee, *plan.request.then)
         with result_files(
-            plan.paths, stages, self.rerun_suffix, plan.kept, plan.layout, openai_format=plan.openai_format
+            plan.paths,
+            stages,
+            self.rerun_suffix,
+            plan.kept,
+            plan.layout,
+            openai_format=plan.openai_format,
+            cheap_model=plan.request.cheap.name,
         ) as files:
             number = 0
             async for outcome, result in wiring.service.waits.outcomes(batch.ranges):
@@ -163,7 +169,9 @@ class BatchRun:
         summary = summary_of(
             self._plan, driver.batch, driver.before, completed=completed, seconds=seconds, ledger=self._url
         )
-        summary = replace(summary, provider_batches=tuple(each.id for each in driver.provider.batches))
+        summary = replace(
+            summary, provider_batches=tuple(each.id for each in driver.provider.batches), cascade=driver.cascade.view
+        )
         usage = driver.spent.view() if driver.spent.calls else None
         truncated = driver.spent.truncated if self._truncated is None else self._truncated
         return replace(summary, top_errors=self._errors, stopped=driver.stopped, usage=usage, truncated=truncated)

@@ -477,6 +477,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
                 has a template for each model in `then`, which also sees the previous ``{result}``. `id_column` names
                 the column that identifies each row. With any of these, or `store_columns`, exports have all columns.
                 With `reuse`, a model's row takes the answer that another batch has for the same request.
+                `cheap_model` answers first; with probability `confidence`, at least `agreement` of the final answers
+                equal the model's.
                 `provider_batch` sends the rows through the provider's batch API, at half the price; those that it is
                 too slow for go online if the batch has to finish within `finish_within_s`.
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from wsaios.config.file import Config
 from wsaios.inference.serving.handler import ServedModel
+from wsaios.kernel.cascade import describe_cascade
 from wsaios.kernel.errors import BatchStopped, InvalidInput, LedgerUnavailable, UnknownHandler
 from wsaios.kernel.ids import encode
 from wsaios.kernel.reuse import REUSED
@@ -27,7 +28,11 @@ from wsaios.sdk.progress.notebook import notebook_progress
 
 HANDLER_WAIT_S: Final = 30.0
 """How long rows may wait for a worker that has their handler."""
-_BEFORE_RESUMING: Final = {"cap": "raise the cap, and ", "uncounted": "remove the cap, and "}
+_BEFORE_RESUMING: Final = {
+    "cap": "raise the cap, and ",
+    "uncounted": "remove the cap, and ",
+    "cheap_model": "name another cheap_model, or fix its server and ",
+}
 
 
 class MapJob:
@@ -147,6 +152,8 @@ class MapJob:
         yield f"{name}: {amount(rows, 'row')}, {succeeded:,} succeeded, {rows - succeeded:,} failed"
         if driver.spent.tokens or driver.spent.nanocost:
             yield f"usage: {format_usage(driver.spent.view())}"
+        if driver.cascade.view is not None:
+            yield from describe_cascade(driver.cascade.view, rows)
         if reused := driver.batch and driver.batch.meta.get(REUSED):
             yield f"reused: {amount(reused, 'row')} from earlier batches, at no cost (fresh=True asks again)"
         if results.truncated:

@@ -195,7 +195,12 @@ class Procedure:
         return walk([IdRange(*part) for part in self._batch.ranges])
 
     def _enter(self, phase: Phase) -> None:
-        self._cascade.phase = phase
+        cascade = self._cascade
+        if phase == "decided" and self._definition.provider_batch:
+            # The sample was sent online. Without a cheap model, all rows would have had the batch price.
+            cascade.online_nanocost = cascade.compared_nanocost // 2
+            cascade.compared_nanocost -= cascade.online_nanocost
+        cascade.phase = phase
         self._table.touch_batch(self._batch)
 
 
