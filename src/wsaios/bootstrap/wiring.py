@@ -27,6 +27,7 @@ from wsaios.kernel.ports.components import Changes, CoreComponents, by_component
 from wsaios.kernel.ports.events import HandlerRegistered
 from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.ports.quotas import TenantQuotas
 from wsaios.kernel.task import MODEL, HandlerSpec, LaneSpec
 from wsaios.kernel.trigger import TriggerParsers, TriggerSpec
 from wsaios.kernel.usage import Cap
@@ -80,6 +81,9 @@ class DefaultComponents:
 
 class Wiring:
     """Creates and connects the parts of one scheduler: ledger, engine, components, loop and service."""
+
+    tenant_quotas: TenantQuotas | None = None
+    """Set by a server, for the work that runs, triggers and events create."""
 
     def __init__(
         self,
@@ -253,7 +257,7 @@ class Wiring:
             died=died,
             recover=self.settings.carries or not self.settings.only_client,
         )
-        core.changes = self.changes
+        core.changes, core.table.quotas = self.changes, self.tenant_quotas
         core.runs.set_language(self._language)
         fair_share = self.settings.fair_share
         if fair_share is None and self.fair_by_default and not any(fact[:2] == ORDER for fact in opening.facts):

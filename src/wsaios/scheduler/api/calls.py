@@ -14,7 +14,7 @@ from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.states import State
 from wsaios.scheduler.api.call_rules import Caller, rule_of
 from wsaios.scheduler.api.dispatcher import Dispatcher
-from wsaios.scheduler.api.requests import A, BatchOpen, FollowOpen, Request
+from wsaios.scheduler.api.requests import A, BatchOpen, BatchRows, FollowOpen, PutBlob, Request, RunStart, SubmitOne
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.receipts import Receipts
 from wsaios.scheduler.service.service import Service
@@ -62,6 +62,7 @@ class CallDispatcher:
         allowed = await rule_of(request)(caller, request)
         # The rule may have waited for the ledger.
         self.caller(caller.attempts, holds)
+        self._count_bytes(caller, allowed)
         key = attempts[0].task, attempts[0].fence
         if key not in self._own and isinstance(request, BatchOpen | FollowOpen):
             # A handle that an earlier owner gave out must not be valid here.
@@ -75,6 +76,23 @@ class CallDispatcher:
     ) -> bytes:
         """Apply a worker's write of the state or the relations; see `Receipts.write`."""
         return await self._receipts.write(call, *receipt, partial(self.caller, attempts, holds), again=again)
+
+    def _count_bytes(self, caller: Caller, request: Request[Any]) -> None:
+        """Count what a tenant's call submits against its stored bytes, or raise `QuotaExceeded`.
+
+        The quota on waiting tasks refuses no subtask: its parent could neither wait for room nor finish without it.
+        """
+        core = self._loop.core
+        if core is None or core.table.quotas is None or not caller.confined:
+            return
+        tenant = caller.attempts[0].tenant
+        if isinstance(request, SubmitOne | RunStart):
+            data = request.arguments if isinstance(request, SubmitOne) else request.input
+            core.table.quotas.take(request.options.get("tenant") or tenant, 0, len(data))
+        elif isinstance(request, BatchRows):
+            core.table.quotas.take(tenant, 0, sum(map(len, request.rows)))
+        elif isinstance(request, PutBlob):
+            core.table.quotas.take(request.tenant or tenant, 0, len(request.data))
 
     def _replaced(self, attempt: Attempt) -> bool:
         core = self._loop.core

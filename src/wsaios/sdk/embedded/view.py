@@ -9,6 +9,7 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.ports.quotas import TenantQuotas
 from wsaios.kernel.task import MODEL
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.scheduler.api.requests import A, Request
@@ -108,6 +109,12 @@ class SchedulerView:
     def limit_child_workflows(self, check: Callable[[str, int], Awaitable[None]]) -> None:
         """Call `check` with the tenant and the depth before a child workflow starts. It may raise `QuotaExceeded`."""
         self._wiring.step_handlers.check_quotas = check
+
+    def limit_created_work(self, quotas: TenantQuotas) -> None:
+        """Apply these quotas to the work that tenants' runs, triggers and events create."""
+        self._wiring.tenant_quotas = quotas
+        if (core := self._wiring.loop.core) is not None:
+            core.table.quotas = quotas
 
     def share_traces(self) -> None:
         """Export the spans of the whole process with the scheduler's own, if tracing is on."""

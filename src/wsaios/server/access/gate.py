@@ -1,6 +1,5 @@
 """`Access`: what a server calls for each request, to authenticate it, limit its rate and get its guard."""
 
-import asyncio
 import hmac
 import os
 import time
@@ -19,6 +18,7 @@ from wsaios.server.access.goal_quotas import enforcing
 from wsaios.server.access.guard import Guard
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.access.keys import CACHE_S, KEY, Keys
+from wsaios.server.access.meter import RUNS
 from wsaios.server.access.quotas import Quotas
 from wsaios.server.access.request_limit import LocalWindows, RedisWindows
 
@@ -53,7 +53,7 @@ class Access:
         self.keys = Keys(responder)
         self._responder = responder
         self._specs = specs
-        self._quotas = Quotas(responder, config.quotas)
+        self.quotas = Quotas(responder, config.quotas)
         self._log = AuditLog(responder)
         self._owners: Owners = {}
         self._verified: dict[str, tuple[Identity, float]] = {}
@@ -79,7 +79,7 @@ class Access:
         limits = [config.request_limit, *(quota.request_limit for quota in config.quotas.values())]
         self._rates = {text: request_rate("request_limit", text) for text in limits if text}
         self._config = config
-        self._quotas.replace(config.quotas)
+        self.quotas.replace(config.quotas)
 
     async def authenticate(self, credential: str | None, certificate: str | None = None) -> Identity:
         """Return the identity of an API key or a JWT, or without one, of a PEM certificate that TLS has verified.
@@ -112,7 +112,7 @@ class Access:
         Raises:
             RateLimited: it is over its request limit; the error says when to retry.
         """
-        limit = self._quotas.of(identity.tenant).request_limit or self._config.request_limit
+        limit = self.quotas.of(identity.tenant).request_limit or self._config.request_limit
         if limit is None:
             return
         subject, rate = f"{identity.tenant}/{identity.subject}", self._rates[limit]
@@ -123,21 +123,20 @@ class Access:
 
     def guard(self, identity: Identity, responder: Responder | None = None) -> Guard:
         """Return a responder that checks each request for this identity, and passes it to `responder`."""
-        return Guard(identity, responder or self._responder, self._specs, self._quotas, self._owners, self._log)
+        return Guard(identity, responder or self._responder, self._specs, self.quotas, self._owners, self._log)
 
     def enforcing_quotas(self) -> AbstractAsyncContextManager[None]:
-        """Return a block during which the goals of a tenant are paused when its quota is used up."""
-        return enforcing(self._responder, self._quotas)
+        """Return a block during which the quotas also apply to the work that goals, runs and triggers create."""
+        return enforcing(self._responder, self.quotas)
 
     async def check_child(self, tenant: str, depth: int) -> None:
         """Raise `QuotaExceeded` if the tenant may not start a child run at this depth, from 1.
 
         A run's own children are as many as its steps, which may exceed `waiting`. Those below them multiply.
         """
-        if depth == 1:
-            await self._quotas.check_usage(tenant)
-        else:
-            await self._quotas.charge(tenant, 1, 0, asyncio.sleep, 0)  # the caller starts the run itself
+        await self.quotas.check_usage(tenant)
+        if depth > 1:
+            await self.quotas.count(tenant, RUNS, 1)
 
     async def ensure_key(self) -> str | None:
         """Create and return a global admin's key if no credential could be accepted otherwise."""

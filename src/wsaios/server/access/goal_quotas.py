@@ -14,13 +14,17 @@ _INTERVAL_S: Final = 1.0
 
 @asynccontextmanager
 async def enforcing(responder: requests.Responder, quotas: Quotas) -> AsyncIterator[None]:
-    """Check the tenants of the active goals every second during the block, while any has a quota on usage."""
-    task = asyncio.ensure_future(_enforce(responder, quotas))
+    """Check the tenants of the active goals every second during the block, while any has a quota on usage.
+
+    Also keep the measurements current for the work that the scheduler creates by itself.
+    """
+    tasks = [asyncio.ensure_future(each) for each in (_enforce(responder, quotas), quotas.keep_fresh())]
     try:
         yield
     finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def _enforce(responder: requests.Responder, quotas: Quotas) -> None:

@@ -49,7 +49,7 @@ class Meter:
 
     def check(self, amount: int) -> None:
         """Raise `QuotaExceeded` if the current estimate leaves no room for `amount`."""
-        if self._over(amount):
+        if self.exceeds(amount):
             raise QuotaExceeded(self._tenant, self.name, self._most, self._retry_after_s)
 
     async def keep_fresh(self, max_age_s: float) -> None:
@@ -60,12 +60,13 @@ class Meter:
             async with self._lock:
                 await self._refresh()
 
-    def _over(self, amount: int) -> bool:
+    def exceeds(self, amount: int) -> bool:
+        """Return whether the current estimate leaves no room for `amount`."""
         used = self._measured + self.added + self.pending
         return used + amount > self._most or used >= self._most
 
     def _due(self, amount: int) -> bool:
-        return time.monotonic() >= (self._next_s if self._over(amount) else self._stale_s)
+        return time.monotonic() >= (self._next_s if self.exceeds(amount) else self._stale_s)
 
     async def _refresh(self) -> None:
         began_s, added, pending = time.monotonic(), self.added, self.pending

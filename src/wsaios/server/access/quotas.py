@@ -76,17 +76,26 @@ class Quotas:
         finally:
             reservation.release()
 
-    async def count_bytes(self, tenant: str, size_bytes: int) -> None:
-        """Count bytes that are about to be stored without any task, or raise `QuotaExceeded`."""
-        reservation = Reservation({unit: each for unit, each in self._meters_of(tenant).items() if unit == BYTES})
-        await reservation.grow_to(0, size_bytes)
-        reservation.accept()
+    async def count(self, tenant: str, unit: str, amount: int) -> None:
+        """Count `BYTES` or `RUNS` that the caller is about to add, or raise `QuotaExceeded`."""
+        if (meter := self._meters_of(tenant).get(unit)) is not None:
+            await meter.reserve(amount)
+            meter.pending -= amount
+            meter.added += amount
 
     async def check_usage(self, tenant: str) -> None:
         """Raise `QuotaExceeded` if the tenant has used up its tokens, its cost or its stored bytes."""
         for unit, meter in self._meters_of(tenant).items():
             if unit not in {TASKS, RUNS}:
                 await meter.reserve(0)
+
+    def has_room(self, tenant: str) -> bool:
+        """Return whether one more task may wait. It never waits for a measurement."""
+        meter = self._meters_of(tenant).get(TASKS)
+        if meter is None or not meter.exceeds(1):
+            return True
+        meter.wanted = True
+        return False
 
     def take(self, tenant: str, tasks: int, size_bytes: int, runs: int = 0) -> None:
         """Count work that the scheduler is about to create by itself, or raise `QuotaExceeded`. It never waits."""

@@ -20,6 +20,7 @@ from wsaios.kernel.views import RunView
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.planning.workflow.commands import LOCAL_ONLY
 from wsaios.server.access.caller import Caller
+from wsaios.server.access.meter import BYTES
 from wsaios.server.access.options import check_call, run_options
 
 _SMALL_BYTES: Final = 16 << 10
@@ -47,7 +48,7 @@ async def publish(caller: Caller, request: requests.PublishOn) -> int:
     checked = replace(request, definition=definition, who=caller.identity.subject, by_tenant=not caller.is_global)
     async with turn("definition", caller.identity.tenant):
         if not caller.is_global:
-            await caller.quotas.count_bytes(caller.identity.tenant, len(definition))
+            await caller.quotas.count(caller.identity.tenant, BYTES, len(definition))
         return await caller.forward(checked)
 
 

@@ -161,9 +161,15 @@ SELECT state, tasks FROM (
 SELECT state, count(*) FROM run WHERE state < 6 AND tenant = :tenant::text GROUP BY state;
 
 -- name: tenant_bytes
--- Select the size of the arguments and results of one tenant's tasks, in bytes.
+-- Select the bytes of one tenant's arguments and results, of its runs' data, and of its workflows' definitions.
 -- Parameters: tenant
-SELECT coalesce(sum(size::bigint + coalesce(octet_length(payload.data), 0)), 0)::bigint FROM (
+SELECT (coalesce(sum(size::bigint + coalesce(octet_length(payload.data), 0)), 0) + (
+    SELECT coalesce(sum(octet_length(input::text) + coalesce(octet_length(output::text), 0) + coalesce((
+        SELECT sum(octet_length(data::text)) FROM step WHERE step.run = run.id
+    ), 0)), 0) FROM run WHERE tenant = :tenant::text
+) + (
+    SELECT coalesce(sum(octet_length(content)), 0) FROM definition WHERE substr(name, 1, length(:tenant::text) + 1) = :tenant::text || ':'
+))::bigint FROM (
     SELECT id, shard, 0 AS size FROM live
     UNION ALL
     SELECT id, shard, coalesce(octet_length(result), 0) FROM outcome

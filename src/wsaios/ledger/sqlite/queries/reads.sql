@@ -227,9 +227,15 @@ SELECT json_group_array(json_array(state, runs)) FROM (
 );
 
 -- name: tenant_bytes
--- Select the size of the arguments and results of one tenant's tasks, in bytes.
+-- Select the bytes of one tenant's arguments and results, of its runs' data, and of its workflows' definitions.
 -- Parameters: tenant
-SELECT coalesce(sum(size + coalesce((SELECT length(data) FROM payload WHERE payload.id = task.id), 0)), 0) FROM (
+SELECT coalesce(sum(size + coalesce((SELECT length(data) FROM payload WHERE payload.id = task.id), 0)), 0) + (
+    SELECT coalesce(sum(octet_length(input) + coalesce(octet_length(output), 0) + coalesce((
+        SELECT sum(octet_length(data)) FROM step WHERE step.run = run.id
+    ), 0)), 0) FROM run WHERE tenant = :tenant
+) + (
+    SELECT coalesce(sum(octet_length(content)), 0) FROM definition WHERE substr(name, 1, length(:tenant) + 1) = :tenant || ':'
+) FROM (
     SELECT id, shard, 0 AS size FROM live
     UNION ALL
     SELECT id, shard, coalesce(length(result), 0) FROM outcome

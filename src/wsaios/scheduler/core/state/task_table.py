@@ -12,6 +12,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Resumed
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.ledger import Payload, RecoveryState, StageAdvance
+from wsaios.kernel.ports.quotas import TenantQuotas
 from wsaios.kernel.record import TRANSIENT_RESULT_US, TRANSIENT_RESULTS, RecordChange
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import ALLOWED, State
@@ -51,6 +52,8 @@ class TaskTable(WorkingSet):
     """
 
     key_freed: Callable[[Key], None]
+    quotas: TenantQuotas | None = None
+    """Set by a server, for the work that runs, triggers and events create."""
     cascade_rows: CascadeHooks
 
     def __init__(self, executor: Executor, opening: RecoveryState) -> None:

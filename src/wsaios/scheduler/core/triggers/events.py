@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from wsaios.kernel.errors import NotPossible
+from wsaios.kernel.errors import InvalidInput, NotPossible, QuotaExceeded
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Emit, Token
 from wsaios.kernel.ports.ledger import Answer, IdempotencyOf, IdempotencyRow
@@ -20,6 +20,8 @@ from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRe
 
 EMITTED: Final = "\0event"
 """Reserved tenant of the idempotency keys of emitted events. Their `task` field holds the event id."""
+MAX_FILTER_STEPS: Final = 10_000_000
+"""The cost of the filters of a tenant's triggers for one event: about half a second."""
 _UNDELIVERED: Final = "event"
 """Fact component for events accepted by an owner that cannot fire triggers. The next owner that can delivers them."""
 
@@ -29,6 +31,9 @@ class EventListener(Protocol):
 
     def ready(self, event: EmittedEvent) -> bool:
         """Return whether the listener can take the event in this step. If not, it is asked again in the next."""
+
+    def admit(self, event: EmittedEvent) -> None:
+        """Raise `InvalidInput` or `QuotaExceeded` if a new event must be refused."""
 
     def receive(self, event: EmittedEvent) -> None:
         """Receive the event. Any resulting changes are part of the current commit."""
@@ -120,15 +125,16 @@ class Events:
 
     def _deliver(self, pending: PendingEvent) -> None:
         table, event = self._table, pending.event
-        matching = self._matching(event) if self._fires else []
-        if not pending.stored:
-            try:
-                for trigger in matching:
-                    self._firing.check_room(trigger)
-            except NotPossible as error:
-                self._named.pop(pending.client_token, None)
-                self._reply(pending, error)
-                return
+        try:
+            matching = self._matching(event, may_refuse=not pending.stored) if self._fires else []
+            if not pending.stored:
+                self._firing.check_room(matching, event)
+                for listener in self.listeners:
+                    listener.admit(event)
+        except (NotPossible, InvalidInput, QuotaExceeded) as error:
+            self._named.pop(pending.client_token, None)
+            self._reply(pending, error)
+            return
         if not event.heard:
             for listener in self.listeners:
                 listener.receive(event)
@@ -160,11 +166,14 @@ class Events:
             details = {"name": event.name, "id": encode(event.id, "event"), "data": event.data}
             self._firing.fire(trigger, Occurrence(event.at_us, f"{trigger.spec.name}!{event.id}", event=details))
 
-    def _matching(self, event: EmittedEvent) -> list[RegisteredTrigger]:
+    def _matching(self, event: EmittedEvent, *, may_refuse: bool) -> list[RegisteredTrigger]:
         found, tenant = [], event.tenant or DEFAULT_TENANT
+        until = self._registry.spent + MAX_FILTER_STEPS
         for trigger in self._registry.on_event(event.name):
             if trigger.status.since_us > event.at_us or (trigger.spec.owner or DEFAULT_TENANT) != tenant:
                 continue
+            if may_refuse and trigger.spec.owner and self._registry.spent > until:
+                raise InvalidInput("event", "the filters of its triggers take too long; filter in a handler instead")
             if self._registry.passes(
                 trigger, {"event": {"name": event.name, "id": encode(event.id, "event"), "data": event.data}}
             ):

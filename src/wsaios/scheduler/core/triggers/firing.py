@@ -1,20 +1,28 @@
 """Trigger firing: applies each trigger's overlap policy and tracks when the work that it started finishes."""
 
+from collections import Counter
 from functools import partial
 from typing import Final
+
+import msgspec
 
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import Act, Scope
 from wsaios.kernel.ports.ledger import Answer, ById
-from wsaios.kernel.trigger import Occurrence, PendingFiring
+from wsaios.kernel.trigger import EmittedEvent, Occurrence, PendingFiring
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import finished
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.triggers.launch import Launcher
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
+from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
+from wsaios.scheduler.core.workflows.run_quotas import RETRY_US
 
 MAX_QUEUED_FIRINGS: Final = 1000
+MAX_QUEUED_BYTES: Final = 64 << 20
+"""The size of the events in the queued firings of one tenant's triggers."""
+_FIRING_STEPS: Final = 2000
 _BATCH: Final = "batch"
 _RUN: Final = "run"
 
@@ -33,6 +41,10 @@ class Firing:
         self._effects: object = None
         self._tasks_seen = self._runs_seen = 0
         self._last_position = 0
+        self._spent: Counter[str] = Counter()
+        self._postponed: dict[str, None] = {}
+        self.retry_us: int | None = None
+        """When `resume` has something to do."""
 
     def recover(self) -> None:
         """Resume tracking the work that triggers started, and repeat the cancellations that had not completed."""
@@ -71,21 +83,51 @@ class Firing:
         if held_back or status.paused or trigger.compiled is None:
             status.skipped += 1
         elif (
-            trigger.waiting or (overlap == "queue" and status.live) or not self._launcher.ready(trigger.compiled.ready)
+            trigger.waiting
+            or (overlap == "queue" and status.live)
+            or not self._launcher.ready(trigger.compiled.ready)
+            or self._postpones(trigger)
         ):
             self._wait(trigger, moment)
         else:
             self._start(trigger, moment)
 
-    def check_room(self, trigger: RegisteredTrigger) -> None:
-        """Reject an event if the trigger's queue of pending firings is full.
+    def resume(self) -> bool:
+        """Begin a new budget for each tenant, and try the postponed firings if they are due. Return if any started."""
+        self._spent.clear()
+        if self.retry_us is None or self._table.now_us < self.retry_us:
+            return False
+        names, self._postponed, self.retry_us = self._postponed, {}, None
+        started = [self.next(trigger) for trigger in map(self._registry.get, names) if trigger is not None]
+        return any(started)
+
+    def _postpones(self, trigger: RegisteredTrigger) -> bool:
+        """Return whether a tenant's firing must wait: for room in its quota, or until other work has had a turn."""
+        owner, quotas = trigger.spec.owner, self._table.quotas
+        if not owner:
+            return False
+        tenant = trigger.spec.start.options.get("tenant") or owner
+        if self._spent[owner] < STEP_BUDGET and (quotas is None or quotas.has_room(tenant)):
+            return False
+        self._postponed[trigger.spec.name] = None
+        self.retry_us = self.retry_us or self._table.now_us + RETRY_US
+        return True
+
+    def check_room(self, triggers: list[RegisteredTrigger], event: EmittedEvent) -> None:
+        """Reject an event if the queue of pending firings is full for one of the triggers, or for their tenant.
 
         Raises:
             NotPossible: The queue is full. The message names the trigger.
         """
-        if len(trigger.waiting) >= MAX_QUEUED_FIRINGS and not trigger.status.paused:
+        active = [trigger for trigger in triggers if not trigger.status.paused]
+        if full := [trigger for trigger in active if len(trigger.waiting) >= MAX_QUEUED_FIRINGS]:
             hint = f"{MAX_QUEUED_FIRINGS} firings are already queued; emit again later, or pause or remove the trigger"
-            raise NotPossible("deliver the event to", f"trigger {trigger.spec.name!r}", "full", hint)
+            raise NotPossible("deliver the event to", f"trigger {full[0].spec.name!r}", "full", hint)
+        if owned := [trigger.spec for trigger in active if trigger.spec.owner]:
+            queued_bytes = sum(each.waiting_bytes for each in self._registry if each.spec.owner == owned[0].owner)
+            if queued_bytes + len(owned) * len(msgspec.json.encode(event.data)) > MAX_QUEUED_BYTES:
+                hint = f"a tenant's triggers may hold {MAX_QUEUED_BYTES >> 20} MiB of events; emit less data, or later"
+                raise NotPossible("deliver the event to", f"trigger {owned[0].name!r}", "full", hint)
 
     def forget(self, trigger: RegisteredTrigger) -> None:
         """Stop tracking a removed trigger. The work that it started continues."""
@@ -127,7 +169,8 @@ class Firing:
         """Return whether a queued firing of the trigger may start."""
         if trigger.status.paused or trigger.compiled is None or not self._launcher.ready(trigger.compiled.ready):
             return False
-        return not trigger.status.live or trigger.spec.overlap in {"allow", "cancel_running"}
+        may_overlap = not trigger.status.live or trigger.spec.overlap in {"allow", "cancel_running"}
+        return may_overlap and not self._postpones(trigger)
 
     def _finished(self, name: str, number: int, encoded_id: str) -> bool:
         trigger = self._registry.named(name)
@@ -150,7 +193,10 @@ class Firing:
     def _start(self, trigger: RegisteredTrigger, moment: Occurrence) -> None:
         assert trigger.compiled is not None
         status = trigger.status
-        started, fault = self._launcher.start(trigger.compiled.ready, moment, trigger.spec.name)
+        budget = self._registry.budget(trigger)
+        started, fault = self._launcher.start(trigger.compiled.ready, moment, trigger.spec.name, budget)
+        if budget is not None:
+            self._spent[trigger.spec.owner] += _FIRING_STEPS + budget.spent
         if not started:
             status.skipped, status.fault = status.skipped + 1, fault
             self._registry.touch(trigger)

@@ -1,9 +1,12 @@
 """Submission of a trigger's target, as an ordinary task, batch or run, in the commit that records the firing."""
 
+from typing import Final
+
 from wsaios.kernel.errors import (
     ExpressionFailed,
     InvalidInput,
     MissingExtra,
+    QuotaExceeded,
     UnknownLane,
     UnknownWorkflow,
     WsaiosError,
@@ -23,7 +26,11 @@ from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.runs import Runs
 from wsaios.scheduler.planning.callbacks import move_callback_to_batch
 from wsaios.scheduler.planning.triggers.targets import PreparedTarget, call_of, check_run, rows_of, run_of
+from wsaios.scheduler.planning.workflow.budget import Budget
 from wsaios.scheduler.planning.workflow.inputs import with_run_options
+
+_VALUES_PER_TASK: Final = 10
+"""Creating a task costs about as much as copying this many values."""
 
 
 class Launcher:
@@ -40,28 +47,30 @@ class Launcher:
         """Return whether the target can be started in this step."""
         return not isinstance(ready.start, StartWorkflow) or self.plans.ready(ready.start.workflow)
 
-    def start(self, ready: PreparedTarget, moment: Occurrence, name: str) -> tuple[str, str]:
+    def start(self, ready: PreparedTarget, moment: Occurrence, name: str, budget: Budget | None) -> tuple[str, str]:
         """Start the target. Return its encoded id and an error message, which is empty on success.
 
         No caller is waiting for an error, so an invalid submission is stored as a failed task or run that gives the
-        reason. The id is empty if there is nothing to start.
+        reason. The id is empty if there is nothing to start. With a `budget`, the tenant's quotas apply too.
         """
         if isinstance(ready.start, StartWorkflow):
-            return self._run(ready, ready.start, moment, name)
-        return self._submit(ready, ready.start, moment, name)
+            return self._run(ready, ready.start, moment, name, budget)
+        return self._submit(ready, ready.start, moment, name, budget)
 
     def _submit(
-        self, ready: PreparedTarget, start: StartTask | StartBatch, moment: Occurrence, name: str
+        self, ready: PreparedTarget, start: StartTask | StartBatch, moment: Occurrence, name: str, budget: Budget | None
     ) -> tuple[str, str]:
         spec, now_us = self._table.executor.handlers.get(start.handler), self._table.now_us
         try:
             if isinstance(start, StartBatch):
-                template, rows = rows_of(ready, moment, name, spec, now_us)
+                template, rows = rows_of(ready, moment, name, spec, now_us, budget)
                 self._check_lane(template)
+                self._count(budget, template.tenant, len(rows), sum(map(len, rows)))
                 return self._batch(template, rows, moment, name), ""
-            new = call_of(ready, moment, name, spec, now_us)
+            new = call_of(ready, moment, name, spec, now_us, budget)
             self._check_lane(new)
-        except (InvalidInput, ExpressionFailed, UnknownLane) as error:
+            self._count(budget, new.tenant, 1, len(new.payload))
+        except (InvalidInput, ExpressionFailed, UnknownLane, QuotaExceeded) as error:
             return self._record_rejected(start, error, name), str(error)
         self._admission.submit(Submit(None, [new], client_token=f"trigger {moment.key}"))
         history = self._table.tasks[new.id].body.history
@@ -69,19 +78,29 @@ class Launcher:
         history[0] = (state, at_us, fence, "; ".join(filter(None, (_by(name), reason))))
         return encode(new.id), ""
 
-    def _run(self, ready: PreparedTarget, start: StartWorkflow, moment: Occurrence, name: str) -> tuple[str, str]:
+    def _run(
+        self, ready: PreparedTarget, start: StartWorkflow, moment: Occurrence, name: str, budget: Budget | None
+    ) -> tuple[str, str]:
         try:
             compiled = self.plans.choose(start.workflow)
         except UnknownWorkflow as error:
             return "", str(error)
         new = with_run_options(NewRun(compiled.plan, "{}"), start.options)
         try:
-            new = run_of(ready, moment, name, compiled.plan)
+            filled = run_of(ready, moment, name, compiled.plan, budget)
+            self._count(budget, filled.tenant, 0, len(filled.input), runs=1)
+            new = filled
             number, fault = self.runs.begin(check_run(new), f"trigger {moment.key}", compiled), ""
-        except (InvalidInput, ExpressionFailed, MissingExtra) as error:
+        except (InvalidInput, ExpressionFailed, MissingExtra, QuotaExceeded) as error:
             fault = str(error)
             number = self.runs.refuse(new, Failure(type(error).__name__, fault))
         return encode(number, "run"), fault
+
+    def _count(self, budget: Budget | None, tenant: str, tasks: int, size_bytes: int, runs: int = 0) -> None:
+        if budget is not None:
+            budget.add(tasks * _VALUES_PER_TASK, size_bytes)
+            if self._table.quotas is not None:
+                self._table.quotas.take(tenant, tasks, size_bytes, runs)
 
     def _batch(self, template: NewTask, rows: list[bytes], moment: Occurrence, name: str) -> str:
         meta = move_callback_to_batch(template, {"name": name})

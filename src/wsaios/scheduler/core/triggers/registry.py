@@ -22,6 +22,7 @@ from wsaios.kernel.views import moment, moment_or_none
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.planning.triggers.due import through_after_edit
 from wsaios.scheduler.planning.triggers.validate import CompiledTrigger, compile_trigger, first_through_us
+from wsaios.scheduler.planning.workflow.budget import Budget
 
 SPECS: Final = "trigger"
 _STATES: Final = "trigger_standing"
@@ -36,9 +37,10 @@ class RegisteredTrigger:
         compiled: Its compiled form, or None if it cannot fire in this scheduler.
         fault: Why it cannot fire.
         waiting: Its queued firings, oldest first.
+        waiting_bytes: The size of their events, if the trigger was declared over the network.
     """
 
-    __slots__ = ("compiled", "due_us", "fault", "spec", "status", "waiting")
+    __slots__ = ("compiled", "due_us", "fault", "spec", "status", "waiting", "waiting_bytes")
 
     def __init__(self, spec: TriggerSpec, status: TriggerState) -> None:
         self.spec = spec
@@ -47,6 +49,12 @@ class RegisteredTrigger:
         self.fault = ""
         self.due_us: int | None = None
         self.waiting: deque[PendingFiring] = deque()
+        self.waiting_bytes = 0
+
+    def count_bytes(self, waiting: PendingFiring, sign: int) -> None:
+        """Add the size of a queued firing to `waiting_bytes`, or subtract it."""
+        if self.spec.owner:
+            self.waiting_bytes += sign * len(msgspec.json.encode(waiting.moment.event))
 
 
 class TriggerRegistry:
@@ -65,6 +73,15 @@ class TriggerRegistry:
 
     def __iter__(self) -> Iterator[RegisteredTrigger]:
         return iter(list(self._triggers.values()))
+
+    @property
+    def spent(self) -> int:
+        """The cost of all expressions so far; see `Expressions.spent`."""
+        return 0 if self._parsers is None else self._parsers.expressions.spent
+
+    def budget(self, trigger: RegisteredTrigger) -> Budget | None:
+        """Return a new budget for one firing, if the trigger was declared over the network."""
+        return Budget(self._parsers.expressions) if trigger.spec.owner and self._parsers is not None else None
 
     def get(self, name: str) -> RegisteredTrigger | None:
         """Return the trigger with this name, or None."""
@@ -128,6 +145,7 @@ class TriggerRegistry:
         for each in sorted(waiting, key=lambda one: one.place):
             if each.trigger in self._triggers:
                 self._triggers[each.trigger].waiting.append(each)
+                self._triggers[each.trigger].count_bytes(each, 1)
 
     def put(self, spec: TriggerSpec) -> RegisteredTrigger:
         """Add or update a trigger. An existing one keeps its state, and a new schedule applies from now on."""
@@ -138,7 +156,7 @@ class TriggerRegistry:
             trigger = RegisteredTrigger(spec, TriggerState(now_us, first_through_us(spec.when, now_us)))
         else:
             trigger = RegisteredTrigger(spec, found.status)
-            trigger.waiting = found.waiting
+            trigger.waiting, trigger.waiting_bytes = found.waiting, found.waiting_bytes
         self._triggers[spec.name] = self._compile(trigger)
         if found is not None:
             self._renew(found, trigger)
@@ -160,11 +178,13 @@ class TriggerRegistry:
     def push(self, trigger: RegisteredTrigger, waiting: PendingFiring) -> None:
         """Queue a firing and store it."""
         trigger.waiting.append(waiting)
+        trigger.count_bytes(waiting, 1)
         self._table.commit.facts.append((_WAITING, waiting.moment.key, msgspec.to_builtins(waiting)))
 
     def pop(self, trigger: RegisteredTrigger) -> PendingFiring:
         """Remove and return the trigger's oldest queued firing."""
         waiting = trigger.waiting.popleft()
+        trigger.count_bytes(waiting, -1)
         self._table.commit.facts.append((_WAITING, waiting.moment.key, None))
         return waiting
 

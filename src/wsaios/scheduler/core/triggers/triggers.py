@@ -125,7 +125,7 @@ class TriggerManager:
 
     def run(self, facts: Facts) -> None:
         """Process finished work, then fire the triggers that match the changed `facts` or are due."""
-        self._needs_step = False
+        self._needs_step = self._firing.resume()
         if not len(self._registry):
             self._state = None
             return
@@ -148,7 +148,8 @@ class TriggerManager:
         times = self._times
         while times and not self._timer_is_current(*times[0]):
             heappop(times)
-        return times[0][0] if times else None
+        retry_us = self._firing.retry_us
+        return min(times[0][0], retry_us or times[0][0]) if times else retry_us
 
     def _cache_workflows(self) -> None:
         """Cache the workflows that the triggers start."""

@@ -21,6 +21,7 @@ class RunEventListener:
         self._waits = waits
         self._loading = loading
         self._recipients: list[StepRef] | None = None
+        self._searched = False
         self._event: EmittedEvent | None = None
 
     def ready(self, event: EmittedEvent) -> bool:
@@ -28,9 +29,14 @@ class RunEventListener:
         if self._loading():
             return False
         if self._event is not event:
-            self._event, self._recipients = event, None
+            self._event, self._recipients, self._searched = event, None, False
             self._waits.find_recipients(event, self._found)
-        return self._recipients is not None
+        return self._searched
+
+    def admit(self, event: EmittedEvent) -> None:
+        """Raise `InvalidInput` or `QuotaExceeded` if the event must be refused."""
+        if self._recipients != []:
+            self._waits.admit(self._recipients, msgspec.json.encode(event.data).decode(), event.tenant)
 
     def receive(self, event: EmittedEvent) -> None:
         """Deliver the event to the steps that `ready` found."""
@@ -38,5 +44,5 @@ class RunEventListener:
             self._waits.deliver(self._recipients, msgspec.json.encode(event.data).decode())
         self._event = None
 
-    def _found(self, recipients: list[StepRef]) -> None:
-        self._recipients = recipients
+    def _found(self, recipients: list[StepRef] | None) -> None:
+        self._recipients, self._searched = recipients, True

@@ -7,7 +7,14 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra, NotPossible
+from wsaios.kernel.errors import (
+    ExpressionFailed,
+    InvalidExpression,
+    InvalidInput,
+    MissingExtra,
+    NotPossible,
+    QuotaExceeded,
+)
 from wsaios.kernel.ports.events import Signal
 from wsaios.kernel.ports.ledger import Answer, IdempotencyOf, IdempotencyRow, ResultsOf
 from wsaios.kernel.run import EARLY, BufferedEvent, RunState, StepState
@@ -30,6 +37,12 @@ _CHUNK: Final = 100
 """Number of workflow steps whose filter inputs are fetched in one query."""
 _FILTER_COST: Final = 500
 """Fixed cost of evaluating a filter, excluding its expression and inputs, in expression cost units."""
+MAX_FILTER_STEPS: Final = 200_000_000
+"""The cost of all filters for one event of a tenant: about 10 s, spread over many core steps."""
+MAX_COPIED_BYTES: Final = 64 << 20
+"""The size of a tenant's event times the number of its recipients, each of which stores a copy."""
+_FREE_BYTES: Final = 256
+"""An event up to this size is delivered even if the tenant's stored bytes are used up, so that runs can finish."""
 StepRef = tuple[int, int]
 """A run id and a step number."""
 
@@ -52,6 +65,7 @@ class EventWaits:
         self._arrived_us: deque[int] = deque()
         self.matcher = EventMatcher(table)
         self._replies: dict[str, int] = {}
+        self._filter_steps = 0
 
     def add(self, live_run: LiveRun, number: int, since_us: int | None = None) -> None:
         """Register a step as waiting since `since_us` (default: now), and schedule its timeout."""
@@ -147,10 +161,24 @@ class EventWaits:
         if not event.run:
             waiting = [ref for ref in self._by_event.get(event.event, ()) if self._in_time(ref, arrived_us)]
             recipients = yield from self._recipients(waiting, data, event.tenant)
-            self.deliver(recipients, event.data)
-            self._acknowledge(event, len(recipients))
+            try:
+                self.admit(recipients, event.data, event.tenant)
+            except (InvalidInput, QuotaExceeded) as error:
+                self._table.reply(event.token, error=error)
+                return
+            self.deliver(recipients or (), event.data)
+            self._acknowledge(event, len(recipients or ()))
             return
+        yield from self._signal_run(event, data, arrived_us)
+
+    def _signal_run(self, event: Signal, data: Any, arrived_us: int) -> Search:
         refs = self._addressed(event, arrived_us)
+        if refs is not None and len(event.data) > _FREE_BYTES:
+            try:
+                self._steps.quotas.take(self._live_runs[event.run].run, 0, len(event.data))
+            except QuotaExceeded as error:
+                self._table.reply(event.token, error=error)
+                return
         for ref in refs or ():
             try:
                 takes = yield from self._chosen([ref], data, {}, strict=True)
@@ -167,11 +195,27 @@ class EventWaits:
         elif refs is not None:
             self._buffer(event, self._live_runs[event.run], refs)
 
-    def find_recipients(self, event: EmittedEvent, found: Callable[[list[StepRef]], None]) -> None:
+    def admit(self, recipients: list[StepRef] | None, data: str, tenant: str) -> None:
+        """Count the copies of an event for its recipients, which are None if the search for them was given up.
+
+        Raises:
+            InvalidInput, QuotaExceeded: The event must not be delivered to any of them.
+        """
+        if recipients is None:
+            raise InvalidInput("event", "the filters of the steps that wait for it take too long; signal single runs")
+        quotas, size_bytes = self._table.quotas, len(data) * len(recipients)
+        if quotas is None or not tenant or len(data) <= _FREE_BYTES:
+            return
+        if size_bytes > MAX_COPIED_BYTES:
+            reason = f"its copies for {len(recipients):,} waiting steps exceed {MAX_COPIED_BYTES >> 20} MiB"
+            raise InvalidInput("data", f"{reason}; pass a reference to the data instead")
+        quotas.take(tenant, 0, size_bytes)
+
+    def find_recipients(self, event: EmittedEvent, found: Callable[[list[StepRef] | None], None]) -> None:
         """Call `found` with the steps that were waiting when the event was emitted and whose filters accept it."""
         self._for_all(self._find_recipients(event, found), event.at_us)
 
-    def _find_recipients(self, event: EmittedEvent, found: Callable[[list[StepRef]], None]) -> Search:
+    def _find_recipients(self, event: EmittedEvent, found: Callable[[list[StepRef] | None], None]) -> Search:
         waiting = self._by_event.get(event.name, {})
         refs = [ref for ref, since_us in waiting.items() if since_us <= event.at_us and self._in_time(ref, event.at_us)]
         found((yield from self._recipients(refs, event.data, event.tenant)))
@@ -193,12 +237,20 @@ class EventWaits:
             if live_run is not None:
                 self._deliver(live_run, ref[1], data)
 
-    def _recipients(self, refs: Sequence[StepRef], data: Any, tenant: str) -> Generator[Pause, Answer, list[StepRef]]:
-        """Return the steps of a tenant (empty: of any) that are still waiting and whose filters accept the event."""
+    def _recipients(
+        self, refs: Sequence[StepRef], data: Any, tenant: str
+    ) -> Generator[Pause, Answer, list[StepRef] | None]:
+        """Return the steps of a tenant (empty: of any) that are still waiting and whose filters accept the event.
+
+        Return None if a tenant's filters take too long, because all later events wait for this search.
+        """
+        until = self._filter_steps + MAX_FILTER_STEPS
         if tenant:
             refs = [ref for ref in refs if (each := self._waiting(ref)) is not None and each.run.tenant == tenant]
         recipients: list[StepRef] = []
         for first in range(0, len(refs), _CHUNK):
+            if tenant and self._table.quotas is not None and self._filter_steps > until:
+                return None
             recipients += yield from self._chosen(refs[first : first + _CHUNK], data, {})
         return recipients
 
@@ -333,6 +385,7 @@ class EventWaits:
             return prepared.takes(context)
         finally:
             self.matcher.spent(_FILTER_COST + steps.spent - before)
+            self._filter_steps += steps.spent - before
 
     def _deliver(self, live_run: LiveRun, number: int, data: str) -> None:
         step = live_run.plan.steps[number]

@@ -44,6 +44,8 @@ from wsaios.scheduler.core.workflows.steps import FetchedResults, Steps
 from wsaios.scheduler.planning.workflow.plan import plan_of
 
 OUTPUT_BYTES: Final = 16 << 20
+_FREE_OUTPUT_BYTES: Final = 64 << 10
+"""An output up to this size is stored even if the tenant's quota is used up, since the work for it is done."""
 _LOADS_PER_STEP: Final = 32
 _ALL: Final = 1 << 40
 
@@ -190,7 +192,7 @@ class Runs:
             self._update_requeued()
         if self._effects is not table.effects:
             self._effects, self._outcomes_seen = table.effects, 0
-        if not self._live_runs and not self._recovered and not self._steps.more():
+        if not self._live_runs and not self._recovered and not self._steps.more() and not self._steps.quotas.retry_us:
             self._outcomes_seen = len(table.effects.closed)
             return
         if not self._deferred:
@@ -232,7 +234,8 @@ class Runs:
         """Return when the runs next need a core step if no event arrives, or None."""
         if self._steps.more() or self._loading or self.matcher.more():
             return self._table.now_us
-        return self._waits.next_us()
+        times = (self._waits.next_us(), self._steps.quotas.retry_us)
+        return min((each for each in times if each is not None), default=None)
 
     def settle(self) -> None:
         """Add all changed definitions, runs and step rows to the commit."""
@@ -549,7 +552,9 @@ class Runs:
                     ResultsOf(tuple(sorted(set(missing)))), partial(self._results_fetched, live_run, missing, fetched)
                 )
                 return
-            text = msgspec.json.encode(output.value(context))
+            text = msgspec.json.encode(output.value(context, self._steps.budget(live_run.run)))
+            if len(text) > _FREE_OUTPUT_BYTES:
+                self._steps.quotas.take(live_run.run, 0, len(text))
         except Exception as error:  # noqa: BLE001  # a failing expression must not crash the scheduler
             self._end(live_run, RunState.FAILED, Failure("OutputFailed", f"output: {error}"))
             return

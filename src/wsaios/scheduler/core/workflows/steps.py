@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra
+from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra, QuotaExceeded
 from wsaios.kernel.expression import Expression, Expressions
 from wsaios.kernel.ports.ledger import Answer, ById, ResultsOf
 from wsaios.kernel.run import WHOLE, Run, StepRow, StepState
@@ -20,7 +20,9 @@ from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun, ResultCache
+from wsaios.scheduler.core.workflows.run_quotas import NoRoom, RunQuotas
 from wsaios.scheduler.core.workflows.run_traces import RunTraces
+from wsaios.scheduler.planning.workflow.budget import Budget
 from wsaios.scheduler.planning.workflow.definition import Step, handler_of
 from wsaios.scheduler.planning.workflow.order import heights
 from wsaios.scheduler.planning.workflow.prepared import PreparedStep
@@ -72,6 +74,7 @@ class Steps:
         self.language: Expressions = NoLanguage()
         self.risky_held = ""
         self.cache = ResultCache()
+        self.quotas = RunQuotas(table)
         self.traces = RunTraces(table)
         self.waits: Callable[[LiveRun, int], None]
         self.rows: dict[tuple[int, int, int], StepRow] = {}
@@ -86,6 +89,10 @@ class Steps:
     def spent(self) -> int:
         """The cumulative cost of expressions and of the data they read and produced, in `Expressions.spent` units."""
         return self.language.spent + self._moved // _BYTES_PER_UNIT
+
+    def budget(self, run: Run) -> Budget | None:
+        """Return a new budget for the expressions of one template, if the run is a tenant's."""
+        return Budget(self.language) if self.quotas.applies_to(run) else None
 
     def offer(self, live_run: LiveRun, number: int) -> None:
         """Queue a step to start as soon as its run allows."""
@@ -103,6 +110,7 @@ class Steps:
     def run(self) -> None:
         """Start queued steps, up to the budget of one core step."""
         room, ready = _MAX_PER_STEP, self._ready
+        ready.extendleft(reversed(self.quotas.release()))
         self._until = self.spent + STEP_BUDGET
         while ready and room > 0 and self.spent < self._until:
             live_run, number, fetched = ready.popleft()
@@ -296,7 +304,9 @@ class Steps:
             return self._begin(live_run, number, prepared, fetched, room)
         except StepRefused as refused:
             self._refuse(live_run, number, f"{self._where(live_run, number)}{refused}")
-        except (InvalidExpression, MissingExtra) as error:
+        except NoRoom:
+            self.quotas.hold((live_run, number, fetched))
+        except (InvalidExpression, MissingExtra, QuotaExceeded) as error:
             self._refuse(live_run, number, f"{self._where(live_run, number)}{error}")
         return 1
 
@@ -324,7 +334,7 @@ class Steps:
             context["event"] = _decode_event(prepared, event_json)
         items = _evaluate("foreach", partial(prepared.items, context))
         if items is None:
-            arguments = _evaluate(_field(step), partial(prepared.arguments, context))
+            arguments = _evaluate(_field(step), partial(prepared.arguments, context, self.budget(live_run.run)))
             self._task(live_run, number, WHOLE, self._encoded(step, arguments), event_json)
             return 1
         if len(items) > MAX_ITEMS:
@@ -334,10 +344,11 @@ class Steps:
             self.put(live_run, number, StepState.SUCCEEDED, data="[]")
             self.over(live_run, number, StepState.SUCCEEDED)
             return 1
+        data = _encode({"items": items} if event_json is None else {"items": items, "event": event_json})
+        self.quotas.take(live_run.run, 0, len(data))
         fan_out = live_run.fan_outs[number] = FanOut(items, event_json)
         live_run.states[number] = StepState.LIST
-        data = {"items": items} if event_json is None else {"items": items, "event": event_json}
-        self.put(live_run, number, StepState.LIST, data=_encode(data).decode())
+        self.put(live_run, number, StepState.LIST, data=data.decode())
         fan_out.context = None if prepared.argument_reads != prepared.reads else context
         return self._start_items(live_run, number, prepared, fetched, room)
 
@@ -362,9 +373,14 @@ class Steps:
             item = fan_out.todo.popleft()
             context = {**fan_out.context, "item": fan_out.items[item], "index": item}
             try:
-                arguments = _evaluate(_field(step), partial(prepared.arguments, context))
+                arguments = _evaluate(_field(step), partial(prepared.arguments, context, self.budget(live_run.run)))
                 self._task(live_run, number, item, self._encoded(step, arguments), None)
-            except StepRefused as refused:
+            except NoRoom:
+                fan_out.todo.appendleft(item)
+                fan_out.queued = True
+                self.quotas.hold((live_run, number, None))
+                return begun + 1
+            except (StepRefused, QuotaExceeded) as refused:
                 self._refuse_item(
                     live_run, number, fan_out, item, f"{self._where(live_run, number)}item {item}, {refused}"
                 )
@@ -413,8 +429,9 @@ class Steps:
         return int(live_run.heights[number])
 
     def _task(self, live_run: LiveRun, number: int, item: int, payload: bytes, event_json: str | None) -> None:
-        """Create the task of a step or a `foreach` item in the current commit."""
+        """Create the task of a step or a `foreach` item in the current commit. Raises as `RunQuotas.take`."""
         table, run, step = self._table, live_run.run, live_run.plan.steps[number]
+        self.quotas.take(run, 1, len(payload))
         name = handler_of(step)
         spec = table.executor.handlers.get(name)
         defaults = {} if spec is None else spec.calls

@@ -22,6 +22,7 @@ from wsaios.scheduler.planning.calls import (
     seconds,
     with_defaults,
 )
+from wsaios.scheduler.planning.workflow.budget import Budget
 from wsaios.scheduler.planning.workflow.inputs import bind_input, with_run_options
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.planning.workflow.template import expressions_in, filled, prepared
@@ -122,7 +123,9 @@ def context_of(name: str, moment: Occurrence) -> dict[str, JsonValue]:
     return found
 
 
-def call_of(ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerSpec | None, now_us: int) -> NewTask:
+def call_of(
+    ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerSpec | None, now_us: int, budget: Budget | None
+) -> NewTask:
     """Build the task for one firing.
 
     Raises:
@@ -132,11 +135,11 @@ def call_of(ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerS
     start = ready.start
     assert isinstance(start, StartTask)  # checked by the caller
     takes = spec.accepts if spec is not None else None
-    return _call(start.handler, _values_for(ready, moment, name, takes), start.options, spec, now_us)
+    return _call(start.handler, _values_for(ready, moment, name, takes, budget), start.options, spec, now_us)
 
 
 def rows_of(
-    ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerSpec | None, now_us: int
+    ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerSpec | None, now_us: int, budget: Budget | None
 ) -> tuple[NewTask, list[bytes]]:
     """Build the batch for one firing: the template that its rows share, and each row's encoded arguments.
 
@@ -146,7 +149,7 @@ def rows_of(
     """
     start = ready.start
     assert isinstance(start, StartBatch)  # checked by the caller
-    rows = _check_rows(filled(ready.given, context_of(name, moment)))
+    rows = _check_rows(filled(ready.given, context_of(name, moment), budget))
     options = with_defaults(start.options, spec)
     template = _call(start.handler, {}, options, None, now_us)
     encoded = []
@@ -158,14 +161,14 @@ def rows_of(
     return template, encoded
 
 
-def run_of(ready: PreparedTarget, moment: Occurrence, name: str, plan: WorkflowPlan) -> NewRun:
+def run_of(ready: PreparedTarget, moment: Occurrence, name: str, plan: WorkflowPlan, budget: Budget | None) -> NewRun:
     """Build the run of `plan` for one firing. `check_run` validates its input against the definition later.
 
     Raises:
         InvalidInput: the input is not a JSON mapping, or an option is invalid.
         ExpressionFailed: an expression cannot be evaluated.
     """
-    values = _values_for(ready, moment, name, plan.definition.input)
+    values = _values_for(ready, moment, name, plan.definition.input, budget)
     if not isinstance(values, dict):
         raise InvalidInput("input", f"must be a mapping of names to values, not {type(values).__name__}")
     return with_run_options(NewRun(plan, _encode(checked(values, "input")).decode()), ready.start.options)
@@ -183,12 +186,14 @@ def check_run(new: NewRun) -> NewRun:
     return new
 
 
-def _values_for(ready: PreparedTarget, moment: Occurrence, name: str, takes: Collection[str] | None) -> Any:
+def _values_for(
+    ready: PreparedTarget, moment: Occurrence, name: str, takes: Collection[str] | None, budget: Budget | None
+) -> Any:
     """Return the declared values, evaluated, or else the event's data or the fields of the state change.
 
     The fields of a state change are limited to the names in `takes`, unless that is None.
     """
-    given: Any = filled(ready.given, context_of(name, moment))
+    given: Any = filled(ready.given, context_of(name, moment), budget)
     if given is None:
         given = (moment.event or {}).get("data") or {}
         if moment.change is not None:

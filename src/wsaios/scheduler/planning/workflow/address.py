@@ -7,6 +7,7 @@ from urllib.parse import quote
 
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
+from wsaios.scheduler.planning.workflow.budget import Budget, evaluate
 from wsaios.scheduler.planning.workflow.template import Template, written
 
 _SERVER: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*:)?+(//)?+[^/?#]*[/?#]")
@@ -20,20 +21,20 @@ class UrlTemplate(Template):
     ``${input.base}/items/${item}``.
     """
 
-    def fill(self, context: Mapping[str, JsonValue]) -> JsonValue:
+    def fill(self, context: Mapping[str, JsonValue], budget: Budget | None = None) -> JsonValue:
         """Return the URL with its expressions evaluated in `context`.
 
         Raises:
             ExpressionFailed: an expression cannot be evaluated, or yields ``.`` or ``..`` after the host.
         """
         if self.whole:
-            return super().fill(context)
+            return super().fill(context, budget)
         text, before = "", ""
         for part in self.parts:
             if isinstance(part, str):
                 text, before = text + part, before + part
                 continue
-            value = written(part.evaluate(context))
+            value = written(evaluate(part, context, budget))
             if _SERVER.match(before):
                 if value in {".", ".."}:
                     raise ExpressionFailed(part.source, f"{value!r} would change the path of the URL")

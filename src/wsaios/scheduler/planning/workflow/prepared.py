@@ -1,12 +1,13 @@
 """Steps and workflow outputs with their expressions compiled, and the step results that they read."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, cast
 
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Expressions
 from wsaios.scheduler.planning.workflow.address import UrlTemplate
+from wsaios.scheduler.planning.workflow.budget import Budget
 from wsaios.scheduler.planning.workflow.definition import Step, command_templates
 from wsaios.scheduler.planning.workflow.template import Template, expressions_in, filled, prepared, written
 
@@ -81,7 +82,7 @@ class PreparedStep:
         """
         return self._filter is None or _truth(self._filter, context, "a filter")
 
-    def arguments(self, context: Context) -> dict[str, Any]:
+    def arguments(self, context: Context, budget: Budget | None = None) -> dict[str, Any]:
         """Return the arguments for the step's handler or model. For an `http` step, the handler is `api`.
 
         `context` holds `input`, `steps` and `run`, plus `item` and `index` with `foreach`, and `event` with `wait_for`.
@@ -91,9 +92,9 @@ class PreparedStep:
         """
         http = self.step.http
         if http is None:
-            found: dict[str, Any] = filled(self._args, context)  # type: ignore[assignment]  # dict in, dict out
+            found: Any = filled(self._args, context, budget)
             return _step_arguments(self.step, found)
-        call: dict[str, Any] = filled(self._http, context)  # type: ignore[assignment]  # dict in, dict out
+        call = cast("dict[str, Any]", filled(self._http, context, budget))
         call["method"] = http.method
         call["allow_private"] = http.allow_private
         if self.step.timeout_s is not None:
@@ -120,13 +121,13 @@ class Output:
         self._value = prepared(value, language.compile)
         self.reads = reads(expressions_in(self._value))
 
-    def value(self, context: Context) -> JsonValue:
+    def value(self, context: Context, budget: Budget | None = None) -> JsonValue:
         """Evaluate the output in a context that holds `input`, `steps` and `run`.
 
         Raises:
             ExpressionFailed: an expression cannot be evaluated.
         """
-        return filled(self._value, context)
+        return filled(self._value, context, budget)
 
 
 def reads(expressions: Any) -> frozenset[str]:

@@ -13,6 +13,7 @@ import msgspec
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import InvalidExpression
 from wsaios.kernel.expression import Expression
+from wsaios.scheduler.planning.workflow.budget import Budget, evaluate
 
 _BEGIN: Final = re.compile(r"\$\$\{|\$\{")
 # Fast path for the most common template: a single dotted name.
@@ -41,7 +42,7 @@ class Template(NamedTuple):
     parts: tuple[str | Expression, ...]
     whole: bool
 
-    def fill(self, context: Mapping[str, JsonValue]) -> JsonValue:
+    def fill(self, context: Mapping[str, JsonValue], budget: Budget | None = None) -> JsonValue:
         """Evaluate the template in `context`.
 
         Raises:
@@ -49,8 +50,10 @@ class Template(NamedTuple):
         """
         if self.whole:
             (expression,) = self.parts
-            return expression if isinstance(expression, str) else expression.evaluate(context)
-        return "".join(part if isinstance(part, str) else written(part.evaluate(context)) for part in self.parts)
+            return expression if isinstance(expression, str) else evaluate(expression, context, budget)
+        return "".join(
+            part if isinstance(part, str) else written(evaluate(part, context, budget)) for part in self.parts
+        )
 
 
 def split_template(text: str) -> list[str | Placeholder]:
@@ -122,7 +125,7 @@ def prepared(value: Any, compiled: Compile) -> Any:
     return value
 
 
-def filled(value: Any, context: Mapping[str, JsonValue]) -> JsonValue:
+def filled(value: Any, context: Mapping[str, JsonValue], budget: Budget | None = None) -> JsonValue:
     """Evaluate the templates of a prepared value in `context`.
 
     The result is a new structure, but values taken from `context` are not copied.
@@ -131,11 +134,11 @@ def filled(value: Any, context: Mapping[str, JsonValue]) -> JsonValue:
         ExpressionFailed: an expression cannot be evaluated.
     """
     if isinstance(value, Template):
-        return value.fill(context)
+        return value.fill(context, budget)
     if isinstance(value, dict):
-        return {key: filled(item, context) for key, item in value.items()}
+        return {key: filled(item, context, budget) for key, item in value.items()}
     if isinstance(value, list):
-        return [filled(item, context) for item in value]
+        return [filled(item, context, budget) for item in value]
     plain: JsonValue = value
     return plain
 

@@ -104,6 +104,9 @@ class FakeListener:
         """Whether it hears."""
         return self.can
 
+    def admit(self, event: EmittedEvent) -> None:
+        """Accept every event."""
+
     def receive(self, event: EmittedEvent) -> None:
         """It hears."""
         self.heard.append(event)

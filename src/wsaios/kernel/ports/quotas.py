@@ -1,0 +1,17 @@
+"""The port through which the core counts the work that runs, triggers and events create for a tenant."""
+
+from typing import Protocol
+
+
+class TenantQuotas(Protocol):
+    """The room in each tenant's quotas on waiting tasks and stored bytes. No method waits or does I/O."""
+
+    def has_room(self, tenant: str) -> bool:
+        """Return whether one more task may wait."""
+
+    def take(self, tenant: str, tasks: int, size_bytes: int, runs: int = 0) -> None:
+        """Count work that is about to be created.
+
+        Raises:
+            QuotaExceeded: it does not fit, and nothing was counted.
+        """

@@ -1,0 +1,69 @@
+"""The quotas of tenants, applied to what their workflow runs create."""
+
+from collections import deque
+from typing import Final
+
+from wsaios.kernel.errors import QuotaExceeded
+from wsaios.kernel.run import Run
+from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.workflows.live_run import LiveRun
+
+RETRY_US: Final = 50_000
+"""How long work waits before the core asks again whether its tenant has room."""
+_RELEASED_AT_ONCE: Final = 256
+ReadyStep = tuple[LiveRun, int, dict[int, bytes] | None]
+
+
+class NoRoom(Exception):
+    """The tenant has as many waiting tasks as it may have. This is handled inside the core."""
+
+
+class RunQuotas:
+    """Counts the tasks and data of runs, and holds the steps that wait for room."""
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self._held: dict[str, deque[ReadyStep]] = {}
+        self.retry_us: int | None = None
+
+    def applies_to(self, run: Run) -> bool:
+        """Return whether a run is a tenant's, under a server. A local run of the default tenant has no quota."""
+        return self._table.quotas is not None and (run.tenant != DEFAULT_TENANT or ":" in run.name)
+
+    def take(self, run: Run, tasks: int, size_bytes: int) -> None:
+        """Count what a run is about to create.
+
+        Raises:
+            NoRoom: the step must wait.
+            QuotaExceeded: the bytes do not fit, which waiting would not change soon.
+        """
+        quotas = self._table.quotas
+        if quotas is not None and self.applies_to(run):
+            try:
+                quotas.take(run.tenant, tasks, size_bytes)
+            except QuotaExceeded as error:
+                if error.quota == "waiting":
+                    raise NoRoom from error
+                raise
+
+    def hold(self, step: ReadyStep) -> None:
+        """Keep a step until its tenant has room."""
+        self._held.setdefault(step[0].run.tenant, deque()).append(step)
+        self.retry_us = self.retry_us or self._table.now_us + RETRY_US
+
+    def release(self) -> list[ReadyStep]:
+        """Remove and return the steps that should try again now."""
+        table = self._table
+        if self.retry_us is None or table.now_us < self.retry_us:
+            return []
+        released: list[ReadyStep] = []
+        for tenant, held in list(self._held.items()):
+            while held and (held[0][0].over or held[0][0].stopping):
+                held.popleft()
+            if table.quotas is None or table.quotas.has_room(tenant):
+                released += (held.popleft() for _ in range(min(len(held), _RELEASED_AT_ONCE)))
+            if not held:
+                del self._held[tenant]
+        self.retry_us = table.now_us + RETRY_US if self._held else None
+        return released

@@ -1,0 +1,221 @@
+"""The bounds and quotas that keep one tenant from stalling the others, on a server in this process."""
+
+import asyncio
+import io
+import json
+from contextlib import asynccontextmanager
+
+import httpx
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from tests.integration.access.service import echo, until
+from tests.integration.service.helpers import ok
+from wsaios import Scheduler
+from wsaios.server import slow_clients, tables
+from wsaios.server.app import Server
+from wsaios.server.http import HttpListener
+from wsaios.server.rest import bodies, row_work
+
+ADMIN = "the-admin-key-of-these-tests-only"
+ON_EVENT = {"on": "event", "event": "go"}
+
+
+@pytest.fixture(autouse=True)
+def _own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("WSAIOS_API_KEY", ADMIN)
+
+
+@asynccontextmanager
+async def serving(tmp_path, quota=""):
+    """Yield the server and a client of the tenant `a`, whose quota is given."""
+    (tmp_path / "wsaios.toml").write_text(f"[access.quotas.a]\n{quota}")
+    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0)
+    scheduler.add_handler("echo", echo)
+    server = Server(scheduler)
+    transport, headers = httpx.ASGITransport(server.app), {"authorization": f"Bearer {ADMIN}"}
+    async with (
+        server.lifespan(),
+        httpx.AsyncClient(transport=transport, base_url="http://test/api/v1", headers=headers) as http,
+    ):
+        key = ok(await http.post("/keys", json={"tenant": "a", "role": "operator"}), 201)["key"]
+        http.headers["authorization"] = f"Bearer {key}"
+        yield server, http
+
+
+async def run(http, steps, **values):
+    definition = {"name": "w", "input": {name: {} for name in values}, "steps": steps}
+    return ok(await http.post("/runs", json={"definition": definition, "input": values}), 201)["id"]
+
+
+async def ended(http, run_id):
+    return ok(await http.get(f"/runs/{run_id}?wait=60"))
+
+
+async def declare(http, start, name="t"):
+    answer = await http.put(f"/triggers/{name}", json={"when": ON_EVENT, "start": start, "overlap": "allow"})
+    assert answer.is_success, answer.text
+
+
+async def trigger(http, name="t"):
+    return ok(await http.get(f"/triggers/{name}"))
+
+
+async def waiting(http):
+    live = ok(await http.get("/overview"))["live"]
+    return sum(live.values()) - live.get("running", 0)
+
+
+async def test_parallel_batches_fill_the_quota_without_exceeding_it(tmp_path):
+    async with serving(tmp_path, "waiting = 2500") as (_, http):
+        batch = {"handler": "echo", "rows": [{}] * 1200, "delay_s": 3600}
+        answers = await asyncio.gather(*(http.post("/batches", json=batch) for _ in range(8)))
+        assert sorted(each.status_code for each in answers) == [201] * 2 + [429] * 6
+        assert await waiting(http) == 2400
+
+
+async def test_foreach_waits_for_room_and_then_finishes(tmp_path):
+    async with serving(tmp_path, "waiting = 10") as (server, http):
+        await server.scheduler.pause("all")
+        step = {"id": "s", "handler": "echo", "foreach": "input.all", "args": {"value": "${item}"}}
+        run_id = await run(http, [step], all=list(range(35)))
+
+        async def is_full():
+            return await waiting(http) >= 10
+
+        await until(is_full)
+        await asyncio.sleep(0.2)
+        assert await waiting(http) == 10
+        await server.scheduler.resume("all")
+        assert (await ended(http, run_id))["result"] == {"s": list(range(35))}
+
+
+async def test_a_run_fails_before_it_stores_more_than_the_quota(tmp_path):
+    async with serving(tmp_path, "stored_bytes = 200_000") as (_, http):
+        step = {"id": "s", "handler": "echo", "foreach": "input.all", "args": {"value": "${input.text}"}}
+        found = await ended(http, await run(http, [step], all=list(range(500)), text="x" * 20_000))
+        assert "quota stored_bytes" in found["failure"]["message"]
+        assert ok(await http.get("/overview"))["size_bytes"] < 400_000
+
+
+async def test_unfinished_runs_and_their_copies_of_an_event_count(tmp_path):
+    async with serving(tmp_path, "waiting = 3\nstored_bytes = 100_000") as (_, http):
+        steps = [{"id": "s", "wait_for": {"event": "go"}}]
+        runs = [await run(http, steps) for _ in range(3)]
+        answer = await http.post("/runs", json={"definition": {"name": "w", "steps": steps}})
+        assert answer.status_code == 429
+
+        async def refusal():
+            text = (await http.post("/events", json={"name": "go", "data": "x" * 40_000})).text
+            return "quota waiting" not in text and text
+
+        assert "stored_bytes" in await until(refusal)
+        assert "stored_bytes" in (await http.post("/signals", json={"event": "go", "data": "x" * 40_000})).text
+        ok(await http.post("/signals", json={"event": "go", "data": "yes"}))
+        assert (await ended(http, runs[0]))["result"] == {"s": "yes"}
+
+
+async def test_firings_wait_for_room_and_none_is_lost(tmp_path):
+    async with serving(tmp_path, "waiting = 2") as (server, http):
+        await server.scheduler.pause("all")
+        for name in "abcde":
+            await declare(http, {"start": "task", "handler": "echo"}, name)
+        assert (await http.post("/events", json={"name": "go"})).is_success
+        assert await waiting(http) == 2
+        await server.scheduler.resume("all")
+
+        async def all_done():
+            return ok(await http.get("/overview"))["ended"] == {"succeeded": 5}
+
+        await until(all_done)
+
+
+@pytest.mark.parametrize(
+    "quota,rows,reason",
+    [("", 200, "exceed 16 MiB"), ("stored_bytes = 500_000", 20, "stored_bytes"), ("waiting = 5", 20, "waiting")],
+)
+async def test_a_firing_that_is_too_large_fails_with_the_reason(tmp_path, quota, rows, reason):
+    async with serving(tmp_path, quota) as (_, http):
+        await declare(http, {"start": "batch", "handler": "echo", "rows": [{"value": "${event.data} ?"}] * rows})
+        assert (await http.post("/events", json={"name": "go", "data": "x" * 100_000})).is_success
+        assert reason in (await trigger(http))["fault"]
+        assert ok(await http.get("/batches"))["items"] == []
+
+
+async def test_a_template_that_repeats_a_value_fails_before_it_is_built(tmp_path):
+    async with serving(tmp_path) as (_, http):
+        step = {"id": "s", "handler": "echo", "args": {"value": "${input.text}" * 1000}}
+        found = await ended(http, await run(http, [step], text="x" * 900_000))
+        assert "exceed 16 MiB" in found["failure"]["message"]
+
+
+def parquet(column, **options):
+    file = io.BytesIO()
+    pq.write_table(pa.table({"value": column}), file, compression="zstd", **options)
+    return "rows.parquet", file.getvalue()
+
+
+def workbook(text, rows):
+    import xlsxwriter  # noqa: PLC0415
+
+    file = io.BytesIO()
+    with xlsxwriter.Workbook(file) as book:
+        book.add_worksheet().write_column(0, 0, ["value", *[text] * rows])
+    return "rows.xlsx", file.getvalue()
+
+
+FILES = {
+    "dictionary": lambda n: parquet(["x" * 10_000] * n),
+    "nested": lambda n: parquet([{"parts": ["x" * 1000] * 10}] * n),
+    "delta": lambda n: parquet(["x" * 10_000] * n, use_dictionary=False, column_encoding="DELTA_BYTE_ARRAY"),
+    "numbers": lambda n: parquet([[0] * 1250] * n),
+    "shared strings": lambda n: workbook("x" * 10_000, n),
+    "long header": lambda n: ("rows.csv", f"value,{'x' * 10_000}\n".encode() + b"1,2\n" * n),
+}
+
+
+async def test_every_format_is_limited_by_its_expanded_size(tmp_path, monkeypatch):
+    monkeypatch.setattr(tables, "MAX_EXPANDED_BYTES", 1 << 20)
+    monkeypatch.setattr(tables, "MAX_JSON_BYTES", 2 << 20)
+    async with serving(tmp_path) as (_, http):
+        for kind, make in FILES.items():
+            form = {"handler": "echo", "map": "value=value"}
+            small = await http.post("/batches/upload", data=form, files={"file": make(3)})
+            large = await http.post("/batches/upload", data=form, files={"file": make(250)})
+            assert (kind, small.status_code, large.status_code) == (kind, 201, 422), small.text
+            assert f"at most {2 if kind == 'long header' else 1} MiB" in large.text
+
+
+async def test_bodies_are_limited_by_their_values_and_their_rows_in_sum(tmp_path, monkeypatch):
+    monkeypatch.setattr(bodies, "MAX_CONTAINERS", 500)
+    monkeypatch.setattr(row_work, "MAX_ARGUMENT_BYTES", 1000)
+    async with serving(tmp_path) as (_, http):
+        many = await http.post("/tasks", json={"handler": "echo", "arguments": {"value": [[]] * 500}})
+        assert "more than 500 objects" in ok(many, 422)["detail"]
+        ok(await http.post("/tasks", json={"handler": "echo", "arguments": {"value": "[]" * 500}}), 201)
+        large = await http.post("/batches", json={"handler": "echo", "rows": [{"value": "x" * 100}] * 20})
+        assert "split them" in ok(large, 422)["detail"]
+
+
+async def test_a_request_that_stops_arriving_times_out(tmp_path, monkeypatch):
+    async with serving(tmp_path) as (server, _):
+        listener = HttpListener(server, "127.0.0.1", 0, None)
+
+        async def answer_to(data):
+            reader, writer = await asyncio.open_connection("127.0.0.1", int(listener.address.rpartition(":")[2]))
+            writer.write(data.encode())
+            try:
+                return await asyncio.wait_for(reader.read(), 30)
+            finally:
+                writer.close()
+
+        async with listener.listening():
+            head = f"POST /api/v1/tasks HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {ADMIN}\r\nContent-Length: 99\r\n"
+            monkeypatch.setattr(bodies, "PATIENCE_S", 0.05)
+            answer = await answer_to(head + "\r\n{")
+            assert json.loads(answer.partition(b"\r\n\r\n")[2])["status"] == 408
+            monkeypatch.setattr(slow_clients, "HEADERS_S", 0.3)
+            assert await answer_to("") == b""
+            assert (await answer_to(head))[:12] in {b"HTTP/1.1 408", b""}

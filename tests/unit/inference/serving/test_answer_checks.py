@@ -1,0 +1,54 @@
+import json
+
+import pytest
+
+from wsaios.inference.serving import answer_checks
+from wsaios.inference.serving.answer_checks import TooCostly, checked_answer
+from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.planning.json_schema import Mismatch, check_schema
+from wsaios.scheduler.planning.schema_cost import cost_of
+
+TREE = {"anyOf": [{"type": "null"}, *({"type": "array", "items": {"$ref": "#"}, "maxItems": n} for n in range(1, 6))]}
+
+
+def doubling(levels):
+    definitions = {f"d{n}": {"allOf": [{"$ref": f"#/$defs/d{n + 1}"}] * 2} for n in range(levels)}
+    return {"$ref": "#/$defs/d0", "$defs": definitions | {f"d{levels}": {"type": "object"}}}
+
+
+def test_only_schemas_of_known_cost_are_checked_on_the_event_loop():
+    assert cost_of(doubling(3)).linear
+    for schema in (TREE, doubling(30), {"pattern": "a+"}, {"$ref": "#name"}, {"unevaluatedItems": False}):
+        assert not cost_of(schema).linear
+
+
+async def test_a_recursive_schema_accepts_and_explains():
+    assert await checked_answer("Here: [[null]]", TREE, cut_off=False) == [[None]]
+    with pytest.raises(Mismatch, match="anyOf"):
+        await checked_answer("[1]", TREE, cut_off=False)
+
+
+async def test_a_mismatch_that_is_too_costly_to_explain_is_still_a_mismatch():
+    with pytest.raises(Mismatch, match="does not fit"):
+        await checked_answer("[" * 14 + "1" + "]" * 14, TREE, cut_off=False)
+
+
+async def test_a_check_ends_at_its_time_limit_and_the_next_one_works(monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(answer_checks, "CHECK_CPU_S", 0.05)
+        with pytest.raises(TooCostly):
+            await checked_answer(json.dumps({}), doubling(40), cut_off=False)
+    assert await checked_answer("null", TREE, cut_off=False) is None
+
+
+@pytest.mark.parametrize(
+    "schema,reason",
+    [
+        (doubling(30) | {"unevaluatedProperties": False}, "too complex"),
+        ({"anyOf": [{"pattern": f"a{n}"} for n in range(2001)]}, "regular expressions"),
+        ({"description": "x" * (1 << 20)}, "the limit is"),
+    ],
+)
+def test_a_schema_that_is_costly_to_compile_is_refused(schema, reason):
+    with pytest.raises(InvalidInput, match=reason):
+        check_schema("schema", schema)
