@@ -78,6 +78,11 @@ class ProviderBatchView(msgspec.Struct, frozen=True):
     rows: int
     done: int = 0
 
+    def __str__(self) -> str:
+        """Return a text such as ``batch_abc: in_progress, 40 of 100 rows done``."""
+        rows = f"{self.rows:,} {'row' if self.rows == 1 else 'rows'}"
+        return f"{self.id}: {self.state}, " + (f"{self.done:,} of {rows} done" if self.done else rows)
+
 
 class RowSize(msgspec.Struct, frozen=True, gc=False):
     """An attempt with its estimated input, and the limit on its output; None if there is no limit."""

@@ -175,5 +175,6 @@ class Failures:
         elif cause != Cause.RATE_LIMIT and time.monotonic() - self._since_s >= definition.outage_timeout_s:
             stop = Stop("outage", str(error)) if sending or definition.on_stop == "pause" else None
         if stop is not None:
+            self._since_s = time.monotonic()
             await host.act(StopSending(self._batch, self._handler, stop))
         return float(min(LAST_POLL_S, FIRST_POLL_S * BACKOFF ** min(self.count - 1, 20)))

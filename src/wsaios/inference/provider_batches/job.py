@@ -15,6 +15,7 @@ from wsaios.inference.provider_batches.api import CANCELLING, BatchApi, Status, 
 from wsaios.inference.provider_batches.host import BACKOFF, FIRST_POLL_S, LAST_POLL_S, Failures, Host
 from wsaios.inference.provider_batches.results import JobResults
 from wsaios.inference.provider_batches.rows import Line, SentRows, sent_rows
+from wsaios.inference.serving.meter import safe_name
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Report, Returned
@@ -214,7 +215,12 @@ class RunningJob:
 
     async def _save(self, status: Status) -> None:
         files = tuple(dict.fromkeys((*self.job.files, *status.files)))
-        changes: dict[str, Any] = {"id": status.id, "state": status.state[:40], "done": status.done, "files": files}
+        changes: dict[str, Any] = {
+            "id": status.id,
+            "state": safe_name(status.state),
+            "done": status.done,
+            "files": files,
+        }
         if replace(self.job, **changes) != self.job:
             await self._update(**changes)
 

@@ -14,6 +14,7 @@ from wsaios.engines.invoke.arguments import Unfit, arguments_of
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import raised, returned
 from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.provider_batches.host import BACKOFF, FIRST_POLL_S, LAST_POLL_S, Account, Failures, Host
@@ -24,7 +25,7 @@ from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.results import result_of, with_thinking
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.errors import InvalidInput, MissingExtra, ModelUnavailable, NotRunning
-from wsaios.kernel.ports.engine import Attempt, Report, Returned
+from wsaios.kernel.ports.engine import Attempt, Cause, Report, Returned
 from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.provider_batch import Admission, Job, OpenJob, Ref, ReportRows, StopSending, WantRows
 
@@ -32,6 +33,7 @@ LINGER_S: Final = 0.2
 """How long to wait for more rows when none is ready. Retries and later stages wait longer: they arrive one by one."""
 RETRY_LINGER_S: Final = 1.5
 _MAX_LINGER_S: Final = 10.0
+_PATIENT_TRIES: Final = 8
 _STEP_ROWS: Final = 1000
 _STEP_BYTES: Final = 16 << 20
 _ID_BYTES: Final = 64
@@ -218,7 +220,7 @@ class Sender:
         host = self._host
         if error is None:
             self._failures.count = 0
-        elif isinstance(error, ApiError) and is_queue_full(error):
+        elif isinstance(error, ApiError) and (is_queue_full(error) or self._is_limited_by_size(job, error)):
             others = sum(each.input_tokens for each in self._unsettled() if each.token != job.token)
             host.quotas[job.account, job.handler].refused(error, job.input_tokens, others)
         elif isinstance(error, ApiError) and error.status_code in _NO_API:
@@ -226,6 +228,10 @@ class Sender:
             await host.act(StopSending(job.batch, job.handler, stop, no_api=True))
         else:
             await host.sleep(await self._failures.add(error, sending=True), lambda: not self._may_send())
+
+    def _is_limited_by_size(self, job: Job, error: ApiError) -> bool:
+        """Return whether a rate limit has lasted so long that it may concern the size of the batch."""
+        return job.rows > 1 and self._failures.count >= _PATIENT_TRIES and cause_of(error) == Cause.RATE_LIMIT
 
     async def _release_repeats(self) -> None:
         """Give back the rows that repeat a request once that has been answered, so that they find it in the cache."""

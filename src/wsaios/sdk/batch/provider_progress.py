@@ -13,12 +13,6 @@ WAITING: Final = "waiting"
 _QUIET_TICKS: Final = 3
 
 
-def describe(batch: ProviderBatchView) -> str:
-    """Return a line such as ``provider batch batch_abc: in_progress, 40 of 100 rows done``."""
-    rows = amount(batch.rows, "row")
-    return f"provider batch {batch.id}: {batch.state}, {f'{batch.done:,} of {rows} done' if batch.done else rows}"
-
-
 class ProviderProgress:
     """Notes each change of a state, and each further tenth of a batch's rows."""
 
@@ -36,7 +30,7 @@ class ProviderProgress:
             state = each.state, 10 * each.done // each.rows
             if self._seen.get(each.id) != state:
                 self._seen[each.id] = state
-                self._note(describe(each))
+                self._note(f"provider batch {each}")
 
     def stop(self, progress: BatchProgress) -> Stop | None:
         """Return the stop for a run that does not wait, once it has nothing else to do."""

@@ -20,6 +20,7 @@ from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.cascade.sampling import allowed_errors, count_to_keep, pays_off, pilot_size, sample_key
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.planning.provider_batch_options import why_no_batch_api
 
 PROBE_ROWS: Final = 5
 """The cheap model is refused if it fails this many first rows, or answers them without logprobs."""
@@ -101,6 +102,10 @@ class Procedure:
         ranked = [*(row.agrees for row in compared), *(None for row in pilot if row.score is None)]
         expensive = cascade.expensive_nanocost(sum(row.tokens for row in pilot))
         price_ratio = sum(row.nanocost for row in pilot) / expensive if expensive else 0.0
+        cheap = definition.cheap_handler or ""
+        if definition.provider_batch and not why_no_batch_api(cheap, self._table.executor.handlers.get(cheap)):
+            # The pilot has paid the online price, and the other rows are going to pay half of it.
+            price_ratio /= 2
         if pays_off(ranked, remaining, definition.agreement, definition.confidence, price_ratio):
             self._enter("scoring")
             return
@@ -144,7 +149,8 @@ class Procedure:
 
     def _distribute(self) -> Steps:
         cutoff, held, ids = self._cascade.cutoff, self._cascade.held, iter(self._all())
-        later = next(iter(queues(self._batch.meta)), None)
+        # Waiting for room would make one provider's batch after another.
+        later = None if self._definition.provider_batch else next(iter(queues(self._batch.meta)), None)
 
         def give(task: Task, row: CascadeRow) -> None:
             is_confident = cutoff and row.score is not None and (-row.score, task.id) <= (-cutoff[0], cutoff[1])
