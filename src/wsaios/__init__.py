@@ -8,6 +8,7 @@ if TYPE_CHECKING:
     from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
     from wsaios.kernel import errors
     from wsaios.kernel import policy as policies
+    from wsaios.kernel.durable import TaskStep
     from wsaios.kernel.errors import BatchStopped
     from wsaios.kernel.limit import Learn, Limit, LimitView, Rate
     from wsaios.kernel.policy import FairShare
@@ -67,6 +68,7 @@ __all__ = [
     "StepView",
     "Task",
     "TaskExecutor",
+    "TaskStep",
     "Transition",
     "TriggerView",
     "Triggers",
@@ -116,6 +118,7 @@ _EXPORTS = {
     "Status": "wsaios.kernel.views",
     "StepView": "wsaios.kernel.views",
     "Task": "wsaios.sdk.handles",
+    "TaskStep": "wsaios.kernel.durable",
     "TaskExecutor": "wsaios.sdk.embedded.standalone",
     "Transition": "wsaios.kernel.views",
     "TriggerView": "wsaios.kernel.trigger",

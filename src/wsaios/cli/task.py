@@ -1,5 +1,6 @@
 """``wsaios task``: inspect and control tasks."""
 
+import json
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -8,11 +9,12 @@ from wsaios.cli.connect import open_client
 from wsaios.cli.options import JsonOption, LedgerOption, LimitOption, TaskArgument, TasksArgument
 from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.kernel.errors import Forbidden, WrongVersion
+from wsaios.kernel.errors import Forbidden, InvalidInput, WrongVersion
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from wsaios.kernel.durable import TaskStep
     from wsaios.sdk.remote.client import Client
 
 ReasonOption = Annotated[str, typer.Option("--reason", help="Reason to record in each task's history.")]
@@ -48,22 +50,26 @@ def list_tasks(
 
 @task.command()
 def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show the status of a task, with its arguments and its result or error.
+    """Show the status of a task, with its arguments, its steps and its result or error.
 
     The arguments are left out for an online call, and for a key with the role viewer.
     """
-    from wsaios.cli.views import task_fields
+    from wsaios.cli.views import step_lines, task_fields
 
     with open_client(ledger, as_json=as_json) as client:
         status = client.status(task_id)
         succeeded = status.state == "succeeded"
         result = client.result(task_id) if succeeded else None
         arguments = _arguments(client, task_id)
+        steps = _steps(client, task_id)
         if as_json:
             given = {} if arguments is None else {"arguments": arguments}
+            given |= {"steps": [plain(each) for each in steps]} if steps else {}
             print_json(plain(status) | given | ({"result": result} if succeeded else {}))
             return
         print_lines(task_fields(status, arguments))
+        if steps:
+            print_lines(["", *step_lines(steps), ""])
         if succeeded:
             print_json(result)
 
@@ -93,6 +99,28 @@ def why(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpti
 
 
 @task.command()
+def signal(
+    task_id: TaskArgument,
+    event: Annotated[str, typer.Argument(metavar="EVENT", help="The name of the event.")],
+    data: Annotated[str, typer.Option("--data", metavar="JSON", help="The event's data.")] = "null",
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Send an event, such as an approval, to a task. It is kept until the task waits for it."""
+    with open_client(ledger, as_json=as_json) as client:
+        try:
+            value = json.loads(data)
+        except (ValueError, RecursionError) as error:
+            raise InvalidInput("--data", f"this is not JSON: {error}") from None
+        client.signal_task(task_id, event, value)
+        if as_json:
+            print_json({"id": task_id, "event": event})
+        else:
+            print_lines([f"{task_id} has the event {event!r}"])
+
+
+@task.command()
 def cancel(
     task_ids: TasksArgument, reason: ReasonOption = "", ledger: LedgerOption = None, *, as_json: JsonOption = False
 ) -> None:
@@ -115,9 +143,26 @@ def resume(task_ids: TasksArgument, ledger: LedgerOption = None, *, as_json: Jso
 
 
 @task.command()
-def replay(task_ids: TasksArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Run failed, lost or cancelled tasks again."""
-    _each(task_ids, ledger, lambda client, task_id: client.replay(task_id), as_json=as_json)
+def replay(
+    task_ids: TasksArgument,
+    ledger: LedgerOption = None,
+    *,
+    from_step: Annotated[
+        str | None,
+        typer.Option("--from", metavar="STEP", help="Also run this step of a durable function, and later ones, again."),
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Run failed, lost or cancelled tasks again. A durable function continues at its failed step."""
+    _each(task_ids, ledger, lambda client, task_id: client.replay(task_id, from_step=from_step), as_json=as_json)
+
+
+def _steps(client: "Client", task_id: str) -> "list[TaskStep]":
+    try:
+        return client.task_steps(task_id)
+    except WrongVersion:
+        # Such a scheduler has no durable functions.
+        return []
 
 
 def _arguments(client: "Client", task_id: str) -> dict[str, Any] | None:

@@ -7,11 +7,12 @@ import msgspec
 
 from wsaios.cli.terminal.output import fields, plain, printable, table
 from wsaios.kernel.cascade import cascade_status
+from wsaios.kernel.durable import TaskStep
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.limit import LimitView
 from wsaios.kernel.policy import CriticalPath, Ordering
 from wsaios.kernel.stage import Queue
-from wsaios.kernel.usage import format_usage
+from wsaios.kernel.usage import format_cost, format_usage
 from wsaios.kernel.views import BatchView, Status, Transition, about, amount, format_rate
 
 if TYPE_CHECKING:
@@ -191,6 +192,30 @@ def task_fields(status: Status, arguments: dict[str, Any] | None = None) -> Iter
     )
     if status.failure is not None:
         yield from map(printable, status.failure.traceback.rstrip().splitlines())
+
+
+def step_lines(steps: Iterable[TaskStep]) -> Iterator[str]:
+    """Format the steps of a durable function as a table. A wait shows its `show` in place of a result."""
+    rows = [
+        (
+            each.name,
+            each.kind,
+            each.state,
+            f"{each.started_at:%Y-%m-%d %H:%M:%S}",
+            "" if each.ended_at is None else about((each.ended_at - each.started_at).total_seconds()),
+            "" if each.usage is None else format_cost(each.usage.cost),
+            each.child or "",
+            _step_outcome(each),
+        )
+        for each in steps
+    ]
+    return table(("step", "kind", "state", "started (UTC)", "took", "cost", "child", "result"), rows)
+
+
+def _step_outcome(step: TaskStep) -> str:
+    value = step.show if step.state == "waiting" else step.result
+    text = step.error or ("" if value is None else msgspec.json.encode(value).decode())
+    return text if len(text) <= _SHORT else text[: _SHORT - 1] + "…"
 
 
 def transition_lines(history: Iterable[Transition]) -> Iterator[str]:

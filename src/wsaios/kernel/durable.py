@@ -117,6 +117,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
         has_waited: It may have left children or waits behind when it ends.
         retry: The failed steps whose exceptions it did not catch, and which therefore run again.
         waits: What it was waiting for when it was last suspended; empty once it has started again.
+        waiting: The same in words.
         signals: The number of events that no step has taken yet.
         delegated: The part of its cost that its children have spent, in billionths.
         parent: For a child, the id of the task that called it.
@@ -130,6 +131,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     has_waited: bool = False
     retry: list[str] = []
     waits: list[StepWait] = []
+    waiting: str = ""
     signals: int = 0
     delegated: int = 0
     budget: Budget | None = None

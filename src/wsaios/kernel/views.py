@@ -72,7 +72,8 @@ class Why(msgspec.Struct, frozen=True):
     """An explanation of a task's current state.
 
     Attributes:
-        waits_for: intake, dependency, time, seal, pause, slot, order, limit, queue, handler, lane, alone or nothing.
+        waits_for: intake, dependency, time, event, child, seal, pause, slot, order, limit, queue, handler, lane,
+            alone or nothing.
         ahead: Tasks and suspended calls ahead of it in its lane, counted up to 10,000; None if it is not queued.
         starts_in_s: Estimated seconds until it starts; None if unknown.
         in_time: Whether it meets `deadline`, an estimate until it finishes; None if unknown or without a deadline.

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from wsaios.kernel.durable import TaskStep
 from wsaios.kernel.ids import IdRange, encode, walk
 from wsaios.kernel.task import Batch as BatchRow
 from wsaios.kernel.views import BatchView, RunView, Status, StepView, Transition, Why
@@ -52,6 +53,18 @@ class Task:
     async def why(self) -> Why:
         """Explain what the task is waiting for."""
         return await self._operations.why(self.id)
+
+    async def steps(self) -> list[TaskStep]:
+        """Return the steps of a durable function in the order in which they started."""
+        return await self._operations.task_steps(self.id)
+
+    async def signal(self, event: str, data: Any = None) -> None:
+        """Send an event to this task. It is durable on return, and is kept until `Context.wait_for` takes it.
+
+        Raises:
+            NotPossible: the task has ended, or has 1,000 events that it has not waited for.
+        """
+        await self._operations.signal_task(self.id, event, data)
 
     async def cancel(self, reason: str = "") -> str:
         """Cancel the task and return its new state. A running handler is asked to stop; its result is discarded."""

@@ -11,6 +11,7 @@ import msgspec
 
 from wsaios.kernel.alert import AlertList
 from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.durable import TaskStep
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.ids import encode
@@ -96,6 +97,14 @@ class Operations(ABC):
     async def history(self, task_id: str) -> list[Transition]:
         """Return every state change of a task, oldest first."""
         return await self._send(requests.HistoryOf(number_of(task_id)))
+
+    async def task_steps(self, task_id: str) -> list[TaskStep]:
+        """Return the steps of a durable function in the order in which they started. Other tasks have none."""
+        return await self._send(requests.TaskSteps(number_of(task_id)))
+
+    async def signal_task(self, task_id: str, event: str, data: Any = None) -> None:
+        """Send an event to one task, as `Task.signal` does."""
+        await self._send(requests.SignalTask(number_of(task_id), check_name("event", event), checked(data, "data")))
 
     async def state_history(self, key: str) -> list[StateChange]:
         """Return up to 64 last values of a state key, newest first, as far as the ledger's retention keeps them."""
@@ -239,17 +248,24 @@ class Operations(ABC):
         """Undo a `pause` of the same target; the return value is as for `pause`."""
         return await self._send(requests.ActOn("resume", scope_of(target), ""))
 
-    async def replay(self, target: str) -> str | int:
+    async def replay(self, target: str, *, from_step: str | None = None) -> str | int:
         """Run failed or lost tasks again: one task, or those of a batch, ``"lane:NAME"`` or ``"all"``.
 
         For a task or a batch this includes cancelled tasks, except those that expired, whose dependencies did not
         succeed, or that were dropped from a full queue. Returns the new state of a task; for other targets, the number
         of tasks affected.
 
+        A durable function runs its failed step again or, with `from_step`, that step and all that started after it.
+
         Raises:
             Unacknowledged: the connection broke before the answer; check the status before replaying again.
         """
-        return await self._send(requests.ActOn("replay", scope_of(target), ""))
+        scope = scope_of(target)
+        if from_step is not None:
+            if scope.kind not in {"task", "run"}:
+                raise InvalidInput("from_step", f"only a task or a run has steps, and {target!r:.80} is neither")
+            scope = Scope(scope.kind, scope.number, check_name("from_step", from_step))
+        return await self._send(requests.ActOn("replay", scope, ""))
 
     async def order_by(
         self, policy: str | AnyPolicy | None = None, *, fair_share: bool | FairShare | None = None

@@ -100,6 +100,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "start_run": ({"workflow": name}, {404}),
         "emit_event": ({"name": name}, {201}),
         "signal_runs": ({"event": name}, {200}),
+        "signal_task": ({"event": name}, {404}),
         "signal_run": ({"event": name}, {404}),
         "declare_trigger": (trigger | {"start": {"start": "workflow", "workflow": name}}, {404}),
         "add_goal": (goal | {"tenant": tenant}, {403}),

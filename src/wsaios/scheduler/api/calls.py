@@ -14,7 +14,17 @@ from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.states import State
 from wsaios.scheduler.api.call_rules import Caller, rule_of
 from wsaios.scheduler.api.dispatcher import Dispatcher
-from wsaios.scheduler.api.requests import A, BatchOpen, BatchRows, FollowOpen, PutBlob, Request, RunStart, SubmitOne
+from wsaios.scheduler.api.requests import (
+    A,
+    BatchOpen,
+    BatchRows,
+    BatchSeal,
+    FollowOpen,
+    PutBlob,
+    Request,
+    RunStart,
+    SubmitOne,
+)
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.receipts import Receipts
 from wsaios.scheduler.service.service import Service
@@ -43,6 +53,7 @@ class CallDispatcher:
         self._loop = loop
         self._shared = Dispatcher(service)
         self._own: dict[Key, Dispatcher] = {}
+        self._uploads: dict[Key, dict[int, dict[str, Any]]] = {}
 
     def caller(self, attempts: Sequence[Attempt], holds: Holds) -> Caller:
         """Return the call with those of `attempts` that are current. Raises `NotPossible` if none is."""
@@ -69,7 +80,18 @@ class CallDispatcher:
             self._own[key] = Dispatcher(self._service, first_handle=1 + secrets.randbits(48))
             self._close_when_over(key, holds)
         answer: A = await self._own.get(key, self._shared).ask(allowed)
+        await self._keep_subtask(key, allowed, answer)
         return answer
+
+    async def _keep_subtask(self, key: Key, request: Request[Any], answer: Any) -> None:
+        """Keep work that a call has submitted with an idempotency key as long as the call's task."""
+        durable = self._service.durable
+        if isinstance(request, SubmitOne | RunStart):
+            await durable.keep(key[0], "task" if isinstance(request, SubmitOne) else "run", request.options)
+        elif isinstance(request, BatchOpen):
+            self._uploads.setdefault(key, {})[answer] = request.options
+        elif isinstance(request, BatchSeal):
+            await durable.keep(key[0], "batch", self._uploads.get(key, {}).pop(request.handle, {}))
 
     async def write_once(
         self, attempts: Sequence[Attempt], holds: Holds, call: ComponentCall, receipt: tuple[str, int], *, again: bool
@@ -104,4 +126,5 @@ class CallDispatcher:
         if holds(key):
             asyncio.get_running_loop().call_later(_SWEEP_S, self._close_when_over, key, holds)
         else:
+            self._uploads.pop(key, None)
             self._own.pop(key).close()

@@ -11,6 +11,7 @@ from wsaios.kernel.ports.ledger import Ledger
 from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune_blobs import BlobSweep
+from wsaios.scheduler.runtime.prune_steps import StepSweep
 
 Fact = tuple[str, str, Any]
 RETENTION_S: Final = 7 * 86_400.0
@@ -78,12 +79,13 @@ class Pruning:
             total += deleted
             if deleted >= _ROWS:
                 await asyncio.sleep(pause_s)
-        return total + await self._prune_blobs(pause_s)
-
-    async def _prune_blobs(self, pause_s: float) -> int:
         if self._retention_us is None:
-            return 0
-        sweep = BlobSweep(self._ledger, self._clock.now_us() - max(self._retention_us, _UPLOAD_US))
+            return total
+        total += await self._finish(StepSweep(self._ledger), pause_s)
+        blobs_before_us = self._clock.now_us() - max(self._retention_us, _UPLOAD_US)
+        return total + await self._finish(BlobSweep(self._ledger, blobs_before_us), pause_s)
+
+    async def _finish(self, sweep: BlobSweep | StepSweep, pause_s: float) -> int:
         more = True
         while more and self._loop.running():
             more = await self._loop.run_between_steps(self._sweep, sweep)
@@ -91,7 +93,7 @@ class Pruning:
                 await asyncio.sleep(pause_s)
         return sweep.deleted
 
-    def _sweep(self, sweep: BlobSweep) -> bool:
+    def _sweep(self, sweep: BlobSweep | StepSweep) -> bool:
         core = self._loop.core
         return core is not None and sweep.step(core.table.epoch, core.table.now_us)
 

@@ -25,7 +25,7 @@ from wsaios.kernel.views import UNOWNED, BatchView, Overview, Status, Transition
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
-from wsaios.scheduler.service import explain
+from wsaios.scheduler.service import explain, explain_steps
 from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.scheduler.service.task_inputs import NOT_KEPT, arguments_json, rendered_json
 
@@ -68,14 +68,16 @@ class Inspector:
     async def arguments(self, number: int) -> bytes:
         """Return a task's arguments as a JSON object, or `NOT_KEPT` for an online call, even while it runs.
 
-        A stored attachment is left as its reference.
+        A stored attachment is left as its reference. A child of `Context.call` keeps none once it has succeeded.
 
         Raises:
             UnknownTask: no task has this id.
         """
         view = await self.view(number)
         shard, payload = view.shard, view.payload
-        if view.row.body.flags & Flag.TRANSIENT:
+        durable = view.row.body.durable
+        erased = durable is not None and durable.parent and view.row.state == State.SUCCEEDED
+        if erased or view.row.body.flags & Flag.TRANSIENT:
             return NOT_KEPT
         if payload is not None and shard.handler.startswith(MODEL):
             data = await self.blobs.with_content(shard.tenant, payload.data, attachments=False)
@@ -182,7 +184,9 @@ class Inspector:
         return Why(encode(task.id), State.RUNNING.word, kind, detail, moment(since_us), ahead)
 
     async def _waits(self, view: TaskView, task: Task) -> Why:
-        kind, detail = self._in_intake(task) or await self._waits_for(view, task)
+        kind, detail = (
+            self._in_intake(task) or explain_steps.waits_of(self._core(), task) or await self._waits_for(view, task)
+        )
         core, lane, ahead, wait_s = self._core(), self._lane(view), None, None
         if kind in {"slot", "order", "limit"}:
             if core is None or lane not in core.executor.lanes:

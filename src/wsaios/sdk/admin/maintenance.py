@@ -18,6 +18,7 @@ from wsaios.ledger.sqlite.backup import backup as copy_of_file
 from wsaios.scheduler.planning.calls import seconds
 from wsaios.scheduler.runtime.prune import retention_of
 from wsaios.scheduler.runtime.prune_blobs import BlobSweep
+from wsaios.scheduler.runtime.prune_steps import StepSweep
 
 MAX_DAYS: Final = 36_500.0
 _DAY_S: Final = 86_400
@@ -116,10 +117,11 @@ def _prune_briefly(url: str, clock: SystemClock, age_s: float | None) -> tuple[i
                 break
         if deleted >= _ROWS:
             return removed, True
-        sweep = BlobSweep(store, clock.now_us() - retention_us)
-        while sweep.step(opening.epoch, clock.now_us()):
+        steps, blobs = StepSweep(store), BlobSweep(store, clock.now_us() - retention_us)
+        while steps.step(opening.epoch, clock.now_us()) or blobs.step(opening.epoch, clock.now_us()):
             store.renew()
-        return removed + sweep.deleted, False
+        # The children of the deleted tasks can go now.
+        return removed + steps.deleted + blobs.deleted, steps.deleted > 0
     finally:
         store.close()
 

@@ -16,7 +16,7 @@ from wsaios.bootstrap.settings import GRACE_S, Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import local_lanes
-from wsaios.engines.local.slot_release import releasing_slot
+from wsaios.engines.local.slot_release import CALL, releasing_slot
 from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import encode
@@ -38,6 +38,7 @@ from wsaios.scheduler.components.relations import RelationStore
 from wsaios.scheduler.components.rules import RuleEngine
 from wsaios.scheduler.components.state import StateStore
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
+from wsaios.scheduler.service.durable import Subtask
 from wsaios.scheduler.service.service import Importers
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.builtin_handlers import BuiltinHandlers
@@ -437,13 +438,22 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         - `traceparent`: the W3C trace context to continue. Defaults to the current OpenTelemetry span.
         - `then`: handlers that the result passes through, in order.
         - `callback`: a URL that is notified when the task finishes.
+        - `max_cost`: for a durable function, the cost after which no more tasks below it start.
 
         Raises:
             InvalidInput, UnknownLane, IdempotencyConflict: nothing was submitted.
             QueueFull: the error says when to retry.
             Unacknowledged: the outcome is unknown; submit again with the same `idempotency_key`.
         """
-        return Task(self, await self._service.submissions.submit(handler, arguments, continued(options)))
+        number = await self._service.submissions.submit(handler, arguments, continued(options))
+        if "idempotency_key" in options:
+            await self._keep_with_caller("task", options)
+        return Task(self, number)
+
+    async def _keep_with_caller(self, kind: Subtask, options: Mapping[str, Any]) -> None:
+        """If a handler has submitted work with an idempotency key, keep both as long as the handler's task."""
+        if (call := CALL.get()) is not None:
+            await self._service.durable.keep(call[1].attempts[0].task, kind, options)
 
     @on_scheduler_loop
     async def submit_each(self, calls: Sequence[tuple[str, Mapping[str, object]]]) -> list[str]:
@@ -487,7 +497,9 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             IdempotencyConflict: the key belongs to a batch with other rows.
         """
         meta, traced = {"name": name} if name else {}, continued(options)
-        return Batch(self, await self._service.submissions.submit_many(handler, rows, traced, keep=keep, meta=meta))
+        batch = await self._service.submissions.submit_many(handler, rows, traced, keep=keep, meta=meta)
+        await self._keep_with_caller("batch", options)
+        return Batch(self, batch)
 
     @on_scheduler_loop
     async def map(self, data: Any, /, **options: Any) -> Any:
@@ -569,8 +581,11 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         """
         called, workflows = name_in(definition), self._service.workflows
         if called:
-            return Run(self, await workflows.start_named(called, input, continued(options)))
-        return Run(self, await workflows.start(await plan_from(definition), input, continued(options)))
+            number = await workflows.start_named(called, input, continued(options))
+        else:
+            number = await workflows.start(await plan_from(definition), input, continued(options))
+        await self._keep_with_caller("run", options)
+        return Run(self, number)
 
     @on_scheduler_loop
     @forward_on_standby

@@ -193,6 +193,8 @@ class BlockingTask(Blocking[Task]):
     arguments = blocking(Task.arguments)
     history = blocking(Task.history)
     why = blocking(Task.why)
+    steps = blocking(Task.steps)
+    signal = blocking(Task.signal)
     cancel = blocking(Task.cancel)
 
     def __eq__(self, other: object) -> bool:

@@ -423,6 +423,8 @@ class Client(Blocking[AsyncClient]):
     arguments = blocking(AsyncClient.arguments)
     history = blocking(AsyncClient.history)
     why = blocking(AsyncClient.why)
+    task_steps = blocking(AsyncClient.task_steps)
+    signal_task = blocking(AsyncClient.signal_task)
     order_by = blocking(AsyncClient.order_by)
     publish = blocking(AsyncClient.publish)
     published = blocking(AsyncClient.published)

@@ -223,7 +223,7 @@ async def act(caller: Caller, request: requests.ActOn) -> Any:
         caller.require_global()
         return await caller.forward(request)
     await caller.check(scope.kind, scope.number)
-    if scope.name and scope.kind != "run":
+    if scope.name and scope.kind != "run" and (request.verb, scope.kind) != ("replay", "task"):
         # A name takes the place of the number in the key under which a pause is stored.
         raise InvalidInput("scope", f"a {scope.kind} is given by its number only")
     if request.verb == "replay":

@@ -24,6 +24,7 @@ from wsaios.server.rest.routes import (
     batches,
     config,
     control,
+    durable,
     goals,
     relations,
     services,
@@ -54,6 +55,7 @@ ROUTES: Final = (
     accounts.routes,
     workers.routes,
     alerts.routes,
+    durable.routes,
     *openai_api.OTHER_ROUTES,
 )
 """The routes under /api/v1 and /v1. They are matched in this order, so the busiest come first."""

@@ -19,6 +19,7 @@ SET lock_timeout = '200ms';
 RESET lock_timeout;
 
 -- name: prune_choose
+-- Work in the record collection durable.kept stays as long as its parent task; the keys there start with its id.
 -- Select the prunable outcomes that finished before before_us, in order of finish time. Skips the rows of kept or
 -- unfinished batches, the tasks of workflow steps, and parents with dependents that are not yet notified, are in the
 -- intake, or are being enqueued. Ids from `beyond` on are left to be dropped with their day's partition. The intake's
@@ -28,8 +29,20 @@ RESET lock_timeout;
 SELECT id, shard, ended_us FROM outcome
 WHERE ended_us >= :from_us::bigint AND ended_us < :before_us::bigint AND id < :beyond::bigint
     AND shard NOT IN (SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE batch.keep OR batch.unfinished)
+    AND shard NOT IN (
+        SELECT shard.id FROM shard WHERE shard.batch <> 0 AND EXISTS (
+            SELECT 1 FROM record WHERE record.collection = 'durable.kept'::bytea
+            AND record.key >= convert_to(lpad(shard.batch::text, 19, '0') || '/', 'UTF8')
+            AND record.key < convert_to(lpad(shard.batch::text, 19, '0') || '0', 'UTF8')
+        )
+    )
     AND NOT EXISTS (SELECT 1 FROM release WHERE release.parent = outcome.id)
     AND NOT EXISTS (SELECT 1 FROM step WHERE step.task = outcome.id AND step.task <> 0)
+    AND NOT EXISTS (
+        SELECT 1 FROM record WHERE record.collection = 'durable.kept'::bytea
+        AND record.key >= convert_to(lpad(outcome.id::text, 19, '0') || '/', 'UTF8')
+        AND record.key < convert_to(lpad(outcome.id::text, 19, '0') || '0', 'UTF8')
+    )
     AND pin_of(id) <> ALL (:pinned::integer[])
     AND id NOT IN (SELECT unnest(ARRAY(SELECT unnest(parents) FROM intake WHERE parents IS NOT NULL)))
 ORDER BY ended_us, id LIMIT :limit::bigint;
@@ -38,7 +51,13 @@ ORDER BY ended_us, id LIMIT :limit::bigint;
 -- Mark the runs that finished before before_us for deletion. Lookups no longer return them.
 -- Parameters: before_us, limit
 UPDATE run SET going = true WHERE id IN (
-    SELECT id FROM run WHERE state >= 6 AND NOT going AND ended_us < :before_us::bigint ORDER BY ended_us, id LIMIT :limit::bigint
+    SELECT id FROM run WHERE state >= 6 AND NOT going AND ended_us < :before_us::bigint
+    AND NOT EXISTS (
+        SELECT 1 FROM record WHERE record.collection = 'durable.kept'::bytea
+        AND record.key >= convert_to(lpad(run.id::text, 19, '0') || '/', 'UTF8')
+        AND record.key < convert_to(lpad(run.id::text, 19, '0') || '0', 'UTF8')
+    )
+    ORDER BY ended_us, id LIMIT :limit::bigint
 );
 
 -- name: steps_forget
@@ -69,7 +88,12 @@ DELETE FROM outcome WHERE id = ANY (:ids::bigint[])
 -- name: day_over
 -- Check whether every task of a day finished before before_us.
 -- Parameters: day, before_us
-SELECT day_over(:day::integer, :before_us::bigint);
+SELECT day_over(:day::integer, :before_us::bigint) AND NOT EXISTS (
+    -- The rows of a kept batch may have got their ids on the day after the batch itself.
+    SELECT 1 FROM record WHERE collection = 'durable.kept'::bytea
+    AND key >= convert_to(lpad(day_start(greatest(:day::integer - 1, 0))::text, 19, '0'), 'UTF8')
+    AND key < convert_to(lpad(day_start(:day::integer + 1)::text, 19, '0'), 'UTF8')
+);
 
 -- name: day_count
 -- Count the next `limit` outcomes of an id range by shard.
@@ -95,7 +119,12 @@ SELECT day_fold(:day::integer, :most::bigint);
 -- Delete the finished batches that were created before before_us, are not kept, and have no tasks left.
 -- Parameters: before_us
 DELETE FROM batch WHERE NOT unfinished AND NOT keep AND created_us < :before_us::bigint
-AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = batch.id AND shard.batch <> 0 AND shard.tasks > 0);
+AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = batch.id AND shard.batch <> 0 AND shard.tasks > 0)
+AND NOT EXISTS (
+    SELECT 1 FROM record WHERE record.collection = 'durable.kept'::bytea
+    AND record.key >= convert_to(lpad(batch.id::text, 19, '0') || '/', 'UTF8')
+    AND record.key < convert_to(lpad(batch.id::text, 19, '0') || '0', 'UTF8')
+);
 
 -- name: shards_forget_unused
 -- Delete the empty shards that the scheduler does not hold in memory.

@@ -1,6 +1,7 @@
 -- Statements that delete expired data, and the consistency checks (check_*).
 
 -- name: prune_choose
+-- Work in the record collection durable.kept stays as long as its parent task; the keys there start with its id.
 -- Select the prunable outcomes that finished before before_us, in order of finish time. Skips the rows of kept or
 -- unfinished batches, the tasks of workflow steps, and parents whose dependents have yet to be notified.
 -- Returns: [[id, shard, ended_us], …]
@@ -9,8 +10,20 @@ SELECT json_group_array(json_array(id, shard, ended_us)) FROM (
     SELECT id, shard, ended_us FROM outcome INDEXED BY outcome_by_end
     WHERE ended_us >= :from_us AND ended_us < :before_us
     AND shard NOT IN (SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE batch.keep = 1 OR batch.unfinished = 1)
+    AND shard NOT IN (
+        SELECT shard.id FROM shard WHERE shard.batch <> 0 AND EXISTS (
+            SELECT 1 FROM record WHERE record.collection = 'durable.kept'
+            AND record.key >= printf('%019d/', shard.batch)
+            AND record.key < printf('%019d0', shard.batch)
+        )
+    )
     AND id NOT IN (SELECT parent FROM release)
     AND NOT EXISTS (SELECT 1 FROM step WHERE step.task = outcome.id AND step.task <> 0)
+    AND NOT EXISTS (
+        SELECT 1 FROM record WHERE record.collection = 'durable.kept'
+        AND record.key >= printf('%019d/', outcome.id)
+        AND record.key < printf('%019d0', outcome.id)
+    )
     ORDER BY ended_us, id LIMIT :limit
 );
 
@@ -18,7 +31,13 @@ SELECT json_group_array(json_array(id, shard, ended_us)) FROM (
 -- Mark the runs that finished before before_us for deletion. Lookups no longer return them.
 -- Parameters: before_us, limit
 UPDATE run SET going = 1 WHERE id IN (
-    SELECT id FROM run INDEXED BY run_by_end WHERE state >= 6 AND going = 0 AND ended_us < :before_us ORDER BY ended_us, id LIMIT :limit
+    SELECT id FROM run INDEXED BY run_by_end WHERE state >= 6 AND going = 0 AND ended_us < :before_us
+    AND NOT EXISTS (
+        SELECT 1 FROM record WHERE record.collection = 'durable.kept'
+        AND record.key >= printf('%019d/', run.id)
+        AND record.key < printf('%019d0', run.id)
+    )
+    ORDER BY ended_us, id LIMIT :limit
 );
 
 -- name: steps_forget
@@ -48,7 +67,12 @@ DELETE FROM outcome WHERE id IN (SELECT value FROM json_each(:ids));
 -- Delete the finished batches that were created before before_us, are not kept, and have no tasks left.
 -- Parameters: before_us
 DELETE FROM batch WHERE unfinished = 0 AND keep = 0 AND created_us < :before_us
-AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = batch.id AND shard.batch <> 0 AND shard.tasks > 0);
+AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = batch.id AND shard.batch <> 0 AND shard.tasks > 0)
+AND NOT EXISTS (
+    SELECT 1 FROM record WHERE record.collection = 'durable.kept'
+    AND record.key >= printf('%019d/', batch.id)
+    AND record.key < printf('%019d0', batch.id)
+);
 
 -- name: shards_forget_unused
 -- Delete the empty shards that the scheduler does not hold in memory.

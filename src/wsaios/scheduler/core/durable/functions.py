@@ -131,7 +131,7 @@ class Functions:
             self._table.reply(event.token, task and StepPage([], "", self._suspend_after_s(task)))
             return
         if not event.after:
-            task.body.durable.waits = []
+            task.body.durable.waits, task.body.durable.waiting = [], ""
             for name, watcher in list(self.watchers.of(task.id).items()):
                 if watcher.requests[0].fence != event.fence:
                     for request in self.watchers.take(task.id, name):
@@ -189,11 +189,13 @@ class Functions:
             return
         waiting = [watchers[name] for name in event.names]
         waits = [each.requests[0].wait for each in waiting]
-        self._store.enrol(task).waits = [StepWait(wait.name, wait.kind, wait.subject) for wait in waits]
+        durable = self._store.enrol(task)
+        durable.waiting = describe(waiting)
+        durable.waits = [StepWait(wait.name, wait.kind, wait.subject) for wait in waits]
         table.cancel_attempt(task)
         task.body.attempts -= 1
         task.body.deaths = task.body.losses = task.body.worker_deaths = 0
-        table.move(task, State.PENDING, describe(waiting), fence=True)
+        table.move(task, State.PENDING, durable.waiting, fence=True)
         task.due_us = min((each.wake_us for each in waiting if each.wake_us is not None), default=None)
         table.executor.due.add(task)
         self.watchers.dismiss(task.id)

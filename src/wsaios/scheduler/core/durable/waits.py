@@ -203,7 +203,7 @@ class Waits:
     def _deliver(self, event: DeliverSignal, found: Answer, sent: Answer) -> None:
         table, task, name = self._table, self._store.live(found, event.task), encode(event.task)
         ended = found.outcomes[0].state if found.outcomes else table.ended_now.get(event.task)
-        if sent.keys:
+        if sent.keys or (event.again and any(row.key == event.client_token for row in table.commit.keys)):
             table.reply(event.token)
         elif task is None and ended is None:
             table.reply(event.token, error=UnknownTask(name))

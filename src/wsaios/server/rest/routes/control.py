@@ -27,6 +27,12 @@ class Retry(Body):
     from_step: Name | None = None
 
 
+class Replay(Reason):
+    """Where to run a durable function again from; by default, from its failed step."""
+
+    from_step: Name | None = None
+
+
 class NewState(msgspec.Struct):
     """The state of a task or run after the operation."""
 
@@ -47,6 +53,10 @@ def _declare(verb: Verb) -> None:
     async def task(call: Call, task_id: str, body: Reason) -> NewState:
         return NewState(task_id, str(await act(call, Scope("task", number_in_path(task_id, "task")), body)))
 
+    async def from_step(call: Call, task_id: str, body: Replay) -> NewState:
+        scope = Scope("task", number_in_path(task_id, "task"), body.from_step or "")
+        return NewState(task_id, str(await act(call, scope, body)))
+
     async def run(call: Call, run_id: str, body: Reason) -> NewState:
         return NewState(run_id, str(await act(call, Scope("run", number_in_path(run_id, "run")), body)))
 
@@ -59,9 +69,10 @@ def _declare(verb: Verb) -> None:
     async def everything(call: Call, body: Reason) -> Affected:
         return Affected(int(await act(call, Scope("all"), body)))
 
+    from_step.__name__ = task.__name__
     role = Role.SUBMITTER if verb == "cancel" else Role.OPERATOR
     targets: list[tuple[str, Callable[..., Awaitable[Any]], str, Role]] = [
-        ("/tasks/{task_id}", task, "a task", role),
+        ("/tasks/{task_id}", from_step if verb == "replay" else task, "a task", role),
         ("/batches/{batch_id}", batch, "a batch", role),
         ("/lanes/{name}", lane, "the tasks of a lane", Role.ADMIN),
         ("/all", everything, "all tasks", Role.ADMIN),

@@ -1,0 +1,19 @@
+"""Explains what a durable function waits for."""
+
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Task
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.durable.functions import describe
+
+
+def waits_of(core: Core | None, task: Task) -> tuple[str, str] | None:
+    """Return the `Why.waits_for` and the detail of a function that waits, suspended or not; None for other tasks."""
+    durable = task.body.durable
+    if durable is not None and task.state == State.PENDING and durable.waits:
+        waits, detail = durable.waits, durable.waiting
+    elif core is not None and task.state == State.RUNNING and (watchers := core.functions.watchers.of(task.id)):
+        waits, detail = [each.requests[0].wait for each in watchers.values()], describe(list(watchers.values()))
+    else:
+        return None
+    kinds = {wait.kind for wait in waits}
+    return "event" if "wait_for" in kinds else "time" if kinds == {"sleep"} else "child", detail

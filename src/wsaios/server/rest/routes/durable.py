@@ -1,0 +1,55 @@
+"""The steps of durable functions, and the events that they wait for."""
+
+from typing import Annotated, Any, Final
+
+import msgspec
+
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.durable import TaskStep, WaitView
+from wsaios.scheduler.api import requests
+from wsaios.server.access.identity import Role
+from wsaios.server.rest.models import Body
+from wsaios.server.rest.parameters import PAGE_SIZE, Filter, Name, Page, PageSize, number_in_path, page, token_of
+from wsaios.server.rest.routing import Call, Routes
+
+routes: Final = Routes("tasks")
+WaitCursor = Annotated[
+    str, msgspec.Meta(max_length=2500, pattern=r"^[0-9a-f]*$", description="The `next` of the previous page.")
+]
+
+
+class TaskSignal(Body):
+    """An event for a task. `data` is what its `wait_for` returns."""
+
+    event: Name
+    data: Any = None
+
+
+class Delivered(msgspec.Struct):
+    """The task that now has the event."""
+
+    id: str
+    event: str
+
+
+@routes.add("GET", "/tasks/{task_id}/steps", Role.VIEWER)
+async def list_task_steps(call: Call, task_id: str) -> Page[TaskStep]:
+    """List the steps of a durable function with their times, results and cost, in the order in which they started."""
+    return Page(await call.guard.ask(requests.TaskSteps(number_in_path(task_id, "task"))))
+
+
+@routes.add("POST", "/tasks/{task_id}/signal", Role.SUBMITTER, idempotent=True)
+async def signal_task(call: Call, task_id: str, body: TaskSignal) -> Delivered:
+    """Send an event, such as an approval, to a task. It is kept until the task waits for it."""
+    token = token_of(call, "signal", task_id, body)
+    number = number_in_path(task_id, "task")
+    await call.guard.ask(requests.SignalTask(number, body.event, checked(body.data, "data"), token, again=bool(token)))
+    return Delivered(task_id, body.event)
+
+
+@routes.add("GET", "/waits", Role.VIEWER)
+async def list_waits(
+    call: Call, *, tenant: Filter = "", cursor: WaitCursor = "", limit: PageSize = PAGE_SIZE
+) -> Page[WaitView]:
+    """List the tasks that wait for an event, with what each shows to the person who is to send it."""
+    return page(await call.guard.ask(requests.ListWaits(tenant, cursor, limit)), limit, lambda wait: wait.cursor)
