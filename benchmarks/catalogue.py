@@ -76,6 +76,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_online(kind, 200 if quick else 10_000) for kind in ("local", "server")]
     measures.append(_gateway(2_000 if quick else 20_000))
     measures.append(_openai_batch(200 if quick else 50_000))
+    measures.append(_noisy_neighbour(2 if quick else 100))
     measures.append(_simulator(2_000 if quick else 1_000_000))
     return [*measures, _blocked(max(1_000, many // 10), 50 if quick else 300), _waiting(many)]
 
@@ -360,6 +361,20 @@ def _openai_batch(n: int) -> Measure:
         Figure("s", f"upload, run and download of {n:,} lines", "s", detail=True),
     )
     return Measure("service.openai_batch", "openai_batch", figures, {"n": n})
+
+
+def _noisy_neighbour(percent: int) -> Measure:
+    """The targets are at most 5 times the baseline, no error, and at most 300 MiB."""
+    ordinary = Baseline("beside an ordinary batch", key="ordinary_p99_ms")
+    kinds = ("schemas", "filters", "trigger_rows", "foreach", "uploads", "bodies")
+    figures = (
+        Figure("p99_ms", "a tenant's chat calls and small batches beside a noisy neighbour, p99", "ms", ordinary),
+        Figure("errors", "its calls that failed", "calls"),
+        Figure("growth_mib", "server memory growth under a noisy neighbour", "MiB"),
+        Figure("ordinary_p99_ms", "p99 beside an ordinary batch", "ms", detail=True),
+        *(Figure(f"{kind}_p99_ms", f"p99 beside {kind.replace('_', ' ')}", "ms", ordinary, detail=True) for kind in kinds),
+    )
+    return Measure("noisy_neighbour", "noisy_neighbour", figures, {"percent": percent}, repeats_itself=True)
 
 
 def _simulator(n: int) -> Measure:
