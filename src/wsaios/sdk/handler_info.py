@@ -56,7 +56,7 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
         revision = next(iter(spec.fingerprints), "")
     else:
         revision = fingerprint([model_identity(served), model_revision(served)])
-    return replace(info, revision=revision, model=settings)
+    return replace(info, revision=revision, model=settings, known=handler is not None or offer is not None)
 
 
 def model_stand_in(info: HandlerInfo) -> ModelConfig:

@@ -16,7 +16,7 @@ from tests.acceptance.model_service import model_service
 from tests.integration.cluster.helpers import joined, until
 from tests.integration.front_ends.lanes import worker_here
 from wsaios.cli.config.workers import worker_lines
-from wsaios.kernel.errors import InvalidInput, NotPossible
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler
 from wsaios.scheduler.api.requests import ApplyConfig
 from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.server.upload_handlers import read_upload
@@ -160,3 +160,17 @@ def test_a_setting_that_cannot_reach_the_workers_model_is_refused(cluster, optio
     cluster.configure('[models.chat]\nbase_url = "http://127.0.0.1:1/v1"\n')
     with pytest.raises(InvalidInput, match="does not reach workers"):
         wsaios.map([{"prompt": "tea"}], lane=cluster.lane, ledger=cluster.ledger, **options)
+
+
+async def test_map_gives_up_if_no_worker_describes_its_handler(cluster, monkeypatch):
+    cluster.configure('handlers = ["far:ship"]\n')
+    for module in ("job", "shared"):
+        monkeypatch.setattr(f"wsaios.sdk.map.{module}.HANDLER_WAIT_S", 0)
+    with pytest.raises(UnknownHandler, match="no worker"):
+        await asyncio.to_thread(
+            wsaios.map, [{"kilos": 1}], handler="far:ship", lane=cluster.lane, ledger=cluster.ledger
+        )
+    async with cluster.scheduler() as scheduler:
+        with pytest.raises(UnknownHandler, match="no worker"):
+            await scheduler.map([{"kilos": 1}], handler="far:ship")
+        assert await scheduler.batches() == []

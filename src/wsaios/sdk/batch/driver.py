@@ -82,7 +82,7 @@ class Host(ABC):
     async def wait(self, batch: Batch) -> None:
         """Wait until every row of the batch has finished."""
 
-    async def checked(self, plan: BatchPlan, listener: BatchListener) -> BatchPlan:  # noqa: ARG002  # for subclasses
+    async def checked(self, plan: BatchPlan, listener: BatchListener, wait_s: float | None) -> BatchPlan:  # noqa: ARG002  # for subclasses
         """Return the plan whose rows are submitted, after the checks that need a running scheduler."""
         return plan
 
@@ -161,7 +161,7 @@ class BatchDriver:
 
     async def _submit(self) -> Batch:
         plan = self._plan
-        checked = await self._host.checked(plan, self._listener)
+        checked = await self._host.checked(plan, self._listener, self._handler_wait_s)
         self._listener.phase("accept", plan.checked.rows)
         rows = self._counted(checked.rows())
         options = {"then": plan.request.way, **checked.definition(), **self._batch_options()}

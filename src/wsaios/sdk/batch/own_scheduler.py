@@ -1,6 +1,7 @@
 """A scheduler that owns the ledger for the sake of one batch, runs nothing else, and accepts no clients."""
 
 import asyncio
+import time
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -13,6 +14,8 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.lanes import local_lanes
 from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.batch_progress import BatchProgress
+from wsaios.kernel.config_version import ModelUpdate
+from wsaios.kernel.errors import UnknownHandler
 from wsaios.kernel.ports.events import Hold, RestrictToBatch
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.scheduler.api.dispatcher import Dispatcher
@@ -52,6 +55,9 @@ class OwnScheduler(Host):
         """Acquire the ledger under the name `who`. No work starts until `release`."""
         self.wiring.loop.post(Hold(held=True))
         await self.wiring.start(who)
+        if self.wiring.remote is not None:
+            # This run follows the file, so workers must drop what was applied to an earlier scheduler.
+            self.wiring.remote.update_models(ModelUpdate())
 
     async def stop(self) -> None:
         """Let running rows finish, release the ledger and unload the models."""
@@ -62,15 +68,22 @@ class OwnScheduler(Host):
         """Return the answer to a request."""
         return await self._dispatcher.ask(request)
 
-    async def checked(self, plan: BatchPlan, listener: BatchListener) -> BatchPlan:
-        """If only workers can import the handler, wait for one, and check the rows against its arguments."""
+    async def checked(self, plan: BatchPlan, listener: BatchListener, wait_s: float | None) -> BatchPlan:
+        """If only workers can import the handler, wait for one, and check the rows against its arguments.
+
+        Raises:
+            UnknownHandler: no worker has joined within `wait_s`.
+        """
         name, remote = plan.request.callee, self.wiring.remote
         handler = plan.registry.handlers.get(name)
         if remote is None or handler is None or not is_stand_in(handler.function):
             return plan
         if not remote.is_offered_now(name):
             listener.note(f"{NO_WORKER} yet: waiting for a worker with {name!r} to join lane {plan.request.lane!r}")
-        while not remote.is_offered_now(name):  # noqa: ASYNC110  # this happens once per batch
+        began_s = time.monotonic()
+        while not remote.is_offered_now(name):
+            if wait_s is not None and time.monotonic() - began_s > wait_s:
+                raise UnknownHandler(name, f"{NO_WORKER} after {wait_s:g} s")
             await asyncio.sleep(TICK_S)
         return await asyncio.to_thread(planned_for, plan, described_by(remote.offers[name]))
 

@@ -296,9 +296,7 @@ def prepare(
         on_note("the file's [limits] apply only once a scheduler has stored them; for this run use --running or --rate")
     _add_cheap_model(request, registry)
     request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
-    _check_request_timeout(request, models)
-    if request.model is not None and _remote_lane(request, models):
-        refuse_model_settings(models.config.models.get(request.model), base_url=request.base_url, cache=request.cache)
+    _check_model_settings(request, models)
     handler, required, accepted = _add_callee(request, registry, folder, given, whole_requests=lines is not None)
     prompts = _prompts(request, models, folder, lines)
     if request.overflow not in OVERFLOWS:
@@ -429,8 +427,10 @@ def _registry_with_models(request: BatchRequest, folder: Path, config: Config | 
     return registry
 
 
-def _check_request_timeout(request: BatchRequest, models: Models) -> None:
-    """Refuse ``--request-timeout`` where it would have no effect."""
+def _check_model_settings(request: BatchRequest, models: Models) -> None:
+    """Refuse ``--base-url``, ``--cache`` and ``--request-timeout`` where they would have no effect."""
+    if request.model is not None and _remote_lane(request, models):
+        refuse_model_settings(models.config.models.get(request.model), base_url=request.base_url, cache=request.cache)
     if request.request_timeout_s is None:
         return
     on_server = {name for name, model in models.served.items() if isinstance(model.backend, OpenAiModel)}

@@ -1,6 +1,7 @@
 """`map` on a scheduler that also runs other work: in this process, or through a client."""
 
 import asyncio
+import time
 from abc import abstractmethod
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -13,16 +14,15 @@ from msgspec.structs import replace
 from wsaios.config.file import Config
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.batch_progress import HandlerInfo
-from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, WsaiosError
+from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Request
-from wsaios.sdk.batch.driver import BatchListener, Host
-from wsaios.sdk.batch.on_workers import refuse_untyped
+from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.handler_info import function_stand_in, model_stand_in
-from wsaios.sdk.map.job import MapJob
+from wsaios.sdk.map.job import HANDLER_WAIT_S, MapJob
 from wsaios.sdk.map.options import OPTIONS, MapCall
 from wsaios.sdk.operations import Operations
 
@@ -121,7 +121,7 @@ class SharedScheduler(Host):
         offered: dict[str, HandlerInfo] = {}
         for name in (request.callee, *request.then, *request.cheap.handlers):
             if not self._adds(name, call):
-                offered[name] = await self.ask(HandlerOf(name))
+                offered[name] = await self._described(name)
         for option in sorted(call.given.keys() - _OF_BATCH):
             owners = request.cheap.handlers if option == "cheap_price" else (request.callee,)
             for name in offered.keys() & owners:
@@ -131,15 +131,21 @@ class SharedScheduler(Host):
         self._row_options = {name: value for name, value in of_rows.items() if value is not None}
         job.call = replace(call, request=replace(request, lane=None))
         models = {name.removeprefix(MODEL): model_stand_in(each) for name, each in offered.items() if each.model}
-        plan = await asyncio.to_thread(
+        return await asyncio.to_thread(
             job.prepare,
             replace(self._config(), models=models, lanes={}, limits={}),
             {name: function_stand_in(each) for name, each in offered.items() if not each.model},
             {name: f"definition:{each.revision}" for name, each in offered.items()},
         )
-        if request.callee in offered and not offered[request.callee].known:
-            refuse_untyped(request.callee, plan.table.kind)
-        return plan
+
+    async def _described(self, name: str) -> HandlerInfo:
+        """Describe a handler. One that only workers have is known once the first of them has joined."""
+        until_s = time.monotonic() + HANDLER_WAIT_S
+        while not (info := await self.ask(HandlerOf(name))).known:
+            if time.monotonic() > until_s:
+                raise UnknownHandler(name, f"no worker with it has joined within {HANDLER_WAIT_S:g} s")
+            await asyncio.sleep(TICK_S)
+        return info
 
     async def _pause(self, job: MapJob) -> None:
         if job.batch is None:
