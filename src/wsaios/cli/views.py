@@ -65,6 +65,7 @@ def batch_fields(view: BatchView) -> Iterator[str]:
             *((word, count) for word, count in view.ended.items()),
             ("reused", view.reused or None),
             ("cheap model", view.cascade and cascade_status(view.cascade)),
+            *(("provider batch", str(each)) for each in view.provider_batches if each.id),
             ("to go", view.rows - view.done),
             *((f"then {queue.handler}", _stage_counts(queue)) for queue in view.then),
             ("max cost", view.definition.max_cost),

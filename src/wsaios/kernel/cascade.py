@@ -60,7 +60,6 @@ class Cascade(msgspec.Struct):
         kept_tokens, compared_tokens: Its tokens for the kept rows, and for those that both models answered.
         compared_nanocost: What the expensive model has cost for the latter.
         online_nanocost: In a batch that uses the provider's batch API, what the online sample has cost extra.
-        sample_surcharge: In a batch that uses a batch API, what the sample has cost more because it ran online.
         cheap_unpriced: Whether the cost of a cheap call is unknown.
         usd: Whether the expensive model's cost is known to be in US dollars.
     """
@@ -81,7 +80,6 @@ class Cascade(msgspec.Struct):
     online_nanocost: int = 0
     cheap_unpriced: bool = False
     usd: bool = False
-    sample_surcharge: int = 0
 
     def expensive_nanocost(self, tokens: int) -> float | None:
         """Estimate the expensive model's cost for rows that took the cheap one this many tokens; None if unknown."""

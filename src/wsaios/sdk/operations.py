@@ -213,6 +213,8 @@ class Operations(ABC):
     async def update_batch(self, batch_id: str, /, **options: Any) -> None:
         """Change a batch's `max_cost`, `token_budget`, `hold`, `outage_timeout_s` or `on_stop`; None changes nothing.
 
+        `provider_batch` and `finish_within_s` can be changed too, and apply to the rows that are left.
+
         A batch that a stop has paused stays paused until `resume`.
 
         Raises:

@@ -103,9 +103,9 @@ class Procedure:
         expensive = cascade.expensive_nanocost(sum(row.tokens for row in pilot))
         price_ratio = sum(row.nanocost for row in pilot) / expensive if expensive else 0.0
         cheap = definition.cheap_handler or ""
-        if definition.provider_batch and not why_no_batch_api(cheap, self._table.executor.handlers.get(cheap)):
-            # The pilot has paid the online price, and the other rows are going to pay half of it.
-            price_ratio /= 2
+        if definition.provider_batch and why_no_batch_api(cheap, self._table.executor.handlers.get(cheap)):
+            # After the sample, only the expensive model gets the batch price.
+            price_ratio *= 2
         if pays_off(ranked, remaining, definition.agreement, definition.confidence, price_ratio):
             self._enter("scoring")
             return

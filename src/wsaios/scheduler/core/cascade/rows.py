@@ -91,11 +91,7 @@ class CascadeRows:
                 cascade.agreed += row.agrees
             if row.tokens and spend.nanocost > row.nanocost:
                 cascade.compared_tokens += row.tokens
-                cost = spend.nanocost - row.nanocost
-                # The sample runs online, but a row that is not kept would cost only the batch price.
-                surcharge = cost // 2 if cascade.phase != "decided" and definition_of(batch.meta).provider_batch else 0
-                cascade.compared_nanocost += cost - surcharge
-                cascade.sample_surcharge += surcharge
+                cascade.compared_nanocost += spend.nanocost - row.nanocost
                 cascade.usd = spend.nanodollars == spend.nanocost
         return False
 
