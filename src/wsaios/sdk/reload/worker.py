@@ -75,7 +75,7 @@ class WorkerConfig:
             ModelChanges(registry, {MODEL + name for name in self._configured}.__contains__).part
         )
         self._update = ModelUpdate()
-        self._tried: tuple[ModelUpdate, Document, Change | None] | None = None
+        self._tried: tuple[ModelUpdate, Document] | None = None
 
     async def watch(self) -> None:
         """Follow the file and the key in etcd until `close`."""
@@ -98,27 +98,29 @@ class WorkerConfig:
 
     def _choose(self) -> None:
         follower, update = self._follower, self._update
-        in_etcd = None if follower.key is None else follower.key.change
-        if not update.version and not self.version:
+        if follower.key is not None:
+            # The worker reads the same change from etcd itself.
+            follower.choose()
+            self.version = (
+                update.version if redacted(follower.change.document).get("models", {}) == update.models else 0
+            )
+        elif not update.version and not self.version:
             self._tried, self.error = None, ""
             follower.choose()
-        elif self._tried != (tried := (update, follower.file.document, in_etcd)):
+        elif self._tried != (tried := (update, follower.file.document)):
             self._tried = tried
             with follower.logging("the scheduler's configuration was rejected; the earlier one stays in force"):
                 try:
-                    follower.use(self._change(update, in_etcd))
+                    follower.use(self._change(update))
                 except Exception as error:
                     self.error = str(error)
                     raise
                 self.version, self.error = update.version, ""
 
-    def _change(self, update: ModelUpdate, in_etcd: Change | None) -> Change:
+    def _change(self, update: ModelUpdate) -> Change:
         own = self._follower.file.change()
         if not update.version:
-            return in_etcd or own
+            return own
         if in_code := self._in_code & update.models.keys():
             raise InvalidInput(key_path("models", min(in_code)), "this worker did not take the model from its file")
-        # A worker that reads etcd itself gets the same change there, from a source that it trusts.
-        if in_etcd is not None:
-            return in_etcd
         return Change(with_update(own.document, update, self._configured, signed=self._signed), source="command")
