@@ -73,8 +73,8 @@ class Watchdog:
 
 
 def _run(pipe: int, parent: int, warn: Warn) -> None:
-    # A signal to the process group drains the worker, which may stall again before it is done.
-    for number in (signal.SIGINT, signal.SIGTERM):
+    # Sent to the process group, these drain the worker or reload its configuration, and it may still stall.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     with open(pipe, "rb", closefd=False) as reader:
         data = reader.read(int.from_bytes(reader.read(_LENGTH_BYTES)))
