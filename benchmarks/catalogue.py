@@ -372,7 +372,10 @@ def _noisy_neighbour(percent: int) -> Measure:
         Figure("errors", "its calls that failed", "calls"),
         Figure("growth_mib", "server memory growth under a noisy neighbour", "MiB"),
         Figure("ordinary_p99_ms", "p99 beside an ordinary batch", "ms", detail=True),
-        *(Figure(f"{kind}_p99_ms", f"p99 beside {kind.replace('_', ' ')}", "ms", ordinary, detail=True) for kind in kinds),
+        *(
+            Figure(f"{kind}_p99_ms", f"p99 beside {kind.replace('_', ' ')}", "ms", ordinary, detail=True)
+            for kind in kinds
+        ),
     )
     return Measure("noisy_neighbour", "noisy_neighbour", figures, {"percent": percent}, repeats_itself=True)
 

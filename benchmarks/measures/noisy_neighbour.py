@@ -56,7 +56,9 @@ def measure(job: Job) -> Values:
         config.write_text(models + _QUOTAS)
         with served(job, "--config", str(config), "--handler", f"{__name__}:count") as admin:
             (server,) = (each for each in psutil.Process().children() if "serve" in each.cmdline())
-            keys = [admin.post("/api/v1/keys", json={"tenant": name, "role": "operator"}).json()["key"] for name in "ab"]
+            keys = [
+                admin.post("/api/v1/keys", json={"tenant": name, "role": "operator"}).json()["key"] for name in "ab"
+            ]
             address = str(admin.base_url)
             with _client(address, keys[0]) as client:
                 neighbour = Neighbour(client, f"{__name__}:count", job.number("percent") / 100)

@@ -22,7 +22,7 @@ def is_hard(number: int) -> bool:
 
 def answer(request: Request) -> Reply:
     """Answer ``even`` or ``odd``. The cheap model writes that in capitals, unless there is a schema."""
-    number, is_cheap = number_in(request), request.body["model"] == "small"
+    number, is_cheap = number_in(request), request.body["model"] in {"small", "unpriced"}
     text = "wrong" if is_cheap and is_hard(number) else ("even", "odd")[number % 2]
     if "response_format" in request.body:
         text = json.dumps({"label": text}, indent=2 if is_cheap else None)

@@ -4,6 +4,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.cascade import CascadeRow
 from wsaios.kernel.usage import Spend
 
 REUSED: Final = "reused"
@@ -20,17 +21,20 @@ class Search(msgspec.Struct, frozen=True):
     Attributes:
         number: Tells the searches of one owner apart.
         fingerprints: For each of the batch's leading stages that is a model, its `HandlerSpec.fingerprints`.
+        cheap_fingerprints: Those of its cheap model, if it has one.
     """
 
     batch: int
     number: tuple[int, int]
     fingerprints: tuple[tuple[str, ...], ...]
+    cheap_fingerprints: tuple[str, ...] = ()
 
 
 class FoundAnswer(msgspec.Struct, gc=False):
     """The `result` that the first `stages` stages gave for the task `source`, which the row `task` can reuse.
 
-    `spend` has no tokens or cost. It only says how the answer ended.
+    `spend` has no tokens or cost. It only says how the answer ended. If `cheap` is set, it has the answer of a cheap
+    model instead, which the row's own cascade may or may not keep.
     """
 
     task: int
@@ -39,3 +43,4 @@ class FoundAnswer(msgspec.Struct, gc=False):
     result: bytes
     spend: Spend | None
     thinking: str
+    cheap: CascadeRow | None = None

@@ -154,6 +154,14 @@ async def test_only_the_expensive_answers_are_reused_as_the_expensive_models(sch
     assert (view.reused, len(service.requests)) == (ROWS, 6)
 
 
+async def test_another_target_and_more_rows_pay_for_no_answer_again(scheduler, service):
+    await finish(scheduler, await submit(scheduler))
+    view, _ = await finish(scheduler, await submit(scheduler, rows=ROWS + 3, agreement=0.7, reuse=True))
+    small, big = asked(service, "small"), asked(service, "big")
+    assert ({*small.values(), *big.values()}, view.ended) == ({1}, {"succeeded": ROWS + 3})
+    assert view.cascade.kept == ROWS + 3 - len(big) > 0
+
+
 @pytest.mark.parametrize(
     "options, message",
     [

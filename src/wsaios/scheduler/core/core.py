@@ -96,11 +96,11 @@ class Core:
         self.limit_settings.recover(opening.facts)
         self._reports = Reports(table, rng, self.cycle.breakers, self.cycle.first_rows, self.cycle.caps)
         self.spending = self._reports.spending
-        self._reuse = Reuse(table, self.cycle.stops, self.cycle.wake)
         self.provider_jobs = ProviderJobs(table, self.cycle, self._reports, opening, recover=recover)
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
         self._cascades = Cascades(table, self.cycle, rng, self._control.is_sweeping)
+        self._reuse = Reuse(table, self.cycle.stops, self.cycle.wake, self._cascades.take_answer)
         table.cascade_rows = self._cascades.rows
         self.cycle.awaits_answers = lambda shard: self._reuse.holds(shard) or self._cascades.holds(shard)
         self.functions = Functions(table, self._admission, self._batches, self._control)

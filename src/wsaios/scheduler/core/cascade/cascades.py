@@ -7,10 +7,11 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.batch_definition import DEFINITION
-from wsaios.kernel.cascade import CASCADE, Cascade, cascade_of
+from wsaios.kernel.cascade import CASCADE, Cascade, CascadeRow, cascade_of
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.ports.ledger import Answer, ById
-from wsaios.kernel.task import Batch, Failure, Shard
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, Failure, Shard, Task
 from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
 from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.dispatch.cycle import Cycle
@@ -57,15 +58,18 @@ class Cascades:
         batch = self._table.batches.get(shard.batch)
         if batch is None or DEFINITION not in batch.meta or not batch.meta[DEFINITION].get("cheap_model"):
             return False
-        cascade = cascade_of(batch.meta)
-        if cascade is None:
-            cascade = batch.meta[CASCADE] = Cascade(int(self._rng.random() * _SEEDS))
-            self._table.touch_batch(batch)
-        if cascade.phase != "starting" or shard.handler != batch.handler:
+        if self._cascade_of(batch).phase != "starting" or shard.handler != batch.handler:
             return False
         self._starting.setdefault(batch.id, set()).add(shard.id)
         self.rows.active.add(batch.id)
         return True
+
+    def take_answer(self, batch: Batch, task: Task, row: CascadeRow) -> None:
+        """Hold a row with the answer that its cheap model gave in another batch, unless the pilot has begun."""
+        cascade = self._cascade_of(batch)
+        if cascade.phase == "starting" and task.state == State.READY:
+            cascade.asked += 1
+            self.rows.hold(task, row)
 
     def run(self) -> None:
         """Take each cascade as far as it can go now."""
@@ -80,6 +84,14 @@ class Cascades:
             else:
                 self._continue(batch, cascade)
         rows.changed.clear()
+
+    def _cascade_of(self, batch: Batch) -> Cascade:
+        """Return the cascade of a batch with a cheap model. A new one gets its seed."""
+        cascade = cascade_of(batch.meta)
+        if cascade is None:
+            cascade = batch.meta[CASCADE] = Cascade(int(self._rng.random() * _SEEDS))
+            self._table.touch_batch(batch)
+        return cascade
 
     def _continue(self, batch: Batch, cascade: Cascade) -> None:
         run = self._runs.get(batch.id)
@@ -111,7 +123,7 @@ class Cascades:
         for window in map(table.executor.windows.get, sorted(self._starting.get(batch.id, ()))):
             if window is not None and window.parked not in {"handler", "lane"}:
                 while tasks := window.take(1, table.now_us):
-                    self.rows.hold(tasks[0])
+                    self.rows.hold(tasks[0], CascadeRow())
                 window.parked = STARTING
                 table.executor.touch(window)
 

@@ -35,9 +35,9 @@ class CascadeRows:
         self.active: set[int] = set()
         self.changed: set[int] = set()
 
-    def hold(self, task: Task) -> None:
-        """Hold a ready row that no model has been asked for."""
-        task.body.cascade = CascadeRow()
+    def hold(self, task: Task, row: CascadeRow) -> None:
+        """Hold a ready row that has called no model."""
+        task.body.cascade = row
         self._table.move(task, State.PENDING, WAITS)
         self._count_held(task, 1)
 

@@ -6,6 +6,7 @@ from itertools import takewhile
 from typing import Any, Final
 
 from wsaios.kernel.batch_definition import Stop, definition_of, handlers_of
+from wsaios.kernel.cascade import CascadeRow
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Act, EndSearch, ReuseAnswers
 from wsaios.kernel.ports.ledger import Answer, ById
@@ -27,10 +28,17 @@ class Reuse:
     That a batch has been searched for is not stored, so each new core searches again for the rows that are left.
     """
 
-    def __init__(self, table: TaskTable, stops: Stops, wake: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        table: TaskTable,
+        stops: Stops,
+        wake: Callable[[str], None],
+        take_cheap: Callable[[Batch, Task, CascadeRow], None],
+    ) -> None:
         self._table = table
         self._stops = stops
         self._wake = wake
+        self._take_cheap = take_cheap
         self._stages = Stages(table)
         self._history: dict[str, History] = {}
         self._searches: dict[int, Search] = {}
@@ -72,7 +80,9 @@ class Reuse:
             self._clear(batch.id)
             return False
         self._started += 1
-        search = self._searches[batch.id] = Search(batch.id, (table.epoch, self._started), fingerprints)
+        cheap = table.executor.handlers.get(definition_of(batch.meta).cheap_handler or "")
+        search = Search(batch.id, (table.epoch, self._started), fingerprints, cheap.fingerprints if cheap else ())
+        self._searches[batch.id] = search
         table.effects.searches.append(search)
         return True
 
@@ -101,7 +111,11 @@ class Reuse:
             found, later_stages = {each.task: each for each in event.answers}, len(queues(batch.meta))
             for task in table.adopt(loaded.tasks):
                 is_free = task.state not in {State.RUNNING, State.PAUSED} and task.body.cascade is None
-                if is_free and len(task.body.then) == later_stages:
+                if not is_free or len(task.body.then) != later_stages:
+                    continue
+                if (cheap := found[task.id].cheap) is not None:
+                    self._take_cheap(batch, task, cheap)
+                else:
                     self._give(batch, task, found[task.id])
         table.reply(event.token)
 

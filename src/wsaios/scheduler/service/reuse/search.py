@@ -13,7 +13,7 @@ from wsaios.kernel.task import Batch
 from wsaios.scheduler.planning.rendering import RESULT, decode_row, split_stored
 from wsaios.scheduler.planning.template import path_from, template_of, value_of
 from wsaios.scheduler.service.reuse.request_keys import UNKNOWN, RequestKeys, keys_of
-from wsaios.scheduler.service.reuse.sources import Answered, Source, Stage, sources_for
+from wsaios.scheduler.service.reuse.sources import Answered, Source, Stage, cheap_sources, sources_for
 
 _Offers = dict[int, list[Answered]]
 """By row that wants an answer, those that it could take, the best first."""
@@ -47,6 +47,8 @@ def search_for_batch(reads: Reads, search: Search, now_us: int) -> Iterator[Step
         yield Step([], records)
     wanted.pop(UNKNOWN, None)
     yield from _match(reads, sources, wanted, partial(_fitting, reads, batch, stages), now_us)
+    if search.cheap_fingerprints:
+        yield from _match(reads, cheap_sources(reads, sources, search.cheap_fingerprints), wanted, dict, now_us)
 
 
 def reusable_rows(
@@ -75,8 +77,8 @@ def _match(
             for task, offers in fitting({task: answers[number] for task, number in origins.items()}).items():
                 if offers:
                     del wanted[matching[origins[task]]]
-                    stages, result, spend, thinking, _ = offers[0]
-                    found.append(FoundAnswer(task, origins[task], stages, result, spend, thinking))
+                    stages, result, spend, thinking, _, cheap = offers[0]
+                    found.append(FoundAnswer(task, origins[task], stages, result, spend, thinking, cheap))
             yield Step(found, records)
 
 

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, definition_of, handlers_of
-from wsaios.kernel.cascade import is_kept
+from wsaios.kernel.cascade import CascadeRow, is_kept
 from wsaios.kernel.ports.filters import ID_MAX, BatchFilter
 from wsaios.kernel.ports.ledger import ById, FactOf, Reads
 from wsaios.kernel.reuse import MODEL_HISTORY, History
@@ -40,6 +40,7 @@ class Answered(NamedTuple):
     spend: Spend | None
     thinking: str
     row: bytes = b""
+    cheap: CascadeRow | None = None
 
 
 class Source:
@@ -107,6 +108,40 @@ class Source:
                 yield Answered(stages, results[stages], _ending(body.spend), body.thinking, row)
             elif not cut_off:
                 yield Answered(stages, results[stages], None, "", row)
+
+
+class CheapSource(Source):
+    """A batch with the wanted cheap model. Its `periods` are those of the expensive model and of the cheap one."""
+
+    def answers(self, reads: Reads, ids: Sequence[int]) -> dict[int, list[Answered]]:
+        """Return, by row, the cheap answers that were kept, or that the expensive model has not replaced yet."""
+        ended, _ = reads.ends(ids)
+        rows = [(task.id, task.body, b"") for task in reads.asked(ById(tuple(ids))).tasks]
+        rows += [(outcome.id, outcome.body, result) for outcome, result, _ in ended]
+        found = {}
+        for number, body, result in rows:
+            row = body.cascade
+            if (
+                row is None
+                or row.score is None
+                or not all(_within(each, body.accepted_us, body.history[-1][1]) for each in self.periods)
+            ):
+                continue
+            if answer := row.answer or (result.decode() if is_kept(row) and len(self._handlers) == 1 else ""):
+                cheap = CascadeRow(asked=True, score=row.score, answer=answer, tokens=row.tokens)
+                found[number] = [Answered(1, b"", None, "", cheap=cheap)]
+        return found
+
+
+def cheap_sources(reads: Reads, sources: Sequence[Source], fingerprints: Sequence[str]) -> list[Source]:
+    """Return those of the `sources` whose cheap model has had one of these fingerprints."""
+    found: list[Source] = []
+    for source in sources:
+        if (handler := definition_of(source.batch.meta).cheap_handler) is not None:
+            changes = [*next(iter(reads.asked(FactOf(MODEL_HISTORY, handler)).facts), []), (ID_MAX, "")]
+            if periods := [(start, end) for (start, each), (end, _) in pairwise(changes) if each in fingerprints]:
+                found.append(CheapSource(source.batch, [source.periods[0], periods]))
+    return found
 
 
 def sources_for(reads: Reads, tenant: str, stages: Sequence[Stage], but: int = 0) -> list[Source]:
