@@ -9,8 +9,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+import aiohttp
 import httpx
 import psutil
 
@@ -104,7 +105,7 @@ def _calling(address: str, key: str, server_pid: int) -> Iterator[tuple[list[Cal
         ours.recv()
         yield calls, memory
         time.sleep(4 / _CALLS_PER_S)
-        ours.send(None)
+        ours.send(time.monotonic())
         calls[:], memory[:] = ours.recv()
     finally:
         process.kill()
@@ -115,31 +116,33 @@ def _tenant_b(address: str, key: str, server_pid: int, parent: Connection) -> No
     calls: list[Call] = []
     memory: list[tuple[float, int]] = []
 
-    async def call(http: httpx.AsyncClient, number: int, due_s: float) -> None:
+    async def ask(http: aiohttp.ClientSession, path: str, body: object = None) -> Any:
+        async with http.request("GET" if body is None else "POST", path, json=body, raise_for_status=True) as answer:
+            return await answer.json()
+
+    async def call(http: aiohttp.ClientSession, number: int, due_s: float) -> None:
         try:
             if number % 4:
-                succeeded = (await http.post("/v1/chat/completions", json=_CHAT)).is_success
+                succeeded = bool((await ask(http, "/v1/chat/completions", _CHAT))["choices"])
             else:
-                url = (await http.post("/api/v1/batches", json=_BATCH)).raise_for_status().json()["url"]
-                succeeded = (await http.get(url, params={"wait": 60})).json()["ended"] == {"succeeded": 3}
-        except httpx.HTTPError:
+                url = (await ask(http, "/api/v1/batches", _BATCH))["url"]
+                succeeded = (await ask(http, f"{url}?wait=60"))["ended"] == {"succeeded": 3}
+        except (aiohttp.ClientError, TimeoutError):
             succeeded = False
         calls.append((due_s, time.monotonic() - due_s, succeeded))
 
     async def main() -> None:
         headers, server = {"Authorization": f"Bearer {key}"}, psutil.Process(server_pid)
-        async with (
-            httpx.AsyncClient(base_url=address, headers=headers, timeout=90, trust_env=False) as http,
-            asyncio.TaskGroup() as group,
-        ):
+        async with aiohttp.ClientSession(address, headers=headers) as http, asyncio.TaskGroup() as group:
             await asyncio.gather(*(call(http, number, 0) for number in range(4)))
+            number, began_s, until_s = 0, time.monotonic(), math.inf
             parent.send(None)
-            number, began_s = 0, time.monotonic()
-            while not parent.poll():
-                due_s = began_s + number / _CALLS_PER_S
+            while (due_s := began_s + number / _CALLS_PER_S) < until_s:
                 await asyncio.sleep(due_s - time.monotonic())
                 group.create_task(call(http, number, due_s))
-                memory.append((time.monotonic(), _memory_bytes(server)))
+                if number % 2:
+                    memory.append((time.monotonic(), _memory_bytes(server)))
+                until_s = parent.recv() if parent.poll() else until_s
                 number += 1
 
     asyncio.run(main())
