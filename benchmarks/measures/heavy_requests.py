@@ -83,9 +83,9 @@ def _schemas(a: Neighbour) -> None:
 
 
 def _filters(a: Neighbour) -> None:
-    for number in range(100):
+    for number in range(20):
         a.declare(f"filter{number}", "numbers", [{}], "event.data.exists(n, n < 0)")
-    a.post("/events", {"name": "numbers", "data": list(range(a.size(1500)))}, 201)
+    a.post("/events", {"name": "numbers", "data": list(range(a.size(9000)))}, 201)
     a.post("/events", {"name": "numbers", "data": list(range(20_000))}, 422)
 
 

@@ -199,6 +199,34 @@ async def test_bodies_are_limited_by_their_values_and_their_rows_in_sum(tmp_path
         assert "split them" in ok(large, 422)["detail"]
 
 
+async def test_a_tenants_bodies_in_progress_are_limited_together(tmp_path, monkeypatch):
+    monkeypatch.setattr(bodies, "TENANT_BYTES", 1000)
+    task = {"handler": "echo", "arguments": {"value": "x" * 600}}
+    sent, finish = asyncio.Event(), asyncio.Event()
+
+    async def slowly():
+        yield json.dumps(task).encode()
+        sent.set()
+        await finish.wait()
+
+    async with serving(tmp_path) as (_, http):
+        first = asyncio.ensure_future(http.post("/tasks", content=slowly()))
+        await sent.wait()
+        assert (await http.post("/tasks", json=task)).status_code == 429
+        finish.set()
+        ok(await first, 201)
+        ok(await http.post("/tasks", json=task), 201)
+
+
+async def test_a_run_input_that_is_costly_to_check_is_refused(tmp_path):
+    declared = {"all": {"type": "array", "items": {"enum": list(range(20_000))}}}
+    definition = {"name": "w", "input": declared, "steps": [{"id": "s", "handler": "echo"}]}
+    async with serving(tmp_path) as (_, http):
+        for items, reason in ((50_000, "too long to compare"), (1000, "does not match")):
+            answer = await http.post("/runs", json={"definition": definition, "input": {"all": [-1] * items}})
+            assert reason in ok(answer, 422)["detail"]
+
+
 async def test_a_request_that_stops_arriving_times_out(tmp_path, monkeypatch):
     async with serving(tmp_path) as (server, _):
         listener = HttpListener(server, "127.0.0.1", 0, None)

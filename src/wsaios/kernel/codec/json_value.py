@@ -47,7 +47,7 @@ def _container(value: dict[object, object] | list[object] | tuple[object, ...], 
     if depth == MAX_DEPTH:
         raise InvalidInput(where, f"nested more than {MAX_DEPTH} levels deep, or it contains itself")
     if isinstance(value, dict):
-        return {_name(key, where): checked(item, f"{where}[{key!r}]", depth + 1) for key, item in value.items()}
+        return {_name(key, where): checked(item, f"{where}[{key!r:.100}]", depth + 1) for key, item in value.items()}
     return [checked(item, f"{where}[{index}]", depth + 1) for index, item in enumerate(value)]
 
 

@@ -13,6 +13,7 @@ from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput, MissingColumn
 
 MAX_PROMPT_CHARS: Final = 64 << 20
+_MAX_PATH_CHARS: Final = 2000
 _TOKEN: Final = re.compile(r"(\{\{|\}\}|\{[^{}]+\}|[{}])")
 _STEP: Final = re.compile(r"""\.([^.\[\]]+)|\["([^"]*)"\]|\['([^']*)'\]|\[([^\[\]]+)\]""")
 _INDEX: Final = re.compile(r"-?[0-9]{1,9}")
@@ -110,6 +111,8 @@ def decoded(cell: object) -> object:
 @lru_cache(maxsize=256)
 def _steps(placeholder: str) -> tuple[_Step, ...]:
     """Return the keys and indexes with which a placeholder ends; nothing if it is not a path."""
+    if len(placeholder) > _MAX_PATH_CHARS:
+        return ()
     steps: list[_Step] = []
     end = len(placeholder)
     for found in reversed(list(_STEP.finditer(placeholder, 1))):

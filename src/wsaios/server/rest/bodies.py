@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import AsyncGenerator
 from functools import cached_property
 from itertools import accumulate
@@ -26,6 +27,7 @@ MAX_CONTAINERS: Final = 1_000_000
 MAX_VALUES: Final = 4_000_000
 PATIENCE_S: Final = 30.0
 MIN_BYTES_PER_S: Final = 8 << 10
+TENANT_BYTES: Final = 512 << 20
 _MAX_FIELDS: Final = 200
 _NOT_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _DEPTH_CHANGE: Final = dict(zip(b"[{]}", (1, 1, -1, -1), strict=True))
@@ -67,6 +69,30 @@ def is_small(request: Request) -> bool:
 async def read(request: Request, limit_bytes: int) -> bytes:
     """Return the whole body; see `chunks`."""
     return b"".join([chunk async for chunk in chunks(request, limit_bytes)])
+
+
+class HeldBody:
+    """Counts one body among those that a tenant has in memory, until `release`. `held` has the bytes by tenant."""
+
+    def __init__(self, held: Counter[str], tenant: str) -> None:
+        self._held, self._tenant, self._size_bytes = held, tenant, 0
+
+    async def read(self, request: Request, limit_bytes: int) -> bytes:
+        """Return the whole body; see `chunks`. Raise a 429 if the tenant's bodies are too large together."""
+        parts = []
+        async for chunk in chunks(request, limit_bytes):
+            if self._held[self._tenant] > self._size_bytes and self._held[self._tenant] + len(chunk) > TENANT_BYTES:
+                reason = f"a tenant's requests in progress may have at most {TENANT_BYTES >> 20} MiB together"
+                raise HTTPException(429, reason, {"Connection": "close", "Retry-After": "1"})
+            self._held[self._tenant] += len(chunk)
+            self._size_bytes += len(chunk)
+            parts.append(chunk)
+        return b"".join(parts)
+
+    def release(self) -> None:
+        """Stop counting the body."""
+        self._held[self._tenant] -= self._size_bytes
+        self._size_bytes = 0
 
 
 async def form(request: Request, limit_bytes: int) -> FormData:

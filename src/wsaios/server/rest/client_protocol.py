@@ -77,9 +77,22 @@ async def answer_client(call: Call) -> Response:
     if isinstance(request, requests.FollowOpen):
         return StreamingResponse(_pages(call, request), media_type=MEDIA_TYPE, headers={"X-Accel-Buffering": "no"})
     if isinstance(request, requests.SubmitOne):
-        call.gateway.catalog.check(request.handler, json_object(request.arguments, "arguments"))
+        if len(request.arguments) <= bodies.SMALL_BYTES:
+            _check_task(call, request)
+        else:
+            await in_thread(call, _check_task, call, request)
     answer = await _within_idle_time(call, request) if request.waits else _done(await call.guard.ask(request))
     return Response(answer, media_type=MEDIA_TYPE)
+
+
+def _check_task(call: Call, request: requests.SubmitOne) -> None:
+    call.gateway.catalog.check(request.handler, _object(request.arguments, "arguments"))
+
+
+def _object(data: bytes, field: str) -> dict[str, Any]:
+    if len(data) > bodies.BODY_BYTES:
+        bodies.check_depth(data)
+    return json_object(data, field)
 
 
 def _decoded(body: IO[bytes], decoder: "msgspec.msgpack.Decoder[Any]", skip: int = 0) -> Iterator[Any]:
@@ -108,7 +121,7 @@ async def _within_idle_time(call: Call, request: requests.Request[Any]) -> bytes
 
 async def _upload(call: Call, opening: requests.BatchOpen, body: IO[bytes]) -> Batch:
     call.guard.require(Role.SUBMITTER)
-    rows = (json_object(row, "rows") for chunk in _decoded(body, _ROWS, 1) for row in chunk)
+    rows = (_object(row, "rows") for chunk in _decoded(body, _ROWS, 1) for row in chunk)
     await check_rows(call, opening.handler, rows, opening.options)
     call.guard.expect_upload(*await in_thread(call, _size_of, _decoded(body, _ROWS, 1)))
     batch = await upload_once(call, opening, _decoded(body, _ROWS, 1))

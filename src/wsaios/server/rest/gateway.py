@@ -1,6 +1,7 @@
 """What the routes need from the process that serves them."""
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -132,6 +133,7 @@ class Gateway:
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
         price_of: Returns the price of a model's handler, if it has one.
         model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
+        body_bytes: The size of the JSON bodies that are in memory, by tenant.
         model_bytes: The limit on a request to a model.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
@@ -151,5 +153,6 @@ class Gateway:
     input_ids: InputIds
     model_api: Callable[[str], str]
     model_bytes: int = MODEL_BYTES
+    body_bytes: Counter[str] = field(default_factory=Counter)
     waits: Waits = field(default_factory=Waits)
     protocols: Protocols = field(default_factory=Protocols)

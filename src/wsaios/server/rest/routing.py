@@ -206,13 +206,18 @@ class Endpoint:
 
     async def _call(self, call: Call, arguments: dict[str, Any]) -> Response:
         operation = self.operation
-        if operation.body is not None:
-            limit_bytes = self._gateway.model_bytes if operation.model_request else operation.body_bytes
-            data, decode = await bodies.read(call.request, limit_bytes), operation.body.decode
-            small = len(data) <= bodies.SMALL_BYTES
-            arguments["body"] = decode(data) if small else await in_turn(("body", call.identity.tenant), decode, data)
-            del data
-        answer = await operation.function(call, **arguments)
+        tenant = call.identity.tenant
+        held = bodies.HeldBody(self._gateway.body_bytes, tenant)
+        try:
+            if operation.body is not None:
+                limit_bytes = self._gateway.model_bytes if operation.model_request else operation.body_bytes
+                data, decode = await held.read(call.request, limit_bytes), operation.body.decode
+                small = len(data) <= bodies.SMALL_BYTES
+                arguments["body"] = decode(data) if small else await in_turn(("body", tenant), decode, data)
+                del data
+            answer = await operation.function(call, **arguments)
+        finally:
+            held.release()
         if isinstance(answer, Response):
             return answer
         if answer is None:

@@ -17,6 +17,9 @@ from wsaios.scheduler.planning.workflow.shape import validator
 
 Declarations = Mapping[str, Mapping[str, Any]]
 OPTIONS: Final = ("priority", "tenant", "idempotency_key", "callback", "traceparent")
+_MAX_COMPARISONS: Final = 200_000_000
+_MAX_EXPLAINED: Final = 5_000_000
+"""The size of a declaration times that of a value, up to which all errors are listed. Each holds a copy of a part."""
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -28,7 +31,7 @@ def check_declarations(declared: Declarations, findings: Findings) -> None:
         except InvalidInput as error:
             findings.append(Finding(("input", name), "limit", f"the declaration of {name!r}: {error.reason}", name))
             continue
-        if "default" in declaration and not validator(declaration).is_valid(declaration["default"]):
+        if "default" in declaration and _mismatches(declaration, declaration["default"]):
             message = f"the default of {name!r} does not match its declaration"
             findings.append(Finding(("input", name, "default"), "type", message, name))
 
@@ -83,6 +86,22 @@ def with_run_options(new: NewRun, options: Mapping[str, Any]) -> NewRun:
     return new
 
 
+def _mismatches(declaration: Mapping[str, Any], value: JsonValue) -> list[str]:
+    """Return what is wrong with a value. The validator cannot be interrupted, so its work is limited beforehand."""
+    size_bytes, items = len(_encode(value)), declaration.get("items")
+    while isinstance(items, dict):
+        options = items.get("enum", ())
+        if len(options) * size_bytes > _MAX_COMPARISONS and not all(isinstance(each, str) for each in options):
+            return [f"it is too long to compare each item with {len(options):,} allowed values"]
+        items = items.get("items")
+    check = validator(declaration)
+    if check.is_valid(value):
+        return []
+    if size_bytes * len(_encode(declaration)) > _MAX_EXPLAINED:
+        return ["it does not match its declaration"]
+    return [error.message for error in check.iter_errors(value)]
+
+
 def _complete(definition: Definition, values: dict[str, JsonValue], computed: Collection[str] = ()) -> None:
     """Fill in defaults and validate `values` in place. Names in `computed` only need to be declared."""
     declared = definition.input
@@ -95,8 +114,7 @@ def _complete(definition: Definition, values: dict[str, JsonValue], computed: Co
                 reasons.append(f"{name!r} is missing")
                 continue
             values[name] = checked(declaration["default"], "input")
-        errors = validator(declaration).iter_errors(values[name])
-        reasons += [f"{name!r}: {error.message}" for error in errors]
+        reasons += [f"{name!r}: {reason}" for reason in _mismatches(declaration, values[name])]
     if reasons:
         known = f"; {definition.name!r} takes {', '.join(declared) or 'no input'}"
         raise InvalidInput("input", "; ".join(reasons) + known)
