@@ -4,10 +4,6 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import Stop
-from wsaios.kernel.ports.engine import Report
-from wsaios.kernel.record import RecordChange
-
 PROVIDER_LANE: Final = "(provider batch)"
 """The lane of the work that goes to a batch API. It has no slots and no limits."""
 AT_PROVIDER: Final = "runs in a provider's batch"
@@ -82,67 +78,3 @@ class ProviderBatchView(msgspec.Struct, frozen=True):
         """Return a text such as ``batch_abc: in_progress, 40 of 100 rows done``."""
         rows = f"{self.rows:,} {'row' if self.rows == 1 else 'rows'}"
         return f"{self.id}: {self.state}, " + (f"{self.done:,} of {rows} done" if self.done else rows)
-
-
-class RowSize(msgspec.Struct, frozen=True, gc=False):
-    """An attempt with its estimated input, and the limit on its output; None if there is no limit."""
-
-    ref: Ref
-    input_tokens: int
-    output_tokens: int | None
-
-
-class WantRows(msgspec.Struct, frozen=True):
-    """Let so many more rows of a batch's handler be dispatched. The reply is whether any are ready."""
-
-    batch: int
-    handler: str
-    rows: int
-
-
-class OpenJob(msgspec.Struct, frozen=True):
-    """Store a job for as many of the rows as the caps allow. The reply is an `Admission`."""
-
-    job: Job
-    rows: list[RowSize]
-
-
-class Admission(msgspec.Struct, frozen=True):
-    """The stored job, if any, with the positions of its rows and of those that wait. The others are obsolete."""
-
-    job: Job | None
-    admitted: list[int]
-    waiting: list[int]
-
-
-class UpdateJob(msgspec.Struct, frozen=True):
-    """Store a job's new state in one commit with these outcomes and records. With `close`, remove it instead."""
-
-    job: Job
-    reports: list[Report] = []
-    records: list[RecordChange] = []
-    close: bool = False
-
-
-class ReportRows(msgspec.Struct, frozen=True):
-    """Apply the outcomes of attempts that are in no job."""
-
-    reports: list[Report]
-
-
-class AdoptRows(msgspec.Struct, frozen=True):
-    """Keep these of the attempts that an earlier core left in the lane. The others were not sent, and start again."""
-
-    refs: set[Ref]
-
-
-class StopSending(msgspec.Struct, frozen=True):
-    """Stop a batch. If the cause is that a server has no batch API and the handler is not its own, send that online."""
-
-    batch: int
-    handler: str
-    stop: Stop
-    no_api: bool = False
-
-
-JobAction = WantRows | OpenJob | UpdateJob | ReportRows | AdoptRows | StopSending

@@ -104,7 +104,7 @@ class AnthropicBatches:
             return None
         error = result.get("error") or {}
         error = error.get("error") or error
-        raise error_of(self.server, _STATUS_BY_TYPE.get(error.get("type"), 500), error)
+        raise error_of(self.server, _STATUS_BY_TYPE.get(str(error.get("type")), 500), error)
 
     async def delete(self, job: Job) -> None:
         """Delete the batch, which holds its requests and its results."""

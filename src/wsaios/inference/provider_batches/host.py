@@ -28,8 +28,9 @@ from wsaios.kernel.errors import ModelUnavailable, NotRunning, Unacknowledged
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.events import ActOnJob
+from wsaios.kernel.ports.job_actions import JobAction, StopSending, UpdateJob
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.provider_batch import Job, JobAction, StopSending, UpdateJob
+from wsaios.kernel.provider_batch import Job
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop

@@ -19,7 +19,8 @@ from wsaios.inference.serving.meter import safe_name
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Report, Returned
-from wsaios.kernel.provider_batch import JOB_ROWS, PREPARING, UNCONFIRMED, Job, UpdateJob
+from wsaios.kernel.ports.job_actions import UpdateJob
+from wsaios.kernel.provider_batch import JOB_ROWS, PREPARING, UNCONFIRMED, Job
 from wsaios.kernel.record import RecordChange
 
 LISTING_DELAY_S: Final = 10.0

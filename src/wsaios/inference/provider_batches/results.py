@@ -15,7 +15,8 @@ from wsaios.inference.provider_batches.queue_quota import is_queue_full, stated_
 from wsaios.inference.provider_batches.rows import AnswerReader, Outcome, SentRows, attempt_of
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.ports.engine import Cause, Report, Returned
-from wsaios.kernel.provider_batch import Job, StopSending
+from wsaios.kernel.ports.job_actions import StopSending
+from wsaios.kernel.provider_batch import Job
 
 _COMMIT_ROWS: Final = 500
 _COMMIT_BYTES: Final = 4 << 20

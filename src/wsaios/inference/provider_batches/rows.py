@@ -23,9 +23,10 @@ from wsaios.inference.serving.results import checked_answer, result_of, with_thi
 from wsaios.inference.serving.structured import judged, may_refuse_format
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, ProgressReport, Report, Returned
+from wsaios.kernel.ports.job_actions import RowSize
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
 from wsaios.kernel.prices import BATCH_TIER
-from wsaios.kernel.provider_batch import Ref, RowSize
+from wsaios.kernel.provider_batch import Ref
 from wsaios.kernel.usage import Charge
 from wsaios.scheduler.planning.provider_batch_options import ANSWER_LIMITS
 

@@ -16,7 +16,8 @@ from wsaios.inference.provider_batches.sender import Sender
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning, Unacknowledged
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Barrier
-from wsaios.kernel.provider_batch import JOB_ROWS, AdoptRows, Job
+from wsaios.kernel.ports.job_actions import AdoptRows
+from wsaios.kernel.provider_batch import JOB_ROWS, Job
 from wsaios.scheduler.service.posting import post
 
 _LEAST_GRACE_S: Final = 5.0

@@ -26,8 +26,9 @@ from wsaios.inference.serving.results import result_of, with_thinking
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.errors import InvalidInput, MissingExtra, ModelUnavailable, NotRunning
 from wsaios.kernel.ports.engine import Attempt, Cause, Report, Returned
-from wsaios.kernel.ports.model import ModelInput
-from wsaios.kernel.provider_batch import Admission, Job, OpenJob, Ref, ReportRows, StopSending, WantRows
+from wsaios.kernel.ports.job_actions import Admission, OpenJob, ReportRows, StopSending, WantRows
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.provider_batch import Job, Ref
 
 LINGER_S: Final = 0.2
 """How long to wait for more rows when none is ready. Retries and later stages wait longer: they arrive one by one."""
@@ -134,7 +135,7 @@ class Sender:
                 inputs.append((attempt, replace(given, at_most_once=True) if once else given))
             except (InvalidInput, MissingExtra, GiveUp) as error:
                 reports += raised([attempt], error if isinstance(error, GiveUp) else Unfit(str(error)))
-        keys, cached = [""] * len(inputs), {}
+        keys, cached = [""] * len(inputs), dict[str, ModelOutput]()
         if model.cache is not None:
             keys, cached = await model.cache.look_up([given for _, given in inputs], self._tenant)
         for (attempt, given), key in zip(inputs, keys, strict=True):

@@ -11,8 +11,8 @@ from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.durable_events import DurableEvent
 from wsaios.kernel.ports.engine import AttemptRef, Report, Resumed, Work
+from wsaios.kernel.ports.job_actions import JobAction
 from wsaios.kernel.ports.ledger import Commit
-from wsaios.kernel.provider_batch import JobAction
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.reuse import FoundAnswer, Search
 from wsaios.kernel.run import NewRun, Run, StoredDefinition

@@ -10,7 +10,8 @@ from wsaios.kernel.cascade import cascade_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MANY
 from wsaios.kernel.ports.engine import Work
-from wsaios.kernel.provider_batch import AT_PROVIDER, JOBS, PROVIDER_LANE, Job, Ref, WantRows
+from wsaios.kernel.ports.job_actions import WantRows
+from wsaios.kernel.provider_batch import AT_PROVIDER, JOBS, PROVIDER_LANE, Job, Ref
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Shard, Task

@@ -11,6 +11,16 @@ from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, Report, Returned
 from wsaios.kernel.ports.events import ActOnJob
+from wsaios.kernel.ports.job_actions import (
+    Admission,
+    AdoptRows,
+    OpenJob,
+    ReportRows,
+    RowSize,
+    StopSending,
+    UpdateJob,
+    WantRows,
+)
 from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.prices import BATCH_TIER
 from wsaios.kernel.record import RecordChange
@@ -49,37 +59,37 @@ class ProviderJobs:
         """Apply an action, and reply after its commit."""
         reply: object = None
         match action := event.action:
-            case pb.WantRows():
+            case WantRows():
                 reply = self._rows.want(action)
-            case pb.OpenJob():
+            case OpenJob():
                 reply = self._open(action.job, action.rows)
-            case pb.UpdateJob():
+            case UpdateJob():
                 self._update(action)
-            case pb.ReportRows():
+            case ReportRows():
                 self._reports.take(action.reports)
-            case pb.AdoptRows():
+            case AdoptRows():
                 inherited, self._inherited = self._inherited, []
                 self._give_back(ref for ref in inherited if ref not in action.refs)
-            case pb.StopSending():
+            case StopSending():
                 self._stop(action)
         self._table.reply(event.token, reply)
 
-    def _open(self, job: pb.Job, rows: Sequence[pb.RowSize]) -> pb.Admission:
+    def _open(self, job: pb.Job, rows: Sequence[RowSize]) -> Admission:
         cycle, shard = self._cycle, _shard_of(job)
         if job.token in self._rows.jobs:
             # The request is repeated because its commit seemed to fail.
             self._rows.inherited_jobs.discard(job.token)
-            self._update(pb.UpdateJob(job, close=True))
+            self._update(UpdateJob(job, close=True))
         live = [at for at, row in enumerate(rows) if self._rows.is_live(row.ref)]
         spec, batch = self._table.executor.handlers.get(job.handler), self._table.batches.get(job.batch)
         if not live or batch is None:
-            return pb.Admission(None, [], [])
+            return Admission(None, [], [])
         left = cycle.caps.left(shard)
         if left and any(rows[at].output_tokens is None for at in live):
             cycle.stops.stop(batch, _NO_LIMIT)
         if spec is None or not cycle.may_send(job.batch, job.tenant, job.handler):
             self._give_back(rows[at].ref for at in live)
-            return pb.Admission(None, [], [])
+            return Admission(None, [], [])
         count = tokens = nanocost = 0
         for row in (rows[at] for at in live) if left is not None else ():
             if any(cap.reached(Spend(tokens=tokens, nanocost=nanocost)) for cap in left or ()):
@@ -88,7 +98,7 @@ class ProviderJobs:
             count, tokens = count + 1, tokens + charge.input_tokens + charge.output_tokens
             nanocost += 0 if spec.price is None or not left else spec.price.nanocost(charge, self._table.now_us)
         if not count:
-            return pb.Admission(None, [], live)
+            return Admission(None, [], live)
         job = replace(
             job,
             rows=count,
@@ -96,10 +106,10 @@ class ProviderJobs:
             reserved_tokens=tokens if rows[live[0]].output_tokens is not None else 0,
             reserved_nanocost=nanocost,
         )
-        self._update(pb.UpdateJob(job))
-        return pb.Admission(job, live[:count], live[count:])
+        self._update(UpdateJob(job))
+        return Admission(job, live[:count], live[count:])
 
-    def _update(self, update: pb.UpdateJob) -> None:
+    def _update(self, update: UpdateJob) -> None:
         job, commit = update.job, self._table.commit
         if update.close:
             self._rows.jobs.pop(job.token, None)
@@ -132,7 +142,7 @@ class ProviderJobs:
         batch.meta[pb.SHOWN] = list(shown.values())
         self._table.touch_batch(batch)
 
-    def _stop(self, action: pb.StopSending) -> None:
+    def _stop(self, action: StopSending) -> None:
         table, batch = self._table, self._table.batches.get(action.batch)
         if batch is None:
             return
