@@ -21,6 +21,7 @@ from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes
 from wsaios.engines.invoke.handler_import import import_function, import_object
 from wsaios.engines.invoke.handlers import Handlers
+from wsaios.engines.invoke.owner import IN_WORKER
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.messages import Load, Offer, Registration
@@ -166,8 +167,10 @@ class WorkerProgram:
             self._registry.start()
             if self._watchdog is not None:
                 self._watchdog.watch(self.worker.id, self.lane, self._lane_config)
+            IN_WORKER.set()
             await self.worker.run()
         finally:
+            IN_WORKER.clear()
             self._measuring.shutdown(wait=False)
             await self._config.close()
             await self._registry.stop()

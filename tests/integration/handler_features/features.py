@@ -148,6 +148,11 @@ async def records(context, collections):
     return [await error_of(context._ask(GetRecords(each, ["key"]))) for each in collections]  # noqa: SLF001
 
 
+async def from_threads(_context, key):
+    await asyncio.to_thread(lambda: scheduler.state.set(key, 1))
+    return await error_of(asyncio.get_running_loop().run_in_executor(None, lambda: scheduler.state.set(key, 2)))
+
+
 async def owner_only(_context):
     try:
         scheduler.goals.add("grow")

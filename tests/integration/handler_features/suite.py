@@ -89,3 +89,8 @@ class OutsideTheScheduler:
     async def test_only_the_records_of_models_can_be_read(self, scheduler, handler):
         collections = ["model_cache", "response_ids", "write_receipts"]
         assert await run(scheduler, handler, "records", {"collections": collections}) == [None, None, "Forbidden"]
+
+    async def test_a_thread_without_the_calls_context_is_refused(self, scheduler, handler):
+        key = new_key()
+        assert await run(scheduler, handler, "from_threads", {"key": key}) == "NotPossible"
+        assert scheduler.state.get(key) == 1

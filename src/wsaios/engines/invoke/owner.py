@@ -1,5 +1,6 @@
 """How a running call reaches the ledger's owner, whichever process or machine it runs on."""
 
+import threading
 from collections.abc import Sequence
 from concurrent.futures import Future
 from contextvars import ContextVar
@@ -51,6 +52,8 @@ class _Unconnected:
 NO_OWNER: Final[Any] = _Unconnected()
 OWNER: Final[ContextVar[Owner]] = ContextVar("wsaios_owner", default=NO_OWNER)
 """The owner for the call that the current code belongs to."""
+IN_WORKER: Final = threading.Event()
+"""Set while this process runs calls for a scheduler in another one."""
 
 
 class Answer(msgspec.Struct, array_like=True, tag=1):

@@ -1,15 +1,15 @@
 """The components of a `Scheduler`, as a handler that runs outside the scheduler's process sees them."""
 
 from collections.abc import Callable
-from typing import Any, cast
+from typing import Any
 
 import msgspec
 
 from wsaios.engines.invoke.owner import OWNER
-from wsaios.engines.local.slot_release import CALL
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ports.component_calls import ComponentCall, StateAccess, call_of
 from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy
+from wsaios.sdk.remote.call_client import current_attempts
 
 
 class ComponentProxy(LoopBoundProxy[Any]):
@@ -32,4 +32,4 @@ class ComponentProxy(LoopBoundProxy[Any]):
 
 
 def _send(call: ComponentCall) -> bytes:
-    return OWNER.get().call_component(cast("Any", CALL.get())[1].attempts, call)
+    return OWNER.get().call_component(current_attempts(), call)

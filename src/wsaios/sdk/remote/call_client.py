@@ -6,12 +6,13 @@ requests of the running call.
 
 import asyncio
 import secrets
+import threading
 from collections.abc import AsyncGenerator
 from contextlib import nullcontext, suppress
 from functools import cache
 from typing import Any, Final
 
-from wsaios.engines.invoke.owner import OWNER
+from wsaios.engines.invoke.owner import IN_WORKER, NO_OWNER, OWNER
 from wsaios.engines.local.slot_release import CALL, releasing_slot
 from wsaios.kernel.blobs import MAX_MODEL_BYTES
 from wsaios.kernel.errors import (
@@ -24,6 +25,7 @@ from wsaios.kernel.errors import (
     Unacknowledged,
     WsaiosError,
 )
+from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.task import Batch
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.requests import A, Ranges, Request
@@ -38,16 +40,25 @@ _OWNER_AWAY: Final = (Fenced, Interrupted, LedgerUnavailable, NotRunning, Unackn
 
 
 def away_from_owner() -> bool:
-    """Return whether this code belongs to a call that runs outside the scheduler's process."""
-    return not OWNER.get().in_process and CALL.get() is not None
+    """Return whether this code belongs to a call outside the scheduler's process, or to a thread that one started."""
+    owner = OWNER.get()
+    if owner is NO_OWNER:
+        return IN_WORKER.is_set() and threading.current_thread() is not threading.main_thread()
+    return not owner.in_process and CALL.get() is not None
+
+
+def current_attempts() -> list[Attempt]:
+    """Return the attempts of the call that this code belongs to. Raises `NotPossible` if that is unknown."""
+    if (call := CALL.get()) is None:
+        hint = "start the thread with asyncio.to_thread or contextvars.copy_context().run"
+        raise NotPossible("use", "this scheduler", "on a worker, in a thread that belongs to no call", hint)
+    return call[1].attempts
 
 
 async def ask_owner(request: Request[A]) -> A:
     """Send a request in the name of the current call. A coroutine releases its slot if the request waits for work."""
-    if (call := CALL.get()) is None:
-        raise NotPossible("use", "this scheduler", "on a worker, where only a running handler can use it")
     with releasing_slot() if request.waits else nullcontext():
-        return await asyncio.wrap_future(OWNER.get().ask(call[1].attempts, request))
+        return await asyncio.wrap_future(OWNER.get().ask(current_attempts(), request))
 
 
 def _was_lost(error: WsaiosError) -> bool:
@@ -135,8 +146,7 @@ class _CallTransport:
             finally:
                 # The answer does not matter, and the end of the call closes the stream too.
                 with suppress(WsaiosError):
-                    if (call := CALL.get()) is not None:
-                        OWNER.get().ask(call[1].attempts, requests.FollowEnd(handle))
+                    OWNER.get().ask(current_attempts(), requests.FollowEnd(handle))
             await asyncio.sleep(_RETRY_S)
 
     async def flush(self) -> None:

@@ -28,7 +28,7 @@ from wsaios.engines.invoke.django_connections import close_old_connections
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped
-from wsaios.engines.invoke.owner import OWNER
+from wsaios.engines.invoke.owner import IN_WORKER, OWNER
 from wsaios.engines.local.forks import ForkGuard
 from wsaios.engines.local.process.channel import GAP_S, CallContext, Channel
 from wsaios.engines.local.process.forks import ForkCleanup, die_with
@@ -124,6 +124,7 @@ class Child:
         for name, level in self._boot.log_levels.items():
             logging.getLogger(name).setLevel(level)
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
+        IN_WORKER.set()
         OWNER.set(self._channel.owner)
         self._channel.send(WorkerReady())
         while (job := self._next()) is not None:
