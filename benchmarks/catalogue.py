@@ -76,7 +76,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_online(kind, 200 if quick else 10_000) for kind in ("local", "server")]
     measures.append(_gateway(2_000 if quick else 20_000))
     measures.append(_openai_batch(200 if quick else 50_000))
-    measures.append(_noisy_neighbour(2 if quick else 100))
+    measures.append(_noisy_neighbour(quick=quick))
     measures.append(_simulator(2_000 if quick else 1_000_000))
     return [*measures, _blocked(max(1_000, many // 10), 50 if quick else 300), _waiting(many)]
 
@@ -363,7 +363,7 @@ def _openai_batch(n: int) -> Measure:
     return Measure("service.openai_batch", "openai_batch", figures, {"n": n})
 
 
-def _noisy_neighbour(percent: int) -> Measure:
+def _noisy_neighbour(*, quick: bool) -> Measure:
     """The targets are at most 5 times the baseline, no error, and at most 300 MiB."""
     ordinary = Baseline("beside an ordinary batch", key="ordinary_p99_ms")
     kinds = ("schemas", "filters", "trigger_rows", "foreach", "uploads", "bodies")
@@ -377,7 +377,8 @@ def _noisy_neighbour(percent: int) -> Measure:
             for kind in kinds
         ),
     )
-    return Measure("noisy_neighbour", "noisy_neighbour", figures, {"percent": percent}, repeats_itself=True)
+    size: dict[str, int | str] = {"percent": 2 if quick else 100, "calls_per_s": 4 if quick else 40}
+    return Measure("noisy_neighbour", "noisy_neighbour", figures, size, repeats_itself=True)
 
 
 def _simulator(n: int) -> Measure:

@@ -22,7 +22,8 @@ from benchmarks.measures.heavy_requests import HEAVY, Neighbour, ordinary_batch
 from benchmarks.measures.service import served
 from wsaios import ModelInput
 
-_CALLS_PER_S: Final = 40
+_SHORTEST_SPAN_S: Final = 0.5
+_SAMPLE_S: Final = 0.05
 _CHAT: Final = {"model": "chat", "messages": [{"role": "user", "content": "The tea was great"}]}
 _BATCH: Final = {"handler": "model/chat", "rows": [{"prompt": "The tea was great"}] * 3}
 _QUOTAS: Final = "[access.quotas.a]\nwaiting = 200_000\nstored_bytes = 1_000_000_000\nrunning = 16\n"
@@ -64,7 +65,7 @@ def measure(job: Job) -> Values:
             with _client(address, keys[0]) as client:
                 neighbour = Neighbour(client, f"{__name__}:count", job.number("percent") / 100)
                 neighbour.warm_up()
-                with _calling(address, keys[1], server.pid) as (calls, memory):
+                with _calling(address, keys[1], server.pid, job.number("calls_per_s")) as (calls, memory):
                     for name, work in {"ordinary": ordinary_batch, **HEAVY}.items():
                         began_s = time.monotonic()
                         work(neighbour)
@@ -81,7 +82,7 @@ def measure(job: Job) -> Values:
 
 def _p99_ms(calls: list[Call], from_s: float, until_s: float) -> float:
     """Return the p99 of the calls that were due in a span, or just after it if it is short."""
-    until_s = max(until_s, from_s + 2 / _CALLS_PER_S)
+    until_s = max(until_s, from_s + _SHORTEST_SPAN_S)
     times_s = sorted(took_s for due_s, took_s, _ in calls if from_s <= due_s <= until_s)
     return times_s[math.ceil(0.99 * len(times_s)) - 1] * MS
 
@@ -92,11 +93,13 @@ def _client(address: str, key: str) -> httpx.Client:
 
 
 @contextmanager
-def _calling(address: str, key: str, server_pid: int) -> Iterator[tuple[list[Call], list[tuple[float, int]]]]:
+def _calling(
+    address: str, key: str, server_pid: int, calls_per_s: int
+) -> Iterator[tuple[list[Call], list[tuple[float, int]]]]:
     """Run tenant B in a process of its own. The lists of its calls and of the server's memory are filled at the end."""
     context = multiprocessing.get_context("spawn")
     ours, theirs = context.Pipe()
-    process = context.Process(target=_tenant_b, args=(address, key, server_pid, theirs), daemon=True)
+    process = context.Process(target=_tenant_b, args=(address, key, server_pid, calls_per_s, theirs), daemon=True)
     process.start()
     theirs.close()
     calls: list[Call] = []
@@ -104,7 +107,7 @@ def _calling(address: str, key: str, server_pid: int) -> Iterator[tuple[list[Cal
     try:
         ours.recv()
         yield calls, memory
-        time.sleep(4 / _CALLS_PER_S)
+        time.sleep(_SHORTEST_SPAN_S)
         ours.send(time.monotonic())
         calls[:], memory[:] = ours.recv()
     finally:
@@ -112,7 +115,7 @@ def _calling(address: str, key: str, server_pid: int) -> Iterator[tuple[list[Cal
         process.join()
 
 
-def _tenant_b(address: str, key: str, server_pid: int, parent: Connection) -> None:
+def _tenant_b(address: str, key: str, server_pid: int, calls_per_s: int, parent: Connection) -> None:
     calls: list[Call] = []
     memory: list[tuple[float, int]] = []
 
@@ -137,10 +140,10 @@ def _tenant_b(address: str, key: str, server_pid: int, parent: Connection) -> No
             await asyncio.gather(*(call(http, number, 0) for number in range(4)))
             number, began_s, until_s = 0, time.monotonic(), math.inf
             parent.send(None)
-            while (due_s := began_s + number / _CALLS_PER_S) < until_s:
+            while (due_s := began_s + number / calls_per_s) < until_s:
                 await asyncio.sleep(due_s - time.monotonic())
                 group.create_task(call(http, number, due_s))
-                if number % 2:
+                if not memory or time.monotonic() - memory[-1][0] >= _SAMPLE_S:
                     memory.append((time.monotonic(), _memory_bytes(server)))
                 until_s = parent.recv() if parent.poll() else until_s
                 number += 1
