@@ -135,7 +135,7 @@ def preview(
     first: list[dict[str, Any]] = []
     count = skipped = attached = 0
     price, now_us = None if model is None else model.price, time.time_ns() // 1000
-    estimator = CostEstimator(_candidate(model), cheap and _candidate(cheap), now_us)
+    estimator = CostEstimator(_candidate(model), None if cheap is None else _candidate(cheap), now_us)
     for row in rows:
         given = model_input(row, embeds=True, system=None, params={}) if model is None else model.input_of(row)
         count += 1
