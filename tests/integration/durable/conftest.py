@@ -1,0 +1,34 @@
+import asyncio
+
+import pytest
+
+from wsaios import Scheduler
+
+LIMIT_S = 60
+
+
+@pytest.fixture
+async def scheduler(tmp_path):
+    """A scheduler on SQLite with two slots for coroutines, started."""
+    async with Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"default": 2}, grace_s=0) as made:
+        yield made
+
+
+async def until(check):
+    """Poll a coroutine function until it returns something true, and return that."""
+    async with asyncio.timeout(LIMIT_S):
+        while not (found := await check()):  # noqa: ASYNC110  # nothing signals it
+            await asyncio.sleep(0.02)
+        return found
+
+
+async def in_state(task, state):
+    async def check():
+        return (await task.status()).state == state
+
+    await until(check)
+
+
+async def suspended(task):
+    """Wait until a task that had no delay is suspended."""
+    await in_state(task, "pending")

@@ -1,0 +1,50 @@
+"""A durable function for worker processes, workers and the service. Each effect adds a line to the file `log`."""
+
+import asyncio
+import os
+from pathlib import Path
+
+from wsaios import Context, Scheduler
+
+
+def effect(log: str, name: str) -> int:
+    with Path(log).open("a") as file:
+        file.write(f"{name}\n")
+    if name == "decline" or (name == "pay" and Path(log).read_text().count("pay") == 1):
+        raise LookupError(name)
+    return os.getpid()
+
+
+async def double(number: int, context: Context) -> int:
+    context.used(cost=0.25)
+    return 2 * number
+
+
+async def refund(log: str, context: Context):
+    pid = await context.step("look-up", effect, log, "look-up")
+    try:
+        await context.step("decline", effect, log, "decline")
+    except LookupError:
+        amount = await context.call("plan", "double", {"number": 2})
+    rows = await context.call_many("rows", "double", [{"number": 1}, {"number": 3}])
+    [answer] = await asyncio.gather(context.wait_for("approval", show={"amount": amount}), return_exceptions=True)
+    await context.step("answered", effect, log, f"answered {answer}")
+    await context.sleep("cool-off", 0.01)
+    await context.step("pay", effect, log, "pay")
+    return {"pid": pid, "rows": rows}
+
+
+EFFECTS = ["look-up", "decline", "answered yes", "pay", "pay"]
+
+
+def register(scheduler, **options):
+    scheduler.add_handler("double", double, **options)
+    scheduler.add_handler("refund", refund, backoff_initial_s=0, **options)
+    return scheduler
+
+
+def __getattr__(name):
+    """Make the scheduler `app` only for a process that asks for it."""
+    if name != "app":
+        raise AttributeError(name)
+    return register(Scheduler(grace_s=0))
