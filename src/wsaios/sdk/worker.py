@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from wsaios.engines.celery.watchdog import Watchdog
 
 _MAX_GPUS: Final = 1024
-_CACHE_TIMEOUT_S: Final = 5.0
+_CACHE_TIMEOUT_S: Final = 15.0
 
 
 class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
