@@ -33,6 +33,8 @@ from wsaios.kernel.provider_batch import Job, Ref
 LINGER_S: Final = 0.2
 """How long to wait for more rows when none is ready. Retries and later stages wait longer: they arrive one by one."""
 RETRY_LINGER_S: Final = 1.5
+MAX_SENT_ROWS: Final = 200_000
+"""No more jobs are created while so many rows of a batch are at the provider, because they stay in memory."""
 _MAX_LINGER_S: Final = 10.0
 _PATIENT_TRIES: Final = 8
 _STEP_ROWS: Final = 1000
@@ -198,7 +200,7 @@ class Sender:
         """Return the lines that fit into one job now. They have one path, and at least one fits into an empty queue."""
         host, limits = self._host, account.api.limits
         quota, queued = host.quotas[account.digest, self._handler.name], 0
-        if time.monotonic() < quota.not_before_s:
+        if time.monotonic() < quota.not_before_s or sum(job.rows for job in self._own_jobs()) >= MAX_SENT_ROWS:
             return []
         if quota.tokens is not None:
             queued = host.queued_tokens(account.digest, self._handler.name)
@@ -225,7 +227,7 @@ class Sender:
             others = sum(each.input_tokens for each in self._unsettled() if each.token != job.token)
             host.quotas[job.account, job.handler].refused(error, job.input_tokens, others)
         elif isinstance(error, ApiError) and error.status_code in _NO_API:
-            stop = Stop("provider_batch", f"the server seems to have none: {error}")
+            stop = Stop("provider_batch", f"the server seems to have none, so send the rows online instead: {error}")
             await host.act(StopSending(job.batch, job.handler, stop, no_api=True))
         else:
             await host.sleep(await self._failures.add(error, sending=True), lambda: not self._may_send())

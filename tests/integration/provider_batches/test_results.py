@@ -1,0 +1,180 @@
+"""Rows that go through a provider's batch API end as they do online, at half the price."""
+
+import json
+
+import pytest
+
+from tests.acceptance.model_service import chat, error
+from tests.integration.provider_batches.helpers import (
+    HANDLER,
+    LEDGER,
+    assert_paid_once,
+    finished,
+    outcome,
+    rows_of,
+    run,
+    submit,
+    until,
+    view_with,
+)
+from wsaios import Scheduler
+from wsaios.inference.provider_batches import anthropic_api, openai_api
+from wsaios.inference.provider_batches.api import Limits
+from wsaios.kernel.errors import InvalidInput
+
+SCHEMA = {"type": "object", "properties": {"city": {"type": "string"}}, "required": ["city"]}
+
+
+def configure(tmp_path, text):
+    with (tmp_path / "wsaios.toml").open("a") as file:
+        file.write(text)
+
+
+async def test_bill_is_at_most_051_of_the_online_bill(provider):
+    view, usage, results = await run(200, finish_within_s=8 * 3600)
+    assert_paid_once(provider, results, usage)
+    assert len(provider.online) == 1, "one row measures the online rate"
+    assert provider.bill_ratio <= 0.51
+    online_cost = (usage.input_tokens * 1000 + usage.output_tokens * 4000) / 1e6
+    assert usage.cost / online_cost == pytest.approx(provider.bill_ratio)
+    assert {each.id for each in view.provider_batches} == provider.jobs.keys()
+
+
+@pytest.mark.parametrize("limits", [Limits(3, 10**9), Limits(1000, 700)])
+async def test_rows_are_split_by_lines_and_bytes(provider, monkeypatch, limits):
+    monkeypatch.setattr(anthropic_api, "LIMITS", limits)
+    monkeypatch.setattr(openai_api, "DIALECTS", (openai_api.Dialect("", limits),))
+    _, usage, results = await run(10)
+    assert_paid_once(provider, results, usage)
+    assert max(len(each.requests) for each in provider.jobs.values()) == 3
+
+
+@pytest.mark.parametrize(
+    "path, endpoint",
+    [
+        ("/openai/deployments/chat?api-version=2025-03-01", "/chat/completions"),
+        ("/compatible-mode/v1", "/v1/chat/completions"),
+        ("/api/paas/v4", "/v4/chat/completions"),
+    ],
+)
+async def test_dialects(openai, monkeypatch, path, endpoint):
+    monkeypatch.setenv("OPENAI_BASE_URL", openai.url.removesuffix("/v1") + path)
+    openai.azure = "deployments" in path
+    _, usage, results = await run()
+    assert_paid_once(openai, results, usage)
+    assert [each.fields["endpoint"] for each in openai.jobs.values()] == [endpoint]
+
+
+async def test_answer_that_does_not_fit_the_schema_is_corrected_in_another_batch(openai):
+    def script(request):
+        _, *later = request.body["messages"][-3:]
+        wrong = "never" in json.dumps(request.body) or ("once" in json.dumps(request.body) and len(later) < 2)
+        return chat("no JSON") if wrong else None
+
+    openai.script = script
+    _, usage, results = await run([{"prompt": each} for each in ("Peru", "once", "never")], schema=SCHEMA)
+    assert results[0].result == {"city": "Lima"}
+    assert "NOT VALID" in results[1].result["city"]
+    assert "does not fit the schema after" in str(results[2].error)
+    assert (usage.calls, openai.online) == (len(openai.batched), [])
+
+
+async def test_refused_response_format_is_replaced_by_a_simpler_one(openai):
+    refusal = error(400, "response_format json_schema is not supported")
+    openai.script = lambda asked: (
+        refusal if "json_schema" in asked.body["response_format"] else chat('{"city": "Lima"}')
+    )
+    _, _, results = await run(2, schema=SCHEMA)
+    assert [each.result for each in results] == [{"city": "Lima"}] * 2
+
+
+async def test_failed_rows_are_retried_or_given_up_as_online(openai):
+    replies = {"row n0": [error(500, "oops")], "row n1": [error(400, "too long")], "row n2": [error(500, "oops")] * 9}
+    openai.script = lambda asked: (replies.get(asked.body["messages"][-1]["content"]) or [None]).pop()
+    _, _, results = await run(4, backoff_initial_s=0.001)
+    assert [each.state for each in results] == ["succeeded", "failed", "failed", "succeeded"]
+    assert "too long" in str(results[1].error)
+    assert len(replies["row n2"]) == 9 - 3
+
+
+async def test_later_stage_goes_through_the_batch_api_too(openai, tmp_path):
+    configure(tmp_path, "[models.judge]\n")
+    then = [{"handler": "model/judge", "buffer": 2}]
+    _, _, results = await run(5, then=then, then_prompt="is {result}")
+    assert [each.result for each in results] == [f"IS ROW N{number}" for number in range(5)]
+    assert (len(openai.batched), openai.online) == (10, [])
+
+
+async def test_embeddings_and_whole_requests(openai, tmp_path):
+    configure(tmp_path, "[models.embed]\n")
+    request = {"url": "/v1/embeddings", "body": {"input": ["abcd"]}}
+    completion = {"url": "/v1/completions", "body": {"prompt": "abcd"}}
+    async with Scheduler(LEDGER) as scheduler:
+        batch = await scheduler.submit_many("model/embed", [{"text": "abc"}, request], provider_batch=True)
+        _, _, vectors = await outcome(scheduler, batch.id)
+        _, _, texts = await outcome(scheduler, await submit(scheduler, [completion, {"prompt": "x"}]))
+    assert (vectors[0].result, vectors[1].result["data"][0]["embedding"]) == ([3, 1], [4, 1])
+    assert (texts[0].result["choices"][0]["text"], texts[1].result) == ("ABCD", "X")
+    assert not openai.online
+
+
+async def test_cache_answers_repeated_rows(openai, tmp_path):
+    configure(tmp_path, "cache = true\n")
+    _, _, results = await run(rows_of(2) * 3)
+    assert [each.result for each in results] == ["ROW N0", "ROW N1"] * 3
+    await run(rows_of(3))
+    assert sorted(openai.billed_prompts.values()) == [1, 1, 1]
+
+
+async def test_tenants_do_not_share_a_batch(openai):
+    async with Scheduler(LEDGER) as scheduler:
+        for batch in [await submit(scheduler, [{"prompt": name}] * 3, tenant=name) for name in "ab"]:
+            await finished(scheduler, batch)
+    prompts = [{each.body["messages"][0]["content"] for each in job.requests.values()} for job in openai.jobs.values()]
+    assert sorted(map(sorted, prompts)) == [["a"], ["b"]]
+
+
+async def test_cap_reserves_the_longest_answer_for_each_row_sent(openai):
+    openai.outcomes = ["stall"]
+    async with Scheduler(LEDGER) as scheduler:
+        batch = await submit(scheduler, 15, params={"max_tokens": 20}, token_budget=60)
+        await until(lambda: openai.steps.count("poll") > 3)
+        assert [len(each.requests) for each in openai.jobs.values()] == [3]
+        openai.finish()
+        view = await view_with(scheduler, batch, lambda view: view.stopped)
+        assert (view.stopped.reason, len(openai.batched)) == ("cap", 7), "each answer has 9 tokens"
+        await scheduler.update_batch(batch, token_budget=10_000)
+        await scheduler.resume(batch)
+        _, usage, results = await outcome(scheduler, batch)
+    assert_paid_once(openai, results, usage)
+
+
+async def test_cap_without_a_limit_on_answers_sends_nothing(openai):
+    async with Scheduler(LEDGER) as scheduler:
+        with pytest.raises(InvalidInput, match="set max_tokens"):
+            await submit(scheduler, prompt="{prompt}", max_cost=1)
+        view = await finished(scheduler, await submit(scheduler, max_cost=1))
+    assert "max_tokens" in view.stopped.message
+    assert not openai.steps
+
+
+@pytest.mark.parametrize(
+    "handler, options, message",
+    [
+        ("echo", {"provider_batch": True}, "applies only to a model"),
+        ("model/local", {"provider_batch": True}, "is local, or runs on workers"),
+        (HANDLER, {"finish_within_s": 60}, "only with provider_batch"),
+        (HANDLER, {"provider_batch": True, "finish_within_s": "soon"}, "a time with its unit"),
+        (HANDLER, {"provider_batch": True, "then": [{"handler": "echo", "overflow": "reject"}]}, "must be wait"),
+    ],
+)
+async def test_options_that_cannot_take_effect_are_refused(openai, handler, options, message):
+    class Local:
+        def generate(self, inputs):
+            return []
+
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_handler("echo", lambda prompt: prompt)
+        scheduler.add_model("local", Local())
+        with pytest.raises(InvalidInput, match=message):
+            await scheduler.submit_many(handler, rows_of(1), **options)
