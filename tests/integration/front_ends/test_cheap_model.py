@@ -1,5 +1,6 @@
 """A cheap model answers first, however the batch is submitted, in each kind of lane, and after ``kill -9``."""
 
+import asyncio
 import csv
 import json
 import os
@@ -10,6 +11,7 @@ from threading import Event
 
 import pytest
 
+import wsaios
 from tests.acceptance.two_models import COSTS, answer, asked, number_in
 from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, rows_of
 from tests.integration.openai_api import batch_helpers
@@ -29,6 +31,13 @@ async def test_confident_answers_are_kept(way, provider):
     assert (view.ended, asked(provider, "unpriced").total()) == ({"succeeded": 48}, 48)
     assert view.cascade.kept == 48 - asked(provider, "chat").total() > 0
     await assert_billed_as_recorded(way, batch, provider)
+
+
+@pytest.mark.usefixtures("on_lane")
+async def test_map_runs_both_models_in_their_lane(provider):
+    provider.script = answer
+    rows = await asyncio.to_thread(wsaios.map, rows_of(48), model="chat", cheap_model="unpriced", agreement=0.6)
+    assert {(row["model"], row["result"].isupper()) for row in rows} == {("chat", False), ("unpriced", True)}
 
 
 def test_a_cheap_model_that_the_service_does_not_offer_is_refused(server):
