@@ -25,6 +25,13 @@ def provider(shared_provider, monkeypatch):
     return shared_provider
 
 
+@pytest.fixture(autouse=True)
+def patient_map(monkeypatch):
+    """On a busy machine, a Ray actor takes longer to start than `map` waits for a worker."""
+    for module in ("job", "shared"):
+        monkeypatch.setattr(f"wsaios.sdk.map.{module}.HANDLER_WAIT_S", 600)
+
+
 @pytest.fixture(scope="session")
 def redis_server(tmp_path_factory):
     with served_redis(tmp_path_factory.mktemp("redis")) as running:

@@ -11,5 +11,5 @@ from tests.servers.ray import pass_isolated
 @pytest.mark.slow
 @pytest.mark.timeout(7200 if runs_all() else 1000)
 def test_batches_on_a_ray_lane(tmp_path):
-    chosen = "ray and not test_on_ray" + ("" if runs_all() else " and (upload or test_functions)")
+    chosen = "ray and not test_on_ray" + ("" if runs_all() else " and upload")
     pass_isolated(tmp_path, Path(__file__).parent, "-k", chosen, timeout_s=7000 if runs_all() else 900)
