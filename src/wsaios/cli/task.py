@@ -63,7 +63,7 @@ def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpt
         arguments = _arguments(client, task_id)
         steps = _steps(client, task_id)
         if as_json:
-            given = {} if arguments is None else {"arguments": arguments}
+            given: dict[str, Any] = {} if arguments is None else {"arguments": arguments}
             given |= {"steps": [plain(each) for each in steps]} if steps else {}
             print_json(plain(status) | given | ({"result": result} if succeeded else {}))
             return

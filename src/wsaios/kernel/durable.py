@@ -115,7 +115,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     Attributes:
         recorded: It has steps or events.
         has_waited: It may have left children or waits behind when it ends.
-        retry: The failed steps whose exceptions it did not catch, and which therefore run again.
+        retry: The steps that run again if they have failed, because it did not catch their exceptions.
         waits: What it was waiting for when it was last suspended; empty once it has started again.
         waiting: The same in words.
         signals: The number of events that no step has taken yet.
@@ -125,6 +125,8 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
         root: The id of the task above it whose `max_cost` bounds it.
         counted: It is one of the `Budget.running` of `root`.
         orphaned: It is cancelled because its parent has ended.
+        digest: For a child, the hash of its handler and arguments.
+        passed, charged: For a replayed child, the usage that its parent has got, and the cost that `root` has.
     """
 
     recorded: bool = False
@@ -140,6 +142,9 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     root: int = 0
     counted: bool = False
     orphaned: bool = False
+    digest: str = ""
+    passed: Spend | None = None
+    charged: int = 0
 
 
 class ParentStep(msgspec.Struct, frozen=True):

@@ -171,7 +171,7 @@ async def test_max_cost_bounds_all_tasks_below(scheduler, paid, shape):
 
 
 @pytest.mark.parametrize(
-    ("options", "words"),
+    "options, words",
     [
         ({"tenant": "other"}, "tenant of its parent"),
         ({"idempotency_key": "k"}, "name of the step"),
@@ -252,3 +252,64 @@ async def test_steps_children_and_keys_last_as_long_as_their_parent(url, monkeyp
         for collection in (STEPS, SIGNALS, FUNCTIONS, KEPT):
             assert await view_of(scheduler).ask(ScanRecords(collection, "", "", 10, descending=False)) == []
         await scheduler.submit("count", {"name": "the key is free again"}, idempotency_key="k")
+
+
+async def test_a_replayed_child_keeps_its_steps_and_is_counted_once(scheduler, paid):
+    failures = [GiveUp("not yet")]
+
+    @scheduler.handler()
+    async def middle(context: Context):
+        await context.call("paid", "paid", {"number": 1})
+        if failures:
+            raise failures.pop()
+
+    @scheduler.handler()
+    async def top(context: Context):
+        await context.call("middle", "middle")
+        await context.call("last", "paid", {"number": 2})
+
+    task = await scheduler.submit("top", max_cost=2)
+    with pytest.raises(errors.TaskFailed, match="not yet"):
+        await task.result(LIMIT_S)
+    await scheduler.replay(task.id)
+    await task.result(LIMIT_S)
+    assert (paid, (await task.status()).usage.cost) == ([1, 2], 2)
+
+
+async def test_what_a_function_used_before_a_suspension_counts_against_its_max_cost(scheduler, paid):
+    @scheduler.handler()
+    async def spender(context: Context):
+        await context.step("own call", context.used, cost=3)
+        await context.wait_for("go")
+        await context.call("paid", "paid", {"number": 1})
+
+    async def counted():
+        return (await task.status()).usage
+
+    task = await scheduler.submit("spender", max_cost=3)
+    assert (await until(counted)).cost == 3
+    await task.signal("go")
+    with pytest.raises(errors.TaskFailed, match="MaxCostReached"):
+        await task.result(LIMIT_S)
+
+
+async def test_a_function_that_waits_for_room_in_its_budget_is_suspended(scheduler):
+    @scheduler.handler(timeout_s=600)
+    async def wide(context: Context):
+        return await asyncio.gather(*(context.call(str(number), "later") for number in range(5)))
+
+    task = await scheduler.submit("wide", max_cost=1)
+    await suspended(task)
+    assert len(await scheduler.tasks(handler="later")) == 2
+    scheduler.add_handler("later", lambda: 1)
+    assert await task.result(LIMIT_S) == [1] * 5
+
+
+async def test_a_row_of_a_batch_with_a_cap_may_have_no_children(scheduler, paid):
+    @scheduler.handler()
+    async def row(context: Context):
+        await context.call("paid", "paid", {"number": 1})
+
+    [task] = await scheduler.submit_many("row", [{}], max_cost=1)
+    with pytest.raises(errors.TaskFailed, match="would not bound its children"):
+        await task.result(LIMIT_S)

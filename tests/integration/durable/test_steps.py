@@ -136,7 +136,7 @@ def validation_error():
 
 
 @pytest.mark.parametrize(
-    ("error", "same"),
+    "error, same",
     [
         (Declined("visa", code=51), lambda each: (str(each), each.code)),
         (FileNotFoundError(2, "No such file", "a.txt"), lambda each: (str(each), each.errno)),
@@ -218,7 +218,7 @@ async def test_a_replay_from_a_named_step_runs_it_and_the_later_ones_again(sched
 
 
 @pytest.mark.parametrize(
-    ("value", "words"), [("x" * (2 << 20), "the limit is"), (object(), "its result")], ids=["large", "not JSON"]
+    "value, words", [("x" * (2 << 20), "the limit is"), (object(), "its result")], ids=["large", "not JSON"]
 )
 async def test_a_result_that_cannot_be_stored_fails_the_task_without_a_retry(scheduler, value, words):
     ran = []
@@ -233,8 +233,7 @@ async def test_a_result_that_cannot_be_stored_fails_the_task_without_a_retry(sch
 
 
 async def test_a_name_that_now_belongs_to_another_kind_of_step_is_refused(scheduler):
-    kinds = iter([lambda context: context.step("a", int), lambda context: context.sleep("a", 0)])
-    twice(scheduler, lambda context: next(kinds)(context))
+    seen = twice(scheduler, lambda context: context.sleep("a", 0) if seen else context.step("a", int))
     with pytest.raises(errors.TaskFailed, match="stored as a step, and is now a sleep"):
         await run(scheduler, "twice")
 
@@ -295,3 +294,19 @@ async def test_each_handler_of_a_chain_has_steps_of_its_own(scheduler):
     scheduler.add_handler("first", add)
     scheduler.add_handler("second", add)
     assert await (await scheduler.submit("first", {"number": 1}, then="second")).result(LIMIT_S) == 3
+
+
+async def test_one_retry_runs_all_gathered_steps_that_failed(scheduler):
+    ran = Counter()
+
+    async def work(name):
+        ran[name] += 1
+        if ran[name] == 1 and name != "fine":
+            raise ConnectionError(name)
+
+    @scheduler.handler(max_attempts=2, backoff_initial_s=0)
+    async def wide(context: Context):
+        await asyncio.gather(*(context.step(name, work, name) for name in ["fine", *"abcde"]))
+
+    await run(scheduler, "wide")
+    assert ran == Counter(["fine", *"abcde" * 2])

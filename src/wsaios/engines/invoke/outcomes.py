@@ -74,8 +74,8 @@ def raised(attempts: Iterable[Attempt], error: BaseException) -> list[Ended]:
         Ended(each.task, each.fence, verdict, failure=failure, retry_after_s=wait_s, cause=cause) for each in attempts
     ]
     if len(ends) == 1 and (steps := origins(error, ends[0].task)):
-        ends[0].failed_steps = tuple(step.name for step in steps if step.name)
-        if any(step.final for step in steps) and not isinstance(error, RetryAfter):
+        ends[0].failed_steps = tuple(sorted({name for origin in steps for name in origin.steps}))
+        if any(origin.final for origin in steps) and not isinstance(error, RetryAfter):
             ends[0].verdict, ends[0].cause = Verdict.GIVEN_UP, Cause.NONE
     return ends
 

@@ -16,6 +16,7 @@ from wsaios.scheduler.api.call_rules import Caller, rule_of
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.requests import (
     A,
+    AwaitStep,
     BatchOpen,
     BatchRows,
     BatchSeal,
@@ -111,7 +112,7 @@ class CallDispatcher:
         if isinstance(request, SubmitOne | RunStart):
             data = request.arguments if isinstance(request, SubmitOne) else request.input
             core.table.quotas.take(request.options.get("tenant") or tenant, 0, len(data))
-        elif isinstance(request, BatchRows):
+        elif isinstance(request, BatchRows | AwaitStep):
             core.table.quotas.take(tenant, 0, sum(map(len, request.rows)))
         elif isinstance(request, PutBlob):
             core.table.quotas.take(request.tenant or tenant, 0, len(request.data))

@@ -104,6 +104,7 @@ class Core:
         table.cascade_rows = self._cascades.rows
         self.cycle.awaits_answers = lambda shard: self._reuse.holds(shard) or self._cascades.holds(shard)
         self.functions = Functions(table, self._admission, self._batches, self._control)
+        self.spending.obsolete = self.functions.add_usage
         self._shard_cleanup = ShardCleanup(table)
         self._catalog = Catalog(table, opening.facts)
         self.runs = Runs(table, self._admission, self._control, serves=recover)

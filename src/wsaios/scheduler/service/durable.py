@@ -6,6 +6,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.durable import (
     APPROVALS,
@@ -173,6 +174,16 @@ class DurableService:
         for option, reason in _REFUSED.items():
             if option in given and (option, given[option]) != ("tenant", tenant):
                 raise InvalidInput(option, f"not an option of a child: {reason}")
+        batch = core.table.batches.get(core.table.shards[parent.shard].batch)
+        if core.cycle.only:
+            raise InvalidInput(
+                "call", "this process runs only one batch; run the function in a scheduler or `wsaios work`"
+            )
+        if batch is not None and definition_of(batch.meta).cap is not None:
+            reason = (
+                "the cap of this row's batch would not bound its children; submit single tasks with max_cost instead"
+            )
+            raise InvalidInput("call", reason)
         durable = parent.body.durable
         if "max_cost" in given and durable is not None and (durable.root or durable.budget):
             raise InvalidInput(

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Final, NoReturn, Protocol, TypeVar
+from typing import Any, Final, NoReturn, Protocol
 
 from wsaios.engines.invoke.owner import Owner
 from wsaios.kernel.durable import StepRecord
@@ -11,7 +11,6 @@ from wsaios.kernel.errors import Fenced, Interrupted, LedgerUnavailable, NotPoss
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.scheduler.api.requests import AwaitStep, Request, StopAwaiting, SuspendCall
 
-T = TypeVar("T")
 SETTLE_S: Final = 0.1
 """How long a function must have done nothing but wait before it is suspended."""
 _RETRY_S: Final = 0.2
@@ -49,7 +48,7 @@ class Connection:
         self._timer: asyncio.TimerHandle | None = None
         self._background: set[asyncio.Task[None]] = set()
 
-    async def ask(self, request: Request[T | None] | Request[T]) -> T:
+    async def ask(self, request: Request[Any]) -> Any:
         """Return the answer to a request, which is repeated until there is one."""
         answer = await self._answer(request)
         return await self._end() if answer is None else answer
@@ -63,7 +62,7 @@ class Connection:
         self._changed()
         self._release_slot(released=True)
         try:
-            return await self.ask(request)
+            step: StepRecord = await self.ask(request)
         except asyncio.CancelledError:
             if wait.kind == "wait_for" and not self.over:
                 self._start(self._stop_awaiting(wait.name))
@@ -73,6 +72,7 @@ class Connection:
             self._waiting.remove(wait.name)
             self._short_waits -= short
             self._changed()
+        return step
 
     @contextmanager
     def working(self) -> Iterator[None]:
@@ -85,10 +85,10 @@ class Connection:
             self._working -= 1
             self._changed()
 
-    async def _answer(self, request: Request[T | None] | Request[T]) -> T | None:
+    async def _answer(self, request: Request[Any]) -> Any:
         while not self.over:
             try:
-                answer: T | None = await asyncio.wrap_future(self._owner.ask(self._attempts, request))
+                answer = await asyncio.wrap_future(self._owner.ask(self._attempts, request))
             except _TRANSIENT:
                 await asyncio.sleep(_RETRY_S)
             except (NotRunning, Fenced):

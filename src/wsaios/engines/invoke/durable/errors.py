@@ -1,7 +1,7 @@
 """Store the exception of a step, raise it again, and find the steps whose exceptions a function did not catch."""
 
 import importlib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -18,10 +18,15 @@ _MAIN: Final = frozenset({"__main__", "__mp_main__"})
 
 
 class Origin(NamedTuple):
-    """The step that raised an exception. If it is `final`, another attempt of the task would not help."""
+    """Where an exception of a step comes from.
+
+    Attributes:
+        steps: If the function does not catch it, those of these steps that have failed run again.
+        final: Another attempt of the task would not help.
+    """
 
     task: int
-    name: str
+    steps: Collection[str]
     final: bool
 
 

@@ -15,7 +15,7 @@ from wsaios.engines.invoke.durable.names import ENCLOSING, Enclosing, StepNames
 from wsaios.engines.invoke.durable.step_functions import as_type, call_step, result_of
 from wsaios.engines.invoke.owner import Owner
 from wsaios.kernel.codec.json_text import JsonWriter
-from wsaios.kernel.durable import MAX_COST_REACHED, StepError, StepKind, StepRecord, StepWait
+from wsaios.kernel.durable import MAX_COST_REACHED, StepError, StepKind, StepPage, StepRecord, StepWait
 from wsaios.kernel.errors import InvalidInput, TaskFailed, UnknownLane
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt
@@ -39,30 +39,30 @@ class Journal:
         self._writer = writer
         self._call = call
         self._ended: dict[str, StepRecord] | None = None
+        self._active: dict[str, StepKind] = {}
+        self._failing: set[str] = set()
         self._loading = asyncio.Lock()
 
-    async def step(
-        self, given: str, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
-    ) -> Any:
+    async def step(self, given: str, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         """Return the result of a function, which runs unless it has before."""
         if not callable(function):
             if asyncio.iscoroutine(function):
                 function.close()
             reason = f"pass the function and its arguments, without calling it; this is a {type(function).__name__}"
             raise self._final(InvalidInput("function", reason), "")
-        with self._named(given) as name, self._connection.working():
+        with self._named(given, "step") as name, self._connection.working():
             step = await self._stored(name, "step") or await self._run(given, name, function, args, kwargs)
         if step.error is None:
             return result_of(function, step.result)
         if step.error.exception:
-            raise from_step(revived(step.error), Origin(self._ref[0], name, final=False))
+            raise from_step(revived(step.error), self._origin(name, final=False))
         raise self._final(InvalidInput(f"step {name!r}", step.error.message), name)
 
     async def call(
         self, given: str, handler: str, arguments: Mapping[str, object] | None, kind: Any, options: dict[str, Any]
     ) -> Any:
         """Return the result of a child task, as the type `kind`."""
-        with self._named(given) as name:
+        with self._named(given, "call") as name:
             step = await self._stored(name, "call") or await self._await(
                 StepWait(name, "call", check_name("handler", handler)), [_arguments(arguments)], options
             )
@@ -74,7 +74,7 @@ class Journal:
         self, given: str, handler: str, rows: Iterable[Mapping[str, object]], kind: Any, options: dict[str, Any]
     ) -> list[Any]:
         """Return the results of a child batch, each as the type `kind`."""
-        with self._named(given) as name:
+        with self._named(given, "call_many") as name:
             step = await self._stored(name, "call_many")
             if step is None:
                 encoded = [_arguments(row, f"row {number}") for number, row in enumerate(rows, start=1)]
@@ -88,13 +88,13 @@ class Journal:
 
     async def sleep(self, given: str, duration_s: float) -> None:
         """Return when `duration_s` have passed since the step first began."""
-        with self._named(given) as name:
+        with self._named(given, "sleep") as name:
             if await self._stored(name, "sleep") is None:
                 await self._await(StepWait(name, "sleep", seconds=seconds("seconds", duration_s)))
 
     async def wait_for(self, event: str, timeout_s: float | None, show: object, kind: Any) -> Any:
         """Return the data of an event, as the type `kind`."""
-        with self._named(event) as name:
+        with self._named(event, "wait_for") as name:
             step = await self._stored(name, "wait_for")
             if step is None:
                 limit_s = None if timeout_s is None else seconds("timeout_s", timeout_s)
@@ -109,7 +109,7 @@ class Journal:
         return f"{encode(self._ref[0])}-{digest}"
 
     @contextmanager
-    def _named(self, given: str) -> Iterator[str]:
+    def _named(self, given: str, kind: StepKind) -> Iterator[str]:
         # A cancelled call runs its `finally` blocks, and a step there could not be stored.
         if self._connection.over or self._call.cancelled:
             raise asyncio.CancelledError
@@ -117,9 +117,13 @@ class Journal:
             base, name = self._names.begin(given)
         except InvalidInput as error:
             raise self._final(error, "") from None
+        if self._failing:
+            self._failing = set()
+        self._active[name] = kind
         try:
             yield name
         finally:
+            del self._active[name]
             self._names.end(base)
 
     async def _stored(self, name: str, kind: StepKind) -> StepRecord | None:
@@ -136,12 +140,13 @@ class Journal:
 
     async def _load(self) -> dict[str, StepRecord]:
         ended: dict[str, StepRecord] = {}
-        page = None
-        while page is None or page.after:
-            page = await self._connection.ask(LoadSteps(*self._ref, "" if page is None else page.after))
+        after = ""
+        while True:
+            page: StepPage = await self._connection.ask(LoadSteps(*self._ref, after))
             ended.update((step.name, step) for step in page.steps)
-        self._connection.suspend_after_s = page.suspend_after_s
-        return ended
+            if not (after := page.after):
+                self._connection.suspend_after_s = page.suspend_after_s
+                return ended
 
     async def _run(
         self, given: str, name: str, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
@@ -153,8 +158,8 @@ class Journal:
             result = self._writer.write(await call_step(function, args, kwargs), "its result")
         except Exception as error:
             step.state, step.error = "failed", stored(error)
+            from_step(error, self._origin(name, final=False))
             await self._save(step, began_s)
-            from_step(error, Origin(self._ref[0], name, final=False))
             raise
         finally:
             ENCLOSING.reset(token)
@@ -205,7 +210,17 @@ class Journal:
 
     def _final(self, error: Exception, name: str) -> Exception:
         """Mark an error that fails the task at once if it is not caught. A replay then runs the step `name` again."""
-        return from_step(error, Origin(self._ref[0], name, final=True))
+        return from_step(error, self._origin(name, final=True) if name else Origin(self._ref[0], (), final=True))
+
+    def _origin(self, name: str, *, final: bool) -> Origin:
+        """Return the origin of a step's exception, which includes the steps that run beside it.
+
+        `gather` raises only its first exception, so the function has not caught the others either. Children are left
+        out unless the error is `final`: they have had their own attempts, and only a replay may give them more.
+        """
+        self._failing.add(name)
+        self._failing.update(each for each, kind in self._active.items() if final or kind == "step")
+        return Origin(self._ref[0], self._failing, final)
 
 
 def _arguments(arguments: Mapping[str, object] | None, field: str = "arguments") -> bytes:

@@ -4,7 +4,7 @@ from math import ceil
 
 from wsaios.kernel.durable import MAX_COST_REACHED, Budget, StepError
 from wsaios.kernel.ids import encode
-from wsaios.kernel.task import Task
+from wsaios.kernel.task import Body, Task
 from wsaios.kernel.usage import BILLION, format_cost
 from wsaios.scheduler.core.dispatch.cap_account import FIRST_CALLS
 
@@ -20,13 +20,16 @@ def budget_of(root: Task | None) -> Budget | None:
     return None if root is None or root.body.durable is None else root.body.durable.budget
 
 
+def own_cost(body: Body) -> int:
+    """Return what a task has cost without its children, in billionths."""
+    return 0 if body.spend is None else body.spend.nanocost - (0 if body.durable is None else body.durable.delegated)
+
+
 def left(root: Task) -> int:
     """Return what has not been spent by the task itself or below it, in billionths."""
-    durable, spend = root.body.durable, root.body.spend
-    assert durable is not None
-    assert durable.budget is not None
-    own = 0 if spend is None else spend.nanocost - durable.delegated
-    return durable.budget.most - durable.budget.spent - own
+    budget = budget_of(root)
+    assert budget is not None
+    return budget.most - budget.spent - own_cost(root.body)
 
 
 def room(root: Task, budget: Budget) -> int:

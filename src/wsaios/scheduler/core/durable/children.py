@@ -1,6 +1,8 @@
 """Starting the child task of a ``call`` and the child batch of a ``call_many``."""
 
 from collections.abc import Callable
+from hashlib import blake2b
+from typing import Final
 
 import msgspec
 
@@ -10,7 +12,7 @@ from wsaios.kernel.ports.durable_events import WatchStep
 from wsaios.kernel.ports.events import Act, Scope, SealBatch, Submit
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, Task
+from wsaios.kernel.task import MODEL, Batch, Outcome, Task
 from wsaios.kernel.usage import BILLION
 from wsaios.scheduler.core.durable import budgets
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -18,6 +20,8 @@ from wsaios.scheduler.core.state.working_set import finished
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.control import TaskControl
+
+_REPLAYABLE: Final = (State.FAILED, State.LOST, State.CANCELLED)
 
 
 class Children:
@@ -63,6 +67,19 @@ class Children:
         for request in held:
             self._retry(request)
 
+    def held_for(self, task: Task) -> list[WatchStep]:
+        """Return the requests of a task that wait for room in a budget."""
+        return [request for request in self._held.get(budgets.root_of(task), ()) if request.task == task.id]
+
+    def dismiss_for(self, task: Task) -> None:
+        """Tell the held requests of a task that their attempt is over."""
+        root = budgets.root_of(task)
+        others = [request for request in self._held.get(root, ()) if request.task != task.id]
+        self._held[root] = self.held_for(task)
+        self.dismiss(root)
+        if others:
+            self._held[root] = others
+
     def dismiss(self, root: int) -> None:
         """Tell the requests held under the budget of a task that has ended that their attempts are over."""
         for request in self._held.pop(root, ()):
@@ -75,18 +92,37 @@ class Children:
             self._batches.discard(batch)
         request.batch = 0
 
-    def start_task(self, request: WatchStep, key: str, step: StepRecord, root: Task | None) -> None:
-        """Accept the task of a ``call``, whose lane has been checked."""
-        new = request.child
+    def start_task(
+        self, request: WatchStep, key: str, step: StepRecord, root: Task | None, ended: list[Outcome]
+    ) -> None:
+        """Accept the task of a ``call``, whose lane has been checked, or replay the one in `ended`.
+
+        A replayed task keeps its id, and so its steps and its idempotency keys. One without steps is replaced if the
+        function now calls it with other arguments.
+        """
+        new, table = request.child, self._table
         assert new is not None
-        self._admission.submit(Submit(None, [new]))
-        durable = self._table.tasks[new.id].body.durable = self._table.tasks[new.id].body.durable or Durable()
-        durable.parent, durable.step, step.child = request.task, key, new.id
+        digest = blake2b(new.handler.encode() + new.payload, digest_size=8).hexdigest()
+        if not (ended and self._replay(ended[0], digest)):
+            self._admission.submit(Submit(None, [new]))
+            step.child = new.id
+            self._keep(new.id, request.task)
+        body = table.tasks[step.child].body
+        durable = body.durable = body.durable or Durable()
+        durable.parent, durable.step, durable.digest, durable.orphaned = request.task, key, digest, False
         if root is not None and (budget := budgets.budget_of(root)) is not None:
             durable.root, durable.counted = root.id, True
             budget.running += 1
-            self._table.touch(root)
-        self._keep(new.id, request.task)
+            table.touch(root)
+
+    def _replay(self, outcome: Outcome, digest: str) -> bool:
+        durable = outcome.body.durable
+        if durable is None or outcome.state not in _REPLAYABLE or not (durable.recorded or durable.digest == digest):
+            return False
+        if not durable.orphaned:
+            durable.passed, durable.charged = outcome.body.spend, budgets.own_cost(outcome.body)
+        self._control.replay(outcome)
+        return outcome.id in self._table.tasks
 
     def start_batch(self, request: WatchStep, key: str, step: StepRecord, root: Task | None) -> bool:
         """Seal the batch of a ``call_many``. If it is no longer open, reply with that error and return False."""
@@ -109,7 +145,7 @@ class Children:
             self._reserve(step, root)
         batch = self._table.batches.setdefault(batch.id, batch)
         self._table.visited.append(batch.id)
-        if finished(batch) and not any(batch.ended.get(each) for each in (State.FAILED, State.LOST, State.CANCELLED)):
+        if finished(batch) and not any(batch.ended.get(each) for each in _REPLAYABLE):
             # No row changes, so this alone ends the step.
             self._table.touch_batch(batch)
         else:

@@ -26,6 +26,7 @@ from wsaios.kernel.ports.ledger import Answer, IdempotencyOf, RecordsBetween
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, Flag, Task, lane_of
+from wsaios.kernel.usage import Spend
 from wsaios.kernel.views import moment
 from wsaios.scheduler.core.durable.children import Children
 from wsaios.scheduler.core.durable.notices import Notices
@@ -41,6 +42,7 @@ SUSPEND_AFTER_S: Final = 2.0
 """How long a call waits for a child in memory, if that takes neither a slot nor time of a timeout."""
 _PAGE_STEPS: Final = 200
 _PAGE_BYTES: Final = 2 << 20
+_BUDGET_CHECK_US: Final = 1_000_000
 _NAMED: Final = 3
 
 
@@ -57,6 +59,7 @@ class Functions:
         self._table = table
         self._control = control
         self._seen = 0
+        self._suspended: set[tuple[int, int]] = set()
         self._store = store = Store(table)
         self.watchers = Watchers(table)
         self._notices = Notices(table, store, self.watchers, control)
@@ -97,8 +100,15 @@ class Functions:
         for batch in self._table.touched_batches():
             if parent_of(batch.meta) is not None:
                 self._notices.batch_changed(batch)
+        if self._suspended:
+            self._suspended = {ref for ref in self._suspended if self._table.executor.slots.reservation(ref)}
         self._seen = 0
         self._store.committed()
+
+    def add_usage(self, ref: tuple[int, int], spend: Spend) -> None:
+        """Add the usage of an attempt that has lost its fence to its task, if that was because of a suspension."""
+        if ref in self._suspended:
+            self._notices.add_usage(ref[0], spend)
 
     def replay_from(self, event: Act) -> None:
         """Replay a task after deleting the step `event.scope.name` and those that started after it."""
@@ -149,7 +159,7 @@ class Functions:
         retry, steps, size_bytes, after = self._store.enrol(task).retry, [], 0, ""
         for count, record in enumerate(answer.records, start=1):
             step = decode_step(record.value)
-            if step.state in {"succeeded", "failed"} and step.name not in retry:
+            if step.state == "succeeded" or (step.state == "failed" and step.name not in retry):
                 steps.append(step)
             size_bytes += len(record.value)
             if count == _PAGE_STEPS or size_bytes > _PAGE_BYTES:
@@ -184,10 +194,11 @@ class Functions:
     def _suspend(self, event: ev.Suspend) -> None:
         table, watchers = self._table, self.watchers.of(event.task)
         task = self._store.running(event.task, event.fence)
-        if task is None or not event.names or any(name not in watchers for name in event.names):
+        held = {} if task is None else {each.wait.name: Watcher([each], None) for each in self._children.held_for(task)}
+        if task is None or not event.names or any(name not in watchers and name not in held for name in event.names):
             table.reply(event.token, None if task is None else False)
             return
-        waiting = [watchers[name] for name in event.names]
+        waiting = [watchers.get(name) or held[name] for name in event.names]
         waits = [each.requests[0].wait for each in waiting]
         durable = self._store.enrol(task)
         durable.waiting = describe(waiting)
@@ -196,9 +207,15 @@ class Functions:
         task.body.attempts -= 1
         task.body.deaths = task.body.losses = task.body.worker_deaths = 0
         table.move(task, State.PENDING, durable.waiting, fence=True)
-        task.due_us = min((each.wake_us for each in waiting if each.wake_us is not None), default=None)
+        times = [each.wake_us for each in waiting if each.wake_us is not None]
+        if held and not any(each.requests[0].wait.kind.startswith("call") for each in watchers.values()):
+            # The children that hold the budget are not its own, so their ends do not wake it.
+            times.append(table.now_us + _BUDGET_CHECK_US)
+        task.due_us = min(times, default=None)
         table.executor.due.add(task)
         self.watchers.dismiss(task.id)
+        self._children.dismiss_for(task)
+        self._suspended.add((event.task, event.fence))
         table.reply(event.token)
 
     def _keep(self, event: ev.KeepSubtask) -> None:

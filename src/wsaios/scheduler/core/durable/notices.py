@@ -29,7 +29,7 @@ from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Codec, Failure, Task
 from wsaios.kernel.usage import BY_BATCH, NOTHING, Spend, Subtotal
-from wsaios.scheduler.core.durable.budgets import budget_of
+from wsaios.scheduler.core.durable.budgets import budget_of, own_cost
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -45,11 +45,12 @@ class Notice(msgspec.Struct, omit_defaults=True):
 
     Attributes:
         kind: ``child``: add `spend` to the parent `number`, and wake it if it waits for the step `name`.
+            ``usage``: add `spend` to the task `number`, which used it before it was suspended.
             ``budget``: charge `cost` to the budget of `number`, which gets `running` and `reserved` back.
             ``batch``: the batch `number` has finished. ``ended``: cancel what the task `number` has left behind.
     """
 
-    kind: Literal["child", "budget", "batch", "ended"]
+    kind: Literal["child", "usage", "budget", "batch", "ended"]
     number: int
     name: str = ""
     spend: Spend | None = None
@@ -100,6 +101,10 @@ class Notices:
             self._stopping.add(batch.id)
             self._control.act(Act(None, "cancel", Scope("batch", batch.id), str(stop)))
 
+    def add_usage(self, task: int, spend: Spend) -> None:
+        """Add to a task what an attempt used before it was suspended."""
+        self._send(Notice("usage", task, spend=spend))
+
     def wake(self, task: Task, reason: str) -> None:
         """Make a suspended task ready."""
         table = self._table
@@ -123,15 +128,15 @@ class Notices:
             failure = outcome.failure or Failure("", body.reason or "")
             step.state = "cancelled" if durable.orphaned else "failed"
             step.error = StepError(failure.kind, failure.message, failure.traceback, State(outcome.state).word)
-        self._end_step(durable.parent, durable.step, step, body.spend)
+        self._end_step(durable.parent, durable.step, step, _since(body.spend or NOTHING, durable.passed or NOTHING))
         if durable.root:
-            cost = 0 if body.spend is None else body.spend.nanocost - durable.delegated
+            cost = own_cost(body) - durable.charged
             self._send(Notice("budget", durable.root, cost=cost, running=durable.counted))
 
-    def _end_step(self, parent: int, key: str, step: StepRecord, spend: Spend | None) -> None:
+    def _end_step(self, parent: int, key: str, step: StepRecord, spend: Spend) -> None:
         self._store.put_step(parent, key, step)
         self._watchers.answer(parent, step)
-        self._send(Notice("child", parent, step.name, spend))
+        self._send(Notice("child", parent, step.name, None if spend == NOTHING else spend))
 
     def _send(self, notice: Notice) -> None:
         task = self._table.tasks.get(notice.number)
@@ -167,10 +172,12 @@ class Notices:
     def _apply(self, notice: Notice, task: Task) -> None:
         body, durable = task.body, self._store.enrol(task)
         self._table.touch(task)
-        if notice.kind == "child":
+        if notice.kind == "usage":
+            body.spend = (body.spend or NOTHING) + (notice.spend or NOTHING)
+        elif notice.kind == "child":
             if notice.spend is not None:
                 # The parent's own result is not a model's answer.
-                added = msgspec.structs.replace(notice.spend, truncated=0, finish_reason=None)
+                added = msgspec.structs.replace(notice.spend, truncated=0)
                 body.spend = (body.spend or NOTHING) + added
                 durable.delegated += added.nanocost
             if any(wait.name == notice.name for wait in durable.waits):
@@ -206,7 +213,7 @@ class Notices:
         elif step.state != "cancelled":
             kind = MAX_COST_REACHED if stop == "cap" else "RowsFailed"
             step.state, step.error = "failed", StepError(kind, f"{failed} of {batch.rows} rows did not succeed")
-        self._end_step(parent.task, parent.step, step, added if added.calls else None)
+        self._end_step(parent.task, parent.step, step, added)
         if parent.root:
             self._send(Notice("budget", parent.root, cost=added.nanocost, reserved=reserved))
 
@@ -245,5 +252,7 @@ class Notices:
 
 def _since(total: Spend, before: Spend) -> Spend:
     """Return the usage in `total` that `before` does not have."""
-    amounts = {name: value for name, value in msgspec.structs.asdict(total).items() if isinstance(value, int)}
-    return msgspec.structs.replace(total, **{name: value - getattr(before, name) for name, value in amounts.items()})
+    amounts: dict[str, Any] = {
+        name: value for name, value in msgspec.structs.asdict(total).items() if isinstance(value, int)
+    }
+    return Spend(**{name: value - getattr(before, name) for name, value in amounts.items()})

@@ -49,8 +49,8 @@ class Waits:
         self._wake = wake
         self._signals = 0
 
-    def watch(self, request: WatchStep, batch: int = 0) -> None:
-        """Load what the step depends on, including the `batch` that it has started before."""
+    def watch(self, request: WatchStep, child: int = 0) -> None:
+        """Load what the step depends on, including the `child` that it has started before."""
         task, store, wait = self._holder(request), self._store, request.wait
         if task is None:
             return
@@ -59,8 +59,8 @@ class Waits:
         queries: list[Query] = [store.one(key), store.tasks([above])]
         if wait.kind == "wait_for":
             queries.append(store.under(SIGNALS, _signal_prefix(task.id, wait.subject), 1))
-        elif batch:
-            queries.append(BatchById(batch))
+        elif child:
+            queries.append(store.tasks([child]) if wait.kind == "call" else BatchById(child))
         store.ask(queries, partial(self._loaded, request, key))
 
     def unwatch(self, request: UnwatchStep) -> None:
@@ -91,7 +91,11 @@ class Waits:
         durable, step = self._store.enrol(task), self._store.step_in(found, task.id, key)
         if not durable.has_waited or durable.counted:
             self._begins_to_wait(task, tasks)
-        if step is not None and step.state != "cancelled" and wait.name not in durable.retry:
+        if (
+            step is not None
+            and step.state != "cancelled"
+            and (step.state != "failed" or wait.name not in durable.retry)
+        ):
             self._children.discard_upload(request)
         else:
             step = self._start(request, task, key, step, tasks, more)
@@ -99,9 +103,11 @@ class Waits:
                 return
             # A function that makes progress is not the cause of the crashes that it has seen.
             task.body.deaths = task.body.losses = task.body.worker_deaths = 0
-            durable.retry = [name for name in durable.retry if name != wait.name]
             self._table.touch(task)
             self._store.put_step(task.id, key, step)
+        if wait.name in durable.retry:
+            durable.retry.remove(wait.name)
+            self._table.touch(task)
         if step.state == "waiting" and step.kind == wait.kind and self._ends(request, task, step, more):
             step.ended_us = self._table.now_us
             self._store.put_step(task.id, key, step)
@@ -132,7 +138,7 @@ class Waits:
         if wait.kind in {"sleep", "wait_for"}:
             step.wake_us = None if wait.seconds is None else now_us + wait_us(wait.seconds)
             return step
-        if before is not None and before.kind == wait.kind == "call_many":
+        if before is not None and before.kind == wait.kind:
             step.child, step.spend, step.started_us = before.child, before.spend, before.started_us
         root = self._store.live(tasks, budgets.root_of(task))
         if root is not None and (budget := budgets.budget_of(root)) is not None:
@@ -147,11 +153,11 @@ class Waits:
     def _start_child(
         self, request: WatchStep, key: str, step: StepRecord, root: Task | None, more: Answer | None
     ) -> bool:
-        if step.kind == "call" and request.child is not None:
-            self._children.start_task(request, key, step, root)
-        elif step.child and more is None:
+        if step.child and more is None:
             self.watch(request, step.child)
             return False
+        if step.kind == "call" and request.child is not None:
+            self._children.start_task(request, key, step, root, [] if more is None else more.outcomes)
         elif step.child and more is not None and more.batches:
             self._children.discard_upload(request)
             self._children.restart_batch(more.batches[0], step, root)

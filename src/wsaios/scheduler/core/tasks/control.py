@@ -315,9 +315,10 @@ class TaskControl:
                 hint = "some of its dependencies had not succeeded; submit it again"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
         else:
-            self._table.reply(event.token, self._replay(outcome))
+            self._table.reply(event.token, self.replay(outcome))
 
-    def _replay(self, outcome: Outcome) -> State:
+    def replay(self, outcome: Outcome) -> State:
+        """Make a failed, lost or cancelled task unfinished again, and return its state."""
         table = self._table
         if outcome.id in table.tasks or table.shards.get(outcome.shard) is None:
             return State.READY
@@ -430,7 +431,7 @@ class TaskControl:
             return
         for outcome in answer.outcomes:
             if _sweep_may_replay(outcome) and not sweep.before(outcome.ended_us) and self._covers(sweep, outcome.shard):
-                self._replay(outcome)
+                self.replay(outcome)
                 sweep.met += 1
         self._advance(sweep, [outcome.id for outcome in answer.outcomes])
 

@@ -1,6 +1,6 @@
 """Price the tokens of finished attempts, and add them to their tasks, to the ledger's totals and to the caps."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import msgspec
@@ -29,6 +29,7 @@ class Spending:
 
     Attributes:
         watched: What the batch that the process is restricted to has used in this process.
+        obsolete: Called with the usage of an attempt that has lost its fence.
     """
 
     def __init__(self, table: TaskTable, caps: Caps) -> None:
@@ -39,6 +40,7 @@ class Spending:
         self._batch = 0
         self.unwritten: dict[_Group, None] = {}
         self.watched = NOTHING
+        self.obsolete: Callable[[tuple[int, int], Spend], None] = lambda _ref, _spend: None
 
     def watch(self, batch: int) -> None:
         """Sum up the usage of this batch."""
@@ -56,6 +58,7 @@ class Spending:
             # Its task was cancelled or paused, but the call was paid for.
             shard = reservation.shard
             spend = msgspec.structs.replace(self._priced(shard.handler, report, spend), truncated=0)
+            self.obsolete((report.task, report.fence), spend)
         else:
             return
         self._book(shard, reservation, report, spend)

@@ -52,4 +52,5 @@ async def list_waits(
     call: Call, *, tenant: Filter = "", cursor: WaitCursor = "", limit: PageSize = PAGE_SIZE
 ) -> Page[WaitView]:
     """List the tasks that wait for an event, with what each shows to the person who is to send it."""
-    return page(await call.guard.ask(requests.ListWaits(tenant, cursor, limit)), limit, lambda wait: wait.cursor)
+    waits = await call.guard.ask(requests.ListWaits(tenant, cursor, limit))
+    return page(waits, limit, lambda wait: wait.cursor)
