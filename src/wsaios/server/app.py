@@ -16,8 +16,10 @@ from wsaios.server.access.caller import is_offered
 from wsaios.server.access.gate import Access
 from wsaios.server.models import model_api, online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
+from wsaios.server.rest.activity import Activity
 from wsaios.server.rest.input_ids import InputIds
 from wsaios.server.rest.online_calls import OnlineCalls
+from wsaios.server.tables import first_rows
 from wsaios.server.upload_handlers import read_upload
 
 try:
@@ -63,6 +65,8 @@ class Server:
             feed=view.change_feed,
             role=view.role,
             read_table=partial(read_upload, view),
+            first_rows=first_rows,
+            activity=Activity(responder),
             open_export=partial(BatchExport.open, specs=registry.specs),
             input_ids=InputIds(responder),
             log=view.log,
@@ -89,7 +93,11 @@ class Server:
             key = await self.gateway.access.ensure_key()
             if key is not None and not redirected("warning", line := f"new admin key, shown only this once: {key}"):
                 sys.stderr.write(f"{line}\n")
-            async with self.gateway.openai.running(), self.gateway.access.enforcing_quotas():
+            async with (
+                self.gateway.openai.running(),
+                self.gateway.access.enforcing_quotas(),
+                self.gateway.activity.running(),
+            ):
                 yield
         finally:
             self.gateway.waits.close()

@@ -2,7 +2,7 @@
 
 import zipfile
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import accumulate
+from itertools import accumulate, islice
 from pathlib import Path
 from typing import IO, Any, Final
 
@@ -13,10 +13,11 @@ from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.inference.formats.batch_lines import ID_FIELD
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.blobs import MAX_MODEL_BYTES
+from wsaios.kernel.blobs import MAX_MODEL_BYTES, Blob
 from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.planning.batch_options import split_options, stage_prompts
+from wsaios.sdk.batch.attachments import Attachments
 from wsaios.sdk.batch.openai_file import request_lines
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
 from wsaios.sdk.batch.rows.prompts import Prompts
@@ -58,20 +59,25 @@ class UploadedRows:
         asked: Mapping[str, Any] | None = None,
         stages: Sequence[str] = (),
         models: Mapping[str, ServedModel] | None = None,
+        limit: int | None = None,
+        attachments: Attachments | None = None,
     ) -> None:
         found = handlers.get(handler)
         if found is None:
             raise UnknownHandler(handler)
         model = models.get(handler.removeprefix(MODEL)) if models and handler.startswith(MODEL) else None
-        asked = split_options(asked or {})[0]
-        prompts, id_column = _prompts(asked, model, mapping), asked.get("id_column")
+        attach, given = () if attachments is None else attachments.columns, dict(asked or {})
+        # Beside attachments a template needs no placeholder, so only `prompts_of` may check it.
+        unchecked = {"prompt": given.pop("prompt")} if attach and "prompt" in given else {}
+        asked = split_options(given)[0] | unchecked
+        prompts, id_column = _prompts(asked, model, mapping, attach), asked.get("id_column")
         then_prompts = stage_prompts("then_prompt", asked.get("then_prompt", ()), stages)
         content = Content(file, name)
         _check_expanded_size(content)
         if prompts is not None and "prompt" not in asked and not mapping.pairs:
             prompts = replace(prompts, lines=request_lines(content, options, model_given=True))
             if prompts.lines is not None:
-                if unfit := asked.keys() & {"system", "schema"}:
+                if unfit := asked.keys() & {"system", "schema"} | ({"attach"} if attach else set()):
                     raise InvalidInput(min(unfit), "does not apply to a file in the OpenAI Batch format")
                 id_column = id_column or ID_FIELD
         self.id_column, self.count = id_column, 0
@@ -80,6 +86,7 @@ class UploadedRows:
         accepted = found.accepts if prompts is None else prompts.accepted
         required = frozenset(() if found.batched else found.required)
         wanted = wanted_columns(mapping, id_column, required, found.accepts, prompts, then_prompts.values())
+        wanted = tuple(dict.fromkeys([*wanted, *attach]))
         self._table = Table(
             content, name, options, wanted, text_column(wanted, id_column), max_bytes=MAX_EXPANDED_BYTES
         )
@@ -88,11 +95,13 @@ class UploadedRows:
             self._table.kind,
             mapping,
             id_column,
+            limit,
             required=required,
             accepted=accepted,
             prompts=prompts,
             decimal_comma=self._table.decimal_comma,
             then_prompts=then_prompts,
+            attachments=attachments,
             model_bytes=None if model is None else MAX_MODEL_BYTES,  # the scheduler applies the configured limit
         )
         taken = arguments_taken(found.function, found.context, batched=found.batched)
@@ -122,6 +131,11 @@ class UploadedRows:
     def stored(self) -> Iterator[Mapping[str, Any]]:
         """Yield every row as it is submitted."""
         yield from stored_rows(self._entries(), self._selection) if self.definition() else self
+
+    def blobs(self) -> Iterator[Blob]:
+        """Yield the content of the rows' attachments, each once."""
+        if (attachments := self._selection.attachments) is not None:
+            yield from attachments.blobs(islice(self._table.rows(), self._selection.limit))
 
     def _entries(self) -> Iterator[InputEntry]:
         name, count = self._table.name, 0
@@ -161,15 +175,24 @@ class UploadedRows:
         return ids
 
 
-def _prompts(asked: Mapping[str, Any], model: ServedModel | None, mapping: ColumnMapping) -> Prompts | None:
+def first_rows(file: IO[bytes], name: str, options: TableOptions, count: int) -> list[dict[str, Any]]:
+    """Return the values of up to `count` rows of an upload. Blocks, and raises `InputError`."""
+    content = Content(file, name)
+    _check_expanded_size(content)
+    return [row.values for row in islice(Table(content, name, options, max_bytes=MAX_EXPANDED_BYTES).rows(), count)]
+
+
+def _prompts(
+    asked: Mapping[str, Any], model: ServedModel | None, mapping: ColumnMapping, attach: tuple[str, ...]
+) -> Prompts | None:
     """Return how rows become prompts, or None to pass their columns. Errors name the form's field, not the flag."""
     shared = {name: asked[name] for name in ("system", "params", "schema") if name in asked}
-    given = shared.keys() | asked.keys() & {"prompt"}
+    given = shared.keys() | asked.keys() & {"prompt"} | ({"attach"} if attach else set())
     if model is None:
         if not given:
             return None
         raise InvalidInput(min(given), "applies only to a model")
-    options = PromptOptions(template=asked.get("prompt"), system=asked.get("system"))
+    options = PromptOptions(template=asked.get("prompt"), system=asked.get("system"), attach=attach)
     try:
         prompts = prompts_of(options, model, Path(), mapped=bool(mapping.pairs))
     except InvalidInput as error:

@@ -8,6 +8,7 @@ from wsaios.kernel.task import MODEL
 from wsaios.sdk.batch.on_workers import refuse_untyped
 from wsaios.sdk.embedded.view import SchedulerView
 from wsaios.sdk.handler_info import function_stand_in, model_stand_in
+from wsaios.server.attachments import UploadedAttachments
 from wsaios.server.tables import UploadedRows
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
@@ -23,8 +24,12 @@ def read_upload(
     *,
     asked: Mapping[str, Any] | None = None,
     stages: Sequence[str] = (),
+    limit: int | None = None,
+    attached: tuple[Sequence[str], IO[bytes] | None, int] | None = None,
 ) -> UploadedRows:
     """Open an upload for a handler of the scheduler, or for a stand-in of one that only its workers have.
+
+    `attached` has the columns that name attachments, their ZIP file, and the limit on a request in bytes.
 
     Raises:
         NotPossible: the file's cells are text, and no worker has told the types of the arguments yet.
@@ -39,7 +44,20 @@ def read_upload(
             model = view.registry.models.build(handler.removeprefix(MODEL), model_stand_in(info))
             models = {model.name: model}
             handlers.add(handler, model, batched=True)
-    rows = UploadedRows(handlers, file, name, handler, mapping, options, asked=asked, stages=stages, models=models)
+    attachments = None if attached is None else UploadedAttachments(attached[0], name, *attached[1:])
+    rows = UploadedRows(
+        handlers,
+        file,
+        name,
+        handler,
+        mapping,
+        options,
+        asked=asked,
+        stages=stages,
+        models=models,
+        limit=limit,
+        attachments=attachments,
+    )
     if not known:
         refuse_untyped(handler, rows.kind)
     return rows

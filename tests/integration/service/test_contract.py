@@ -95,6 +95,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
     attempts = {
         "submit_task": ({"handler": "echo", "depends_on": [secrets["task_id"]]}, {404, 422}),
         "submit_batch": ({"handler": "echo", "rows": [{}], "tenant": tenant}, {403}),
+        "estimate_batch": ({"handler": "model/upper", "rows": [{"prompt": "hello"}]}, {200}),
         "publish_workflow": (waiting_workflow("mine"), {201}),
         "route_workflow": ({"shares": {"1": 100}}, {404}),
         "start_run": ({"workflow": name}, {404}),
@@ -127,6 +128,9 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         if operation["operationId"] == "upload_batch":
             form = {"handler": "echo", "options": f'{{"tenant": "{tenant}"}}'}
             response, statuses = other.post(path, files={"file": ("a.csv", "a\n1\n")}, data=form), {403}
+        elif path.endswith("/upload"):
+            form = {"handler": "model/upper"} if "estimate" in path else {}
+            response = other.post(path, files={"file": ("a.csv", "prompt\nhello\n")}, data=form)
         else:
             response = other.request(method, path, json=body)
         assert response.status_code in statuses, (method, template, response.text)

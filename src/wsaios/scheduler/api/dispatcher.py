@@ -7,6 +7,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from wsaios.kernel.batch_definition import BatchDefinition, definition_of
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import Closed
@@ -24,6 +25,7 @@ from wsaios.scheduler.api.requests import (
     AwaitStep,
     BatchAbort,
     BatchDefine,
+    BatchDefinitionOf,
     BatchEnd,
     BatchFields,
     BatchFind,
@@ -184,6 +186,7 @@ class Dispatcher:
             BatchResults: self._batch_results,
             BatchRowsOf: self._batch_rows,
             BatchFields: self._batch_fields,
+            BatchDefinitionOf: self._batch_definition,
             BatchEnd: self.wait,
             FollowOpen: self._follow_open,
             FollowNext: self._follow_next,
@@ -320,6 +323,9 @@ class Dispatcher:
         page = await results_page(service.waits, batch, request.after, limit)
         page = await with_inputs(service.inspector, batch, page, columns=request.arguments)
         return await with_input_ids(service.records, batch, page)
+
+    async def _batch_definition(self, request: BatchDefinitionOf) -> BatchDefinition:
+        return definition_of((await self._service.batch(request.batch)).meta)
 
     async def _batch_fields(self, request: BatchFields) -> list[str] | None:
         return await result_fields(self._service.inspector, await self._service.batch(request.batch))

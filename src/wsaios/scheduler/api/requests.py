@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Generic, Lite
 import msgspec
 
 from wsaios.kernel.alert import AlertList
+from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch, HandlerInfo
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.durable import StepPage, StepRecord, StepWait, TaskStep, WaitView
@@ -471,6 +472,12 @@ class BatchRowsOf(Read[list[RowResult]], frozen=True, tag="batch_rows_of"):
 
 class BatchFields(Read[list[str] | None], frozen=True, tag="batch_fields"):
     """Return the fields of the schema that a batch's results fit, or None if the ledger does not say."""
+
+    batch: Number
+
+
+class BatchDefinitionOf(Read[BatchDefinition], frozen=True, tag="batch_definition"):
+    """Return all options of a batch, including the template and the schema that its status leaves out."""
 
     batch: Number
 

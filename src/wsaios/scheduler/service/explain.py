@@ -33,7 +33,7 @@ _SCOPES: Final = {
 }
 _PARKED: Final = {
     "pause": ("pause", "its batch is paused"),
-    "seal": ("seal", "its batch is not sealed yet"),
+    "seal": ("seal", "its batch is still being uploaded"),
     "only": ("pause", "this process is restricted to another batch"),
     "provider": ("pause", "its batch is held because the provider fails"),
     "reuse": ("order", "its batch is looking for answers to reuse"),

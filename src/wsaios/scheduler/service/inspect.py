@@ -324,7 +324,7 @@ class Inspector:
                 f" after {body.reason}" if state == State.RETRYING else ""
             )
         if await self._staged(view):
-            return "seal", "its batch is not sealed yet"
+            return "seal", "its batch is still being uploaded"
         return ("order", WAITS) if is_held(body.cascade) else self._why_queued(view, task)
 
     def _runs(self, attempt: int) -> tuple[str, str]:

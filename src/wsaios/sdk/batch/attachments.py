@@ -125,7 +125,7 @@ class Attachments:
         checked = self._files.get(source)
         if checked is not None and checked.name in seen:
             return None
-        blob = Blob.of(self._read(source))
+        blob = Blob.of(self.read(source))
         if checked is None or blob.name != checked.name:
             raise InvalidInput(str(source), "was changed after it was checked; run again")
         return blob
@@ -148,7 +148,7 @@ class Attachments:
         if isinstance(value, bytes | bytearray | memoryview):
             return bytes(value)
         if isinstance(value, os.PathLike):
-            return self._path(os.fsdecode(value))
+            return self.locate(os.fsdecode(value))
         if value is None or (isinstance(value, str) and not value.strip()):
             return None
         if not isinstance(value, str):
@@ -157,9 +157,10 @@ class Attachments:
             return value
         if (content := _inline_content(value)) is not None:
             return content
-        return self._path(unquote(value[len("file://") :]) if value.startswith("file:///") else value)
+        return self.locate(unquote(value[len("file://") :]) if value.startswith("file:///") else value)
 
-    def _path(self, text: str) -> Path:
+    def locate(self, text: str) -> Path:
+        """Return the file that a cell names. Raises `InvalidInput` if there is none, or more than one."""
         given = Path(os.path.expanduser(text))  # noqa: PTH111  # `Path.expanduser` raises for an unknown user
         places = list(dict.fromkeys(folder / given for folder in self._folders))
         found = [each for each in places if os.path.exists(each)]  # noqa: PTH110  # `Path.exists` raises for a long name
@@ -181,29 +182,31 @@ class Attachments:
             content, name = self._checked("the content", source), "document.pdf"
         else:
             if source not in self._files:
-                self._files[source] = self._checked(str(source), self._read(source))
+                self._files[source] = self._checked(str(source), self.read(source))
             content, name = self._files[source], source.name.encode(errors="replace").decode()
         return _content_part(reference(*content), name if content.kind == _PDF else None)
 
-    def _read(self, path: Path) -> bytes:
+    def read(self, path: Path) -> bytes:
+        """Return the content of a file that `locate` has found. Raises `InvalidInput`."""
         try:
             found = path.stat()
             if not stat.S_ISREG(found.st_mode):
                 what = "a folder; give each file a row" if stat.S_ISDIR(found.st_mode) else "not a regular file"
                 raise InvalidInput(str(path), f"is {what}")
-            self._check_size(str(path), found.st_size)
+            self.check_size(str(path), found.st_size)
             return path.read_bytes()
         except OSError as error:
             raise InvalidInput(str(path), f"cannot be read: {error.strerror or error}") from None
 
     def _checked(self, what: str, data: bytes) -> _Content:
-        self._check_size(what, len(data))
+        self.check_size(what, len(data))
         kind = _media_type(data)
         if kind is None:
             raise InvalidInput(what, "is not a JPEG, PNG, GIF, WebP or PDF file; convert it" if data else "is empty")
         return _Content(Blob.of(data).name, kind)
 
-    def _check_size(self, what: str, size_bytes: int) -> None:
+    def check_size(self, what: str, size_bytes: int) -> None:
+        """Raise `InvalidInput` if content of this size does not fit into a request."""
         if (encoded := size_bytes * 4 // 3) > self._limit_bytes:
             sizes = f"{encoded:,} bytes in base64, and a request may have {self._limit_bytes:,}"
             raise InvalidInput(what, f"has {sizes}; {RAISE_LIMIT}")

@@ -139,6 +139,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchResults: Rule(Role.VIEWER, owned("batch")),
     requests.BatchRowsOf: Rule(Role.VIEWER, _batch_rows),
     requests.BatchFields: Rule(Role.VIEWER, owned("batch")),
+    requests.BatchDefinitionOf: Rule(Role.SUBMITTER, owned("batch")),
     requests.ListBatches: Rule(Role.VIEWER, of_tenant),
     requests.RunStart: Rule(Role.SUBMITTER, workflows.start),
     requests.RunStatus: Rule(Role.VIEWER, workflows.run_status),

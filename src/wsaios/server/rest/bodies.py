@@ -95,13 +95,13 @@ class HeldBody:
         self._size_bytes = 0
 
 
-async def form(request: Request, limit_bytes: int) -> FormData:
-    """Parse a multipart body with one file, which goes to disk if it is large. The caller closes the form."""
+async def form(request: Request, limit_bytes: int, files: int = 1) -> FormData:
+    """Parse a multipart body with up to `files` files. A large one goes to disk. The caller closes the form."""
     if not request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
         raise HTTPException(400, "the body must be multipart/form-data, as `curl -F file=@NAME` sends it")
     body = chunks(request, limit_bytes)
     try:
-        return await MultiPartParser(request.headers, body, max_files=1, max_fields=_MAX_FIELDS).parse()
+        return await MultiPartParser(request.headers, body, max_files=files, max_fields=_MAX_FIELDS).parse()
     except (MultiPartException, ValueError) as error:
         raise HTTPException(400, f"the form is malformed: {getattr(error, 'message', error)}") from error
 

@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import IO, Any, Protocol
+from typing import IO, Any, NamedTuple, Protocol
 
 from wsaios.config.mqtt import MqttConfig
-from wsaios.kernel.blobs import MODEL_BYTES
+from wsaios.kernel.blobs import MODEL_BYTES, Blob
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.views import BatchView
@@ -17,6 +17,7 @@ from wsaios.scheduler.api.requests import Request
 from wsaios.scheduler.api.updates import FeedSource
 from wsaios.server.access.catalog import Catalog
 from wsaios.server.access.gate import Access
+from wsaios.server.rest.activity import Activity
 from wsaios.server.rest.input_ids import InputIds
 from wsaios.server.rest.online_calls import OnlineCalls
 from wsaios.server.rest.openai_jobs.runner import BatchRunner
@@ -65,6 +66,17 @@ class Upload(Protocol):
     def stored(self) -> Iterator[Mapping[str, Any]]:
         """Yield the rows to submit with those options."""
 
+    def blobs(self) -> Iterator[Blob]:
+        """Yield the attachments that those rows refer to."""
+
+
+class Attached(NamedTuple):
+    """The columns of an upload that name images or PDFs, the ZIP file that has them, and the limit on a request."""
+
+    columns: Sequence[str]
+    archive: IO[bytes] | None
+    limit_bytes: int
+
 
 class ReadTable(Protocol):
     """Reads an uploaded file."""
@@ -79,8 +91,13 @@ class ReadTable(Protocol):
         *,
         asked: Mapping[str, Any],
         stages: Sequence[str],
+        limit: int | None,
+        attached: Attached | None,
     ) -> Upload:
-        """Open the file as rows for the handler. `asked` has the batch's options, `stages` its later handlers."""
+        """Open the file as rows for the handler. `asked` has the batch's options, `stages` its later handlers.
+
+        With `limit`, only so many rows are read.
+        """
 
 
 class Waits:
@@ -128,6 +145,7 @@ class Gateway:
     """The collaborators of all routes. The scheduler itself is reachable only through a guard from `access`.
 
     Attributes:
+        first_rows: Reads up to so many rows of an uploaded file, given its name and how it is written.
         role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
         online_wait_s: Returns how long an online call of a model's handler may wait to start.
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
@@ -143,7 +161,9 @@ class Gateway:
     feed: FeedSource
     role: Callable[[], str | None]
     read_table: ReadTable
+    first_rows: Callable[[IO[bytes], str, TableOptions, int], list[dict[str, Any]]]
     open_export: OpenExport
+    activity: Activity
     log: Log
     online: OnlineCalls
     online_wait_s: Callable[[str], float]

@@ -14,7 +14,7 @@ from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.state.blob_uses import record_blob_uses
 from wsaios.scheduler.planning.callbacks import Ended
 
-SEALED: Final = "its batch was sealed"
+SEALED: Final = "its batch was accepted"
 CALLED_OFF: Final = "called_off"
 """Fact component for batches cancelled while some of their rows were still in the intake: batch id to reason."""
 _PENDING: Final = int(State.PENDING)

@@ -19,7 +19,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make
 from wsaios.scheduler.planning.batch_options import changed
 
-STAGED: Final = "waiting for its batch to be sealed"
+STAGED: Final = "waiting for the rest of its batch to be uploaded"
 _FIRST_RANGE: Final = 4096
 
 

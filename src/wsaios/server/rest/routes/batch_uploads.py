@@ -16,12 +16,13 @@ from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible,
 from wsaios.kernel.ids import encode
 from wsaios.kernel.task import Batch, BatchState, HandlerSpec
 from wsaios.scheduler.api import requests
+from wsaios.scheduler.api.blob_upload import upload_blob
 from wsaios.scheduler.planning.batch_options import identity_of
 from wsaios.scheduler.planning.row_checks import first_calls
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
-from wsaios.server.rest.gateway import Upload
-from wsaios.server.rest.models import Accepted, Seconds, TaskOptions
+from wsaios.server.rest.gateway import Attached, Upload
+from wsaios.server.rest.models import Accepted, Count, Seconds, TaskOptions
 from wsaios.server.rest.parameters import Name, idempotency_key, token_of
 from wsaios.server.rest.routing import Call, Routes
 from wsaios.server.rest.row_work import bounded_calls, paced
@@ -51,6 +52,13 @@ UPLOAD_FORM: Final[dict[str, Any]] = {
         },
         "system": {"type": "string", "description": "For a model: the system text of every row."},
         "id": {"type": "string", "description": "The column that identifies each row; `input_id` in the results."},
+        "limit": {"type": "integer", "minimum": 1, "description": "Use only so many rows from the start."},
+        "attach": {
+            "type": "array",
+            "items": {"type": "string"},
+            "description": "A column of images or PDFs: URLs, data URLs, or paths in `attachments`.",
+        },
+        "attachments": {"type": "string", "format": "binary", "description": "A ZIP file."},
         "options": {"type": "string", "description": "A JSON object: the options of a batch, as for POST /batches."},
         **{name: {"type": "string", "description": "As for `batch run`; detected if left out."} for name in _READING},
     },
@@ -142,13 +150,16 @@ async def upload_batch(call: Call) -> AcceptedBatch:
         digest = partial(_digest, handler, rows, ids, identity_of(given.given()))
         if ids:
             await call.gateway.input_ids.delete_pruned()
+        blobs = rows.blobs()
+        while (blob := await in_thread(call, next, blobs, None)) is not None:
+            await upload_blob(call.guard.ask, given.tenant or "", blob)
         return await _submit(call, handler, given, options, rows.stored(), digest, rows.notes)
 
 
 @asynccontextmanager
 async def uploaded(call: Call) -> AsyncIterator[tuple[str, BatchOptions, dict[str, Any], Upload]]:
     """Read and check an upload. Yield its handler, its options as given and as they are submitted, and its rows."""
-    form = await bodies.form(call.request, bodies.UPLOAD_BYTES)
+    form = await bodies.form(call.request, bodies.UPLOAD_BYTES, files=2)
     try:
         file, handler = form.get("file"), "".join(_texts(form, "handler")[-1:])
         unknown = form.keys() - UPLOAD_FORM["properties"].keys()
@@ -160,12 +171,17 @@ async def uploaded(call: Call) -> AsyncIterator[tuple[str, BatchOptions, dict[st
         given = _OPTIONS.decode("".join(_texts(form, "options")[-1:]).encode(errors="replace"))
         options, mapping = _with_form(given.given("name", "keep"), form), ColumnMapping.parse(_texts(form, "map"))
         stages = [each if isinstance(each, str) else each.handler for each in given.then or ()]
-        opened = partial(call.gateway.read_table, file.file, file.filename or "", handler, mapping, _reading(form))
+        opened = partial(
+            call.gateway.read_table, file.file, file.filename or "", handler, mapping, reading_options(form)
+        )
+        limit, attached = _limit(form), _attached(form, call.gateway.model_bytes)
         # A tenant's files are read one after the other, because some formats are held in memory.
         async with turn("file", call.identity.tenant):
-            rows = await in_thread(call, partial(opened, asked=options, stages=stages))
+            rows = await in_thread(call, partial(opened, asked=options, stages=stages, limit=limit, attached=attached))
             await in_thread(call, call.gateway.catalog.check_rows, handler, bounded_calls(rows))
             options.pop("params", None)  # a file of whole requests has them in its rows
+            if attached is not None:
+                options.pop("prompt", None)  # each row then has its own messages
             yield handler, given, options | await in_thread(call, rows.definition), rows
     finally:
         await form.close()
@@ -201,7 +217,23 @@ def _prose(form: FormData, name: str) -> str | None:
     return "".join(_texts(form, name)[-1:]).replace("\r\n", "\n") or None
 
 
-def _reading(form: FormData) -> TableOptions:
+def _limit(form: FormData) -> int | None:
+    text = "".join(_texts(form, "limit")[-1:])
+    try:
+        return msgspec.convert(text, Count, strict=False) if text else None
+    except msgspec.ValidationError as error:
+        raise InvalidInput("limit", str(error)) from error
+
+
+def _attached(form: FormData, limit_bytes: int) -> Attached | None:
+    columns, archive = [each for each in _texts(form, "attach") if each], form.get("attachments")
+    if archive is not None and not (columns and isinstance(archive, UploadFile)):
+        raise InvalidInput("attachments", "must be a ZIP file, and `attach` must name the column that has its paths")
+    return Attached(columns, None if archive is None else archive.file, limit_bytes) if columns else None
+
+
+def reading_options(form: FormData) -> TableOptions:
+    """Return what a form says about how its file is written. Raises `InvalidInput`."""
     given = {name: text for name in _READING for text in _texts(form, name) if text}
     try:
         return msgspec.convert(given, TableOptions, strict=False)

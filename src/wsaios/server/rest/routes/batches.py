@@ -1,5 +1,6 @@
 """List and inspect batches, and read their results."""
 
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Annotated, Final, Literal
@@ -9,9 +10,10 @@ from starlette.responses import FileResponse, Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from wsaios.kernel.batch_definition import OnStop
-from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.views import BatchView, RowResult
+from wsaios.kernel.errors import InvalidInput, WrongVersion
+from wsaios.kernel.views import BatchView, RowResult, Why
 from wsaios.scheduler.api import requests
+from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.scheduler.service.inspect import ID_COLUMN
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
@@ -29,6 +31,7 @@ from wsaios.server.rest.parameters import (
     wait_for,
 )
 from wsaios.server.rest.routing import Call, Routes
+from wsaios.server.rest.row_filters import Only, rows_page
 
 routes: Final = Routes("batches")
 Format = Literal["jsonl", "csv", "xlsx", "parquet"]
@@ -65,7 +68,7 @@ class Row(msgspec.Struct):
 
     `input_id` is its value in the id column, and is present only if the batch has one. `truncated` and
     `thinking` are as for a task, and are present only where they apply. In a batch with a cheap model, `model` says
-    which of the two answered.
+    which of the two answered. `input` has its columns or else its arguments, if they were asked for.
     """
 
     row: int
@@ -77,6 +80,25 @@ class Row(msgspec.Struct):
     truncated: bool | msgspec.UnsetType = msgspec.UNSET
     thinking: str | msgspec.UnsetType = msgspec.UNSET
     model: str | msgspec.UnsetType = msgspec.UNSET
+    input: msgspec.Raw | msgspec.UnsetType = msgspec.UNSET
+
+
+class Hold(msgspec.Struct):
+    """What keeps a batch's rows from running. All fields are null if nothing does.
+
+    `outage` is the provider's last error while the batch is held for it, `retry` is why the row that is retried next
+    has failed, and `waiting` explains one waiting row while none is running.
+    """
+
+    outage: str | None
+    retry: str | None
+    waiting: Why | None
+
+
+class ResultFields(msgspec.Struct):
+    """The fields of the schema that a batch's results fit; none if there is no schema."""
+
+    fields: list[str]
 
 
 @routes.add("GET", "/batches", Role.VIEWER)
@@ -98,11 +120,35 @@ async def list_batches(
 async def get_batch(call: Call, batch_id: str, wait: WaitSeconds = 0) -> Batch:
     """Get a batch's state.
 
-    When `wait` runs out, the answer is the current state.
+    When `wait` runs out, the answer is the current state. The template, system text, schema and parameters in
+    `definition` are given only to a submitter, like a task's arguments.
     """
     number = number_in_path(batch_id, "batch")
-    finished = await wait_for(call, requests.BatchEnd(number), wait)
-    return _batch(finished or await call.guard.ask(requests.BatchStatusOf(number)))
+    view = await wait_for(call, requests.BatchEnd(number), wait) or await call.guard.ask(requests.BatchStatusOf(number))
+    if view.stores_columns and call.identity.role >= Role.SUBMITTER:
+        with suppress(WrongVersion):  # the owner is of an earlier release
+            view = msgspec.structs.replace(view, definition=await call.guard.ask(requests.BatchDefinitionOf(number)))
+    return _batch(view)
+
+
+@routes.add("GET", "/batches/{batch_id}/why", Role.VIEWER)
+async def explain_batch(call: Call, batch_id: str) -> Hold:
+    """Explain what a batch's rows are waiting for."""
+    progress = await call.guard.ask(requests.BatchProgressOf(number_in_path(batch_id, "batch"), explain=True))
+    waiting = await call.guard.ask(requests.WhyOf(progress.waiting)) if progress.waiting else None
+    return Hold(progress.outage, progress.retry, waiting)
+
+
+@routes.add("GET", "/batches/{batch_id}/fields", Role.VIEWER)
+async def get_batch_fields(call: Call, batch_id: str) -> ResultFields:
+    """Name the fields of a batch's results, from its own schema or that of its last model."""
+    number = number_in_path(batch_id, "batch")
+    fields = await call.guard.ask(requests.BatchFields(number))
+    if fields is None:
+        batch = await call.guard.ask(requests.BatchStatusOf(number))
+        last = call.guard.specs.get(batch.then[-1].handler if batch.then else batch.handler)
+        fields = [] if last is None or last.model is None else list(schema_fields(last.model.schema))
+    return ResultFields(fields)
 
 
 @routes.add("PATCH", "/batches/{batch_id}", Role.OPERATOR)
@@ -114,17 +160,31 @@ async def update_batch(call: Call, batch_id: str, body: BatchChanges) -> Batch:
 
 
 @routes.add("GET", "/batches/{batch_id}/results", Role.VIEWER)
-async def list_batch_results(call: Call, batch_id: str, cursor: Cursor = "", limit: PageSize = PAGE_SIZE) -> Page[Row]:
-    """List the rows of a batch with their results, in input order."""
+async def list_batch_results(
+    call: Call,
+    batch_id: str,
+    cursor: Cursor = "",
+    limit: PageSize = PAGE_SIZE,
+    *,
+    only: Only = "all",
+    keep_columns: bool = False,
+) -> Page[Row]:
+    """List the rows of a batch with their results, in input order.
+
+    `only=truncated` examines 10,000 rows at a time, so a page that has a `next` can be empty. `keep_columns` adds each
+    row's `input`, and needs the role submitter.
+    """
+    if keep_columns:
+        call.guard.require(Role.SUBMITTER)
     number = number_in_path(batch_id, "batch")
     try:
         after = msgspec.convert(cursor or 0, _RowCursor, strict=False)
     except msgspec.ValidationError as error:
         raise InvalidInput("cursor", "must be the `next` of the previous page") from error
     batch = await call.guard.ask(requests.BatchStatusOf(number))
-    found = await call.guard.ask(requests.BatchRowsOf(number, after, limit))
+    found, examined = await rows_page(call.guard, batch, only, after, limit, inputs=keep_columns)
     rows = [_row(each, has_ids=ID_COLUMN in batch.meta) for each in found]
-    return Page(rows, str(rows[-1].row) if rows and rows[-1].row < batch.rows else None)
+    return Page(rows, str(examined) if examined < batch.rows else None)
 
 
 @routes.add("GET", "/batches/{batch_id}/download", Role.VIEWER, produces=dict.fromkeys(_MEDIA_TYPES.values(), bytes))
@@ -183,4 +243,5 @@ def _row(found: RowResult, *, has_ids: bool) -> Row:
     input_id = found.input_id if has_ids else msgspec.UNSET
     truncated, thinking = found.truncated or msgspec.UNSET, found.thinking or msgspec.UNSET
     failure, model = error_of(found.failure), found.model or msgspec.UNSET
-    return Row(found.row, found.id, found.state, result, failure, input_id, truncated, thinking, model)
+    given = msgspec.Raw(found.arguments) if found.arguments else msgspec.UNSET
+    return Row(found.row, found.id, found.state, result, failure, input_id, truncated, thinking, model, given)

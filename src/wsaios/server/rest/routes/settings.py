@@ -13,6 +13,7 @@ from wsaios.kernel.views import Overview
 from wsaios.scheduler.api import requests
 from wsaios.server.access.catalog import HandlerView
 from wsaios.server.access.identity import Role
+from wsaios.server.rest.activity import ActivitySample
 from wsaios.server.rest.models import Body
 from wsaios.server.rest.parameters import Name, Page
 from wsaios.server.rest.routing import Call, Routes
@@ -24,7 +25,9 @@ class Model(msgspec.Struct):
     """A model, and the handler that tasks name to call it.
 
     `endpoints` has "healthy", "unhealthy" or "unchecked" for each of its servers, as this scheduler finds them.
-    `price` describes what its tokens cost, and where that price came from.
+    `price` describes what its tokens cost, and where that price came from. `currency` is null if the price has none.
+    `embeds` says that it computes vectors, `batch_api` that a batch may use `provider_batch`, and `reuse` that it may
+    use `reuse`.
     """
 
     name: str
@@ -33,6 +36,10 @@ class Model(msgspec.Struct):
     schema: dict[str, Any]
     endpoints: list[str]
     price: str | None
+    currency: str | None
+    embeds: bool
+    batch_api: bool
+    reuse: bool
 
 
 class NewLimits(Body):
@@ -57,6 +64,15 @@ async def get_overview(call: Call, *, size: bool = True) -> Overview:
     return await call.guard.ask(requests.OverviewOf(sized=size))
 
 
+@routes.add("GET", "/activity", Role.VIEWER)
+async def list_activity(call: Call, after_s: float = 0.0) -> Page[ActivitySample]:
+    """List this server's samples of the last hour that are newer than the Unix time `after_s`, oldest first.
+
+    They cover the whole ledger or the caller's tenant, and are lost when the server stops.
+    """
+    return Page(call.gateway.activity.samples(call.guard.tenant_filter(""), after_s))
+
+
 @routes.add("GET", "/handlers", Role.VIEWER)
 async def list_handlers(call: Call) -> Page[HandlerView]:
     """List the handlers that tasks can name, with the JSON Schemas of their arguments."""
@@ -66,18 +82,23 @@ async def list_handlers(call: Call) -> Page[HandlerView]:
 @routes.add("GET", "/models", Role.VIEWER)
 async def list_models(call: Call) -> Page[Model]:
     """List the models."""
-    handlers = [each for each in (await list_handlers(call)).items if each.name.startswith(MODEL)]
-    named, health = {each.name.removeprefix(MODEL): each for each in handlers}, call.gateway.endpoint_health
+    return Page([_model(call, each) for each in (await list_handlers(call)).items if each.name.startswith(MODEL)])
 
-    def price(handler: str) -> str | None:
-        found = call.gateway.price_of(handler)
-        return None if found is None else format_price(found, time.time_ns() // 1000)
 
-    return Page(
-        [
-            Model(name, each.name, each.batch_size, each.schema, health(name), price(each.name))
-            for name, each in named.items()
-        ]
+def _model(call: Call, handler: HandlerView) -> Model:
+    name, spec = handler.name.removeprefix(MODEL), call.guard.specs[handler.name]
+    price = call.gateway.price_of(handler.name)
+    return Model(
+        name,
+        handler.name,
+        handler.batch_size,
+        handler.schema,
+        call.gateway.endpoint_health(name),
+        price=None if price is None else format_price(price, time.time_ns() // 1000),
+        currency=None if price is None else price.currency,
+        embeds=call.gateway.model_api(name) == "embeddings",
+        batch_api=spec.model is not None and spec.model.batch_api,
+        reuse=bool(spec.fingerprints),
     )
 
 
