@@ -12,7 +12,7 @@ from wsaios.inference.openai.api_key import public_url
 from wsaios.inference.openai.server import endpoints_of
 from wsaios.inference.serving.pricing import own_price, provider_price
 from wsaios.inference.weights import MINILM
-from wsaios.kernel.prices import format_price
+from wsaios.kernel.prices import PriceList, format_price
 from wsaios.kernel.task import MODEL
 
 
@@ -44,6 +44,8 @@ def _listed(name: str, model: ModelConfig, config: Config) -> ListedModel:
     lanes = [f"lane {lane}" for lane, each in config.lanes.items() if f"{MODEL}{name}" in each.handlers]
     runs_on = ", ".join(public_url(each.base_url) for each in endpoints) or ", ".join(lanes) or "this machine"
     if (own := own_price(name, model, config)) is not None:
-        return ListedModel(name, model.backend, runs_on, format_price(own.price_list(), time.time_ns() // 1000))
-    published = provider_price(endpoints) if all_in_dollars(config.own_prices) else None
-    return ListedModel(name, model.backend, runs_on, published and format_price(published, time.time_ns() // 1000))
+        price: PriceList | None = own.price_list()
+    else:
+        price = provider_price(endpoints) if all_in_dollars(config.own_prices) else None
+    described = None if price is None else format_price(price, time.time_ns() // 1000)
+    return ListedModel(name, model.backend, runs_on, described)
