@@ -20,12 +20,12 @@ from wsaios.server.rest import bodies
 from wsaios.server.rest.routes.batch_uploads import (
     UPLOAD_FORM,
     NewBatch,
-    bounded_calls,
     in_thread,
     reading_options,
     uploaded,
 )
 from wsaios.server.rest.routing import Call, Routes
+from wsaios.server.rest.row_work import bounded_calls
 from wsaios.tables.options import TableOptions
 
 routes: Final = Routes("batches")
