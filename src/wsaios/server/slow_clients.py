@@ -62,7 +62,7 @@ class TimedProtocol(HttpToolsProtocol):
         super().on_message_complete()
 
     def _is_idle(self) -> bool:
-        return not self.cycle or self.cycle.response_complete
+        return bool(getattr(self.cycle, "response_complete", True))  # there is no cycle before the first request
 
     def _start_timer(self) -> None:
         if self._timer is None:

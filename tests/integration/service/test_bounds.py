@@ -12,7 +12,9 @@ import pytest
 
 from tests.integration.access.service import echo, until
 from tests.integration.service.helpers import ok
-from wsaios import Scheduler
+from wsaios import Context, Scheduler
+from wsaios.kernel.errors import QuotaExceeded
+from wsaios.scheduler.api.requests import SubmitOne
 from wsaios.server import slow_clients, tables
 from wsaios.server.app import Server
 from wsaios.server.http import HttpListener
@@ -115,6 +117,22 @@ async def test_unfinished_runs_and_their_copies_of_an_event_count(tmp_path):
         assert "stored_bytes" in (await http.post("/signals", json={"event": "go", "data": "x" * 40_000})).text
         ok(await http.post("/signals", json={"event": "go", "data": "yes"}))
         assert (await ended(http, runs[0]))["result"] == {"s": "yes"}
+
+
+async def test_subtasks_count_against_stored_bytes(tmp_path):
+    async def parent(context: Context):
+        subtask = SubmitOne("echo", json.dumps({"value": "x" * 30_000}).encode(), {"delay_s": 3600}, "", again=False)
+        for number in range(50):
+            try:
+                await context._ask(subtask)  # noqa: SLF001
+            except QuotaExceeded:
+                return number
+        return None
+
+    async with serving(tmp_path, "stored_bytes = 100_000") as (server, http):
+        server.scheduler.add_handler("parent", parent)
+        task = ok(await http.post("/tasks", json={"handler": "parent"}), 201)
+        assert ok(await http.get(f"/tasks/{task['id']}?wait=60"))["result"] == 3
 
 
 async def test_firings_wait_for_room_and_none_is_lost(tmp_path):

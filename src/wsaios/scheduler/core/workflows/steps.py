@@ -31,6 +31,8 @@ _MAX_PER_STEP: Final = 4096
 """Maximum number of workflow steps and items started per core step. Expensive expressions lower the number."""
 _BYTES_PER_UNIT: Final = 8
 """Bytes of results and arguments that count as one expression cost unit."""
+_TASK_UNITS: Final = 1000
+"""The cost units of creating a tenant's task, so that a large `foreach` delays other tenants only briefly."""
 _CHUNK: Final = 1000
 _SHORTEST_US: Final = 1000
 READ_BYTES: Final = 32 << 20
@@ -431,7 +433,9 @@ class Steps:
     def _task(self, live_run: LiveRun, number: int, item: int, payload: bytes, event_json: str | None) -> None:
         """Create the task of a step or a `foreach` item in the current commit. Raises as `RunQuotas.take`."""
         table, run, step = self._table, live_run.run, live_run.plan.steps[number]
-        self.quotas.take(run, 1, len(payload))
+        if self.quotas.applies_to(run):
+            self.quotas.take(run, 1, len(payload))
+            self._moved += _TASK_UNITS * _BYTES_PER_UNIT
         name = handler_of(step)
         spec = table.executor.handlers.get(name)
         defaults = {} if spec is None else spec.calls
