@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
 from wsaios.kernel.errors import Forbidden
@@ -66,7 +67,8 @@ async def _batch_rows(caller: Caller, request: requests.BatchRowsOf) -> Any:
 
 async def _signal_task(caller: Caller, request: requests.SignalTask) -> None:
     await caller.check_task(request.task)
-    await caller.forward(replace(request, token=caller.token(request.token)))
+    size_bytes, scoped = len(msgspec.json.encode(request.data)), replace(request, token=caller.token(request.token))
+    await caller.quotas.charge(caller.identity.tenant, 0, size_bytes, caller.forward, scoped)
 
 
 async def _lock(caller: Caller, request: requests.LockAct) -> Any:

@@ -15,6 +15,9 @@ SETTLE_S: Final = 0.1
 """How long a function must have done nothing but wait before it is suspended."""
 _RETRY_S: Final = 0.2
 _CANCEL_S: Final = 0.5
+_MAX_WITHOUT_SLOT: Final = 100
+_without_slot: Final[set[tuple[int, int, str]]] = set()
+"""The task, fence and name of the steps in this process that wait without a slot."""
 _TRANSIENT: Final = (Unacknowledged, LedgerUnavailable, Interrupted)
 
 
@@ -60,7 +63,10 @@ class Connection:
         self._waiting.add(wait.name)
         self._short_waits += short
         self._changed()
-        self._release_slot(released=True)
+        # A call that is about to be suspended keeps its slot if many are, so that no more start than memory can hold.
+        releases = short or self.suspend_after_s is None or len(_without_slot) < _MAX_WITHOUT_SLOT
+        if releases:
+            self._release_slot(wait.name, released=True)
         try:
             step: StepRecord = await self.ask(request)
         except asyncio.CancelledError:
@@ -68,7 +74,8 @@ class Connection:
                 self._start(self._stop_awaiting(wait.name))
             raise
         finally:
-            self._release_slot(released=False)
+            if releases:
+                self._release_slot(wait.name, released=False)
             self._waiting.remove(wait.name)
             self._short_waits -= short
             self._changed()
@@ -107,10 +114,11 @@ class Connection:
         await asyncio.sleep(_CANCEL_S)
         raise asyncio.CancelledError
 
-    def _release_slot(self, *, released: bool) -> None:
+    def _release_slot(self, name: str, *, released: bool) -> None:
         """Give up the call's slot or take it back. Only a lane of coroutines can do that without a suspension."""
         if (track_wait := getattr(getattr(self._call, "lane", None), "track_wait", None)) is not None:
             track_wait(self._call, waiting=released)
+            (_without_slot.add if released else _without_slot.discard)((*self._ref, name))
 
     def _changed(self) -> None:
         if self._timer is not None:
