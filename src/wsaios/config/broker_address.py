@@ -40,14 +40,14 @@ def _choice(values: Mapping[str, object], expected: str) -> _Option:
     return _Option(lambda text: values[text.lower()], expected)
 
 
-def _at_least(least: float, kind: Callable[[str], float]) -> _Option:
+def _at_least(least: float, *, whole: bool = False) -> _Option:
     def parse(text: str) -> float:
-        number = kind(text)
+        number = int(text) if whole else float(text)
         if number < least or not math.isfinite(number):
             raise ValueError
         return number
 
-    return _Option(parse, f"a {'whole ' if kind is int else ''}number of at least {least}")
+    return _Option(parse, f"a {'whole ' if whole else ''}number of at least {least}")
 
 
 _TEXT: Final = _Option(str, "text")
@@ -66,8 +66,8 @@ _TLS_OPTIONS: Final = {
 }
 _AMQP_OPTIONS: Final = {
     **_TLS_OPTIONS,
-    "connect_timeout": _at_least(1, float),
-    "heartbeat": _at_least(0, float),
+    "connect_timeout": _at_least(1),
+    "heartbeat": _at_least(0),
     "login_method": _TEXT,
 }
 _REDIS_OPTIONS: Final = {
@@ -75,11 +75,11 @@ _REDIS_OPTIONS: Final = {
     **dict.fromkeys(("ssl_ca_path", "ssl_ca_data", "ssl_ciphers", "ssl_password"), _TEXT),
     **dict.fromkeys(("username", "password", "client_name", "credential_provider"), _TEXT),
     **dict.fromkeys(("ssl_check_hostname", "socket_keepalive", "retry_on_timeout", "decode_responses"), _FLAG),
-    **dict.fromkeys(("db", "virtual_host", "health_check_interval"), _at_least(0, int)),
+    **dict.fromkeys(("db", "virtual_host", "health_check_interval"), _at_least(0, whole=True)),
     # Reads block for a second, and a worker's consumer uses several connections at once.
-    "socket_timeout": _at_least(2, float),
-    "max_connections": _at_least(4, int),
-    "socket_connect_timeout": _at_least(0.1, float),
+    "socket_timeout": _at_least(2),
+    "max_connections": _at_least(4, whole=True),
+    "socket_connect_timeout": _at_least(0.1),
     "protocol": _choice({"2": 2}, "2"),
 }
 _SENTINEL_OPTIONS: Final = {

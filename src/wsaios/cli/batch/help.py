@@ -16,7 +16,7 @@ class RunCommand(GroupedOptions):
         "The request": ("--base-url", "--prompt-file", "--system", "--attach", "--param", "--map"),
         "Cost": (
             *("--provider-batch", "--finish-within", "--no-wait", "--cheap-model", "--agreement", "--confidence"),
-            *("--cache", "--price", "--token-budget", "--max-tokens"),
+            *("--cheap-price", "--cache", "--price", "--token-budget", "--max-tokens"),
         ),
         "Reading the input": ("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet"),
         "Results": ("--keep-columns", "--keep-failed", "--fresh", "--resume", "--quiet", "--json"),

@@ -22,7 +22,7 @@ def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
     command = typer.main.get_command(batch).commands["run"]
     flags = {flag[2:].replace("-", "_") for each in command.params for flag in each.opts if flag.startswith("--")}
     assert flags - {*OPTIONS, *ALIASES} == set(REFUSED)
-    assert set(OPTIONS) - {ALIASES.get(flag, flag) for flag in flags} == {"retry_failed"}
+    assert set(OPTIONS) - {ALIASES.get(flag, flag) for flag in flags} == set()
 
 
 def test_every_field_of_the_request_has_an_option_of_its_own():
