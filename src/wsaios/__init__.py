@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from wsaios.kernel.stage import Stage
     from wsaios.kernel.state_value import StateChange, StateValue
     from wsaios.kernel.task import LaneSpec, Processes
+    from wsaios.kernel.task_log import LogLine
     from wsaios.kernel.trigger import TriggerView
     from wsaios.kernel.usage import Usage, UsageRow
     from wsaios.kernel.version import __version__
@@ -48,6 +49,7 @@ __all__ = [
     "Limit",
     "LimitView",
     "Limits",
+    "LogLine",
     "ModelInput",
     "ModelOutput",
     "ParamOptimizer",
@@ -98,6 +100,7 @@ _EXPORTS = {
     "Learn": "wsaios.kernel.limit",
     "Limit": "wsaios.kernel.limit",
     "LimitView": "wsaios.kernel.limit",
+    "LogLine": "wsaios.kernel.task_log",
     "Limits": "wsaios.scheduler.service.submit",
     "ModelInput": "wsaios.kernel.ports.model",
     "ModelOutput": "wsaios.kernel.ports.model",

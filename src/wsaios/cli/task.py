@@ -88,6 +88,22 @@ def history(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: Json
 
 
 @task.command()
+def logs(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Show the last lines that a task's handler logged, oldest first. Times are UTC."""
+    with open_client(ledger, as_json=as_json) as client:
+        found = client.task_logs(task_id)
+        if as_json:
+            print_json([plain(each) for each in found])
+            return
+        if not found:
+            print_stderr(f"wsaios: {task_id} has logged nothing")
+        for each in found:
+            source = f"{each.logger}: " if each.logger else ""
+            text = f"{each.at:%Y-%m-%d %H:%M:%S} attempt {each.attempt} {each.level.upper():<7} {source}{each.message}"
+            print_lines(map(printable, text.splitlines()))
+
+
+@task.command()
 def why(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Explain what a task is waiting for, since when, and how many tasks are ahead of it."""
     with open_client(ledger, as_json=as_json) as client:

@@ -36,6 +36,7 @@ class Status(msgspec.Struct, frozen=True):
         finish_reason: Why the model's latest answer ended, such as ``stop`` or ``length``.
         truncated: Whether a model's result, in any pipeline stage, was cut off or has an unknown finish reason.
         thinking: What the model wrote before its latest answer.
+        parent: The id of the durable function that started it with `Context.call`, or of its workflow run.
     """
 
     id: str
@@ -62,6 +63,7 @@ class Status(msgspec.Struct, frozen=True):
     finish_reason: str | None = None
     truncated: bool = False
     thinking: str = ""
+    parent: str | None = None
 
 
 UNOWNED: Final = "no scheduler owns this ledger now"

@@ -6,6 +6,7 @@ from typing import Any
 from wsaios.kernel.durable import TaskStep
 from wsaios.kernel.ids import IdRange, encode, walk
 from wsaios.kernel.task import Batch as BatchRow
+from wsaios.kernel.task_log import LogLine
 from wsaios.kernel.views import BatchView, RunView, Status, StepView, Transition, Why
 from wsaios.sdk.identifiers import number_of
 from wsaios.sdk.operations import Operations
@@ -53,6 +54,10 @@ class Task:
     async def why(self) -> Why:
         """Explain what the task is waiting for."""
         return await self._operations.why(self.id)
+
+    async def logs(self) -> list[LogLine]:
+        """Return the last lines that the task's handler logged; see `Scheduler.task_logs`."""
+        return await self._operations.task_logs(self.id)
 
     async def steps(self) -> list[TaskStep]:
         """Return the steps of a durable function in the order in which they started."""

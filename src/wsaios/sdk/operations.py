@@ -23,6 +23,7 @@ from wsaios.kernel.rollout import Rollout, RolloutOptions
 from wsaios.kernel.run import Published
 from wsaios.kernel.state_value import StateChange, parts_of
 from wsaios.kernel.states import state_by_name
+from wsaios.kernel.task_log import LogLine
 from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, Transition, Why
 from wsaios.scheduler.api import requests
@@ -97,6 +98,18 @@ class Operations(ABC):
     async def history(self, task_id: str) -> list[Transition]:
         """Return every state change of a task, oldest first."""
         return await self._send(requests.HistoryOf(number_of(task_id)))
+
+    async def task_logs(self, task_id: str) -> list[LogLine]:
+        """Return the last lines that a task's handler logged with `Context.logger` or `logging`, oldest first.
+
+        Up to 100 lines and 16 kB are kept for each of up to five recent attempts. A running task's lines arrive within
+        about a second. Those of a micro-batch are stored with its first row.
+
+        Raises:
+            Forbidden: the key for a service has a role below submitter.
+            WrongVersion: the scheduler is of release 0.2.0 or older.
+        """
+        return await self._send(requests.TaskLogs(number_of(task_id)))
 
     async def task_steps(self, task_id: str) -> list[TaskStep]:
         """Return the steps of a durable function in the order in which they started. Other tasks have none."""

@@ -6,6 +6,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from wsaios.kernel.chunks import tenant_key
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import (
@@ -41,6 +42,7 @@ from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, RunState
 from wsaios.kernel.states import WAITING, State
 from wsaios.kernel.task import Batch, BatchState, Outcome, Task
+from wsaios.kernel.task_log import LOGS
 from wsaios.simulation.ledger_store import Tables, clone, counted
 
 R = TypeVar("R", Task, Outcome, Batch, Run)
@@ -286,6 +288,8 @@ class SimReads:
         size = sum(
             len(each[row.id].data) for each in (tables.payloads, tables.results) for row in own if row.id in each
         )
+        logs = (row for (collection, _), row in tables.records.items() if collection == LOGS)
+        size += sum(len(row.value) for row in logs if row.key.startswith(tenant_key(tenant)))
         runs = counted(run for run in tables.runs.values() if run.state < RunState.SUCCEEDED and run.tenant == tenant)
         return Totals(live, counted(row for row in own if isinstance(row, Outcome)), size if sized else 0, runs)
 

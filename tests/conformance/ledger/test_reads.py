@@ -16,6 +16,7 @@ from tests.conformance.ledger.ledger_owner import (
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.ledger import PausedKeys, Payload, TaskView
 from wsaios.kernel.states import State
+from wsaios.kernel.task_log import AttemptLog, storing
 
 FIRST = (1 << 22) + 5
 
@@ -165,6 +166,12 @@ def test_a_tenants_totals_count_only_its_tasks_also_after_pruning(owner: LedgerO
     assert totals("other", False).size_bytes > 0
     assert owner.ledger.prune(2, 100) == 1
     assert totals("other", False).ended == {6: 1, 7: 1}
+
+
+def test_a_tenants_size_includes_its_own_logs(owner: LedgerOwner) -> None:
+    owner.write(records=storing(1, 1, AttemptLog("a", b"x" * 10)) + storing(2, 1, AttemptLog("a-b", b"x" * 7)))
+    totals = owner.ledger.reads().tenant_totals
+    assert [totals(tenant, False).size_bytes for tenant in ("a", "a-b", "b")] == [10, 7, 0]
 
 
 def test_totals_name_what_is_paused_as_a_whole(owner: LedgerOwner) -> None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, Protocol, TypeVar, cast
 
 import msgspec
 
+from wsaios.engines.invoke.call_log import LoggingCall, recording_logger
 from wsaios.engines.invoke.failures import shortened
 from wsaios.engines.invoke.owner import NO_OWNER, Owner
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -323,12 +324,13 @@ class Context:
 
     @property
     def logger(self) -> Any:
-        """A structlog logger with `task`, `attempt` and `handler` bound."""
+        """A structlog logger with `task`, `attempt` and `handler` bound. Its last lines are stored with the task."""
         if self._logger is None:
             import structlog  # noqa: PLC0415  # slower to import than the whole engine, and few handlers use it
 
             ids = self.task_ids if len(self._attempts) > 1 else self.task_id
-            self._logger = structlog.get_logger().bind(task=ids, attempt=self.attempt, handler=self._handler)
+            logger = recording_logger(self._call) if isinstance(self._call, LoggingCall) else structlog.get_logger()
+            self._logger = logger.bind(task=ids, attempt=self.attempt, handler=self._handler)
         return self._logger
 
     def unsent(self) -> list[ProgressReport]:

@@ -6,6 +6,7 @@ from typing import Protocol
 
 import msgspec
 
+from wsaios.engines.invoke.call_log import CallLog
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.usage import UsedByRows
 from wsaios.kernel.ports.engine import Attempt, Ended, Work
@@ -52,6 +53,8 @@ class Execution(msgspec.Struct, eq=False):
         resumed: While the call is suspended, a future that completes when it may continue.
         used: The tokens and cost that the handler has reported.
         charges: The requests that a model has got, by task.
+        log: The lines that the handler has logged, if any.
+        on_log: Called in the thread that logs, when `log` has changed.
     """
 
     work: Work
@@ -59,6 +62,7 @@ class Execution(msgspec.Struct, eq=False):
     keys: list[Key]
     handler: Handler
     lane: Lane
+    on_log: "Callable[[Execution], None] | None" = None
     task: asyncio.Task[None] | None = None
     timer: "tuple[float, int, Execution] | None" = None
     partial_outcomes: Callable[[], list[Ended]] | None = None
@@ -81,6 +85,7 @@ class Execution(msgspec.Struct, eq=False):
     resumed: asyncio.Future[None] | None = None
     used: UsedByRows | None = None
     charges: dict[int, list[Charge]] | None = None
+    log: CallLog | None = None
 
     @property
     def slot_released(self) -> bool:

@@ -11,6 +11,7 @@ from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.outcomes import failed
 from wsaios.engines.invoke.owner import NO_OWNER, OWNER, Owner
 from wsaios.engines.local.coroutine_lane import CoroutineLane
+from wsaios.engines.local.log_capture import capture_records
 from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.thread_lane import ThreadLane
@@ -85,6 +86,7 @@ class LocalEngine:
     async def start(self, sink: OutcomeSink) -> None:
         """Create the lanes. Each attempt gets its own copy of the context variables that are set now."""
         await self.stop()
+        capture_records()
         self._tracker = tracker = Tracker(asyncio.get_running_loop(), sink, self._warn)
         tracker.owner = self.connect(tracker)
         base = contextvars.copy_context()

@@ -27,6 +27,7 @@ from wsaios.kernel.ports.engine import (
     Work,
     WorkerLost,
 )
+from wsaios.kernel.task_log import AttemptLog
 from wsaios.kernel.usage import UNITS
 
 T = TypeVar("T")
@@ -41,6 +42,8 @@ def silent(_: str, **__: object) -> None:
 
 REMEMBERED: Final = 16_384
 """The minimum number of finished attempts that are remembered to detect duplicate submissions."""
+LOG_INTERVAL_S: Final = 1.0
+"""How often the logged lines of a call are reported while it runs."""
 
 
 class Tracker:
@@ -55,6 +58,9 @@ class Tracker:
         self.running: dict[Key, Execution] = {}
         self._mailboxes: list[Mailbox[Any]] = []
         self.contexts: Mailbox[Context] = self.mailbox(self._note)
+        self._on_log = self.mailbox(self.log_changed).post
+        self._logs: dict[Execution, bytes | None] = {}
+        self._log_timer: asyncio.TimerHandle | None = None
         self._recent: set[Key] = set()
         self._older: set[Key] = set()
         self._sink = sink
@@ -95,7 +101,7 @@ class Tracker:
                 break
         if not keys:
             return None
-        run = Execution(work, attempts, keys, handler, lane)
+        run = Execution(work, attempts, keys, handler, lane, self._on_log)
         for key in keys:
             running[key] = run
         if not self._unreported:
@@ -110,7 +116,7 @@ class Tracker:
             del self.running[key]
         self._settle(run)
 
-    def finish(self, run: Execution, ended: Sequence[Ended]) -> None:
+    def finish(self, run: Execution, ended: Sequence[Ended]) -> None:  # noqa: C901  # it runs for every call, so its checks are inline
         """Close a call and report its outcomes, or only its freed slot if the outcomes were reported earlier."""
         if run.closed or self._closed:
             return
@@ -119,6 +125,8 @@ class Tracker:
         run.partial_outcomes = None
         if self.contexts.items:
             self.contexts.collect()
+        if run.log is not None or self._logs:
+            self._report_log(run)
         if run.timer is not None:
             self.deadlines.disarm(run)
         running, recent = self.running, self._recent
@@ -144,6 +152,7 @@ class Tracker:
         if run.closed or self._closed:
             return
         run.closed = True
+        self._report_log(run)
         self.deadlines.disarm(run)
         for key in run.keys:
             del self.running[key]
@@ -169,9 +178,18 @@ class Tracker:
                 run.used = {**(run.used or {}), tuple(note.task for note in notes): used}
         self.report(notes)
 
+    def log_changed(self, run: Execution, lines: bytes | None = None) -> None:
+        """Report a call's logged lines soon, and before its outcomes. A worker process sends them as `lines`."""
+        if run.closed or self._closed:
+            return
+        self._logs[run] = lines
+        if self._log_timer is None:
+            self._log_timer = self.loop.call_later(LOG_INTERVAL_S, self._report_logs)
+
     def report_stuck(self, run: Execution) -> None:
         """Report the outcomes of a call that should have stopped but is still running and occupying its slot."""
         self.contexts.collect()
+        self._report_log(run)
         ends = run.partial_outcomes() if run.partial_outcomes else stopped(run, run.attempts)
         for end in ends:
             end.freed = False
@@ -229,10 +247,28 @@ class Tracker:
         """Flush the pending reports, then report nothing more."""
         for box in self._mailboxes:
             box.collect()
+        self._report_logs()
         self.flush()
         self._closed = True
         self.deadlines.stop()
         self._all_reported.set()
+
+    def _report_logs(self) -> None:
+        if self._log_timer is not None:
+            self._log_timer.cancel()
+            self._log_timer = None
+        for run in list(self._logs):
+            self._report_log(run)
+        self.flush()
+
+    def _report_log(self, run: Execution) -> None:
+        """Queue the lines of a call if they have changed. Those of a micro-batch are stored with its first row."""
+        lines = self._logs.pop(run, None)
+        if run.log is not None and run.log.changed:
+            lines = run.log.take()
+        if lines is not None:
+            first = run.attempts[0]
+            self._reports.append(ProgressReport(first.task, first.fence, log=AttemptLog(first.tenant, lines)))
 
     def _unseen(self, work: Work) -> tuple[list[Attempt], list[Key]]:
         attempts: list[Attempt] = []

@@ -8,6 +8,7 @@ import msgspec
 
 from wsaios.kernel.limit import Amounts
 from wsaios.kernel.task import Failure
+from wsaios.kernel.task_log import AttemptLog
 from wsaios.kernel.usage import Charge, Spend
 
 
@@ -223,6 +224,7 @@ class ProgressReport(msgspec.Struct):
         note: A description of the progress.
         saved: A checkpoint to store.
         used: The call's usage of rates so far, by unit. In a micro-batch the first row reports it for all rows.
+        log: The last lines that the call has logged. They replace those of its earlier reports.
     """
 
     task: int
@@ -231,6 +233,7 @@ class ProgressReport(msgspec.Struct):
     note: str = ""
     saved: bytes | None = None
     used: dict[str, float] | None = None
+    log: AttemptLog | None = None
 
 
 class Chunk(msgspec.Struct):

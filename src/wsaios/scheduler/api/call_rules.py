@@ -148,6 +148,7 @@ _RULES: Final[dict[type, Rule]] = {
     requests.StatusOf: owned("task"),
     requests.HistoryOf: owned("task"),
     requests.ArgumentsOf: owned("task"),
+    requests.TaskLogs: owned("task"),
     requests.WhyOf: owned("task"),
     requests.ListTasks: of_tenant,
     requests.ActOn: _acted,

@@ -93,6 +93,7 @@ from wsaios.scheduler.api.requests import (
     StopAwaiting,
     SubmitOne,
     SuspendCall,
+    TaskLogs,
     TaskSteps,
     TimedWait,
     TriggerAct,
@@ -103,6 +104,7 @@ from wsaios.scheduler.planning.calls import check_integer, check_name
 from wsaios.scheduler.service.alerts import list_alerts
 from wsaios.scheduler.service.batch_results import result_fields, results_page, with_input_ids, with_inputs
 from wsaios.scheduler.service.service import Service
+from wsaios.scheduler.service.task_logs import task_logs
 from wsaios.scheduler.service.usage import usage_rows
 from wsaios.scheduler.service.wait import result_of
 from wsaios.scheduler.service.workflows import ClientToken
@@ -148,6 +150,7 @@ class Dispatcher:
             SignalTask: lambda each: durable.signal(
                 each.task, each.event, each.data, ClientToken(each.token, each.again)
             ),
+            TaskLogs: lambda request: task_logs(inspector, service.records, request.task),
             TaskSteps: lambda request: durable.steps(request.task),
             ListWaits: lambda request: durable.waits(request.tenant, request.cursor, request.limit),
             LoadSteps: lambda each: durable.read(each.task, each.fence, each.after),

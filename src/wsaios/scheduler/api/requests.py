@@ -24,6 +24,7 @@ from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.rollout import Rollout, RolloutOptions
 from wsaios.kernel.run import Published
 from wsaios.kernel.task import Batch
+from wsaios.kernel.task_log import LogLine
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb, TriggerView
 from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.views import BatchView, Overview, RowResult, RunView, Status, StepView, Transition, Why
@@ -740,6 +741,12 @@ class SignalTask(Write[None], frozen=True, tag="task_signal"):
     def changes(self) -> Changes:
         """Return ``"tasks"``: it wakes the task."""
         return "tasks"
+
+
+class TaskLogs(Read[list[LogLine]], frozen=True, tag="task_logs"):
+    """List the last lines that a task's handler logged, oldest first."""
+
+    task: Number
 
 
 class TaskSteps(Read[list[TaskStep]], frozen=True, tag="task_steps"):

@@ -1,4 +1,4 @@
-"""Delete the steps and events of pruned tasks, and let go of the children and keys that were kept for them."""
+"""Delete the steps, events and logs of pruned tasks, and let go of the children and keys that were kept for them."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -8,6 +8,7 @@ import msgspec
 from wsaios.kernel.durable import FUNCTIONS, KEPT, SIGNALS, STEPS, end_of, prefix_of
 from wsaios.kernel.ports.ledger import Answer, ById, Commit, IdempotencyRow, Ledger, Query, RecordsBetween
 from wsaios.kernel.record import Record, RecordChange
+from wsaios.kernel.task_log import LOGGED, LOGS, log_keys, task_in
 
 _PAGE: Final = 1000
 _TASKS_PER_STEP: Final = 100
@@ -38,6 +39,9 @@ class StepSweep:
                 self._delete_functions(gone[start : start + _TASKS_PER_STEP])
                 yield True
             yield True
+        for page in self._pages(LOGGED, ""):
+            self._delete_logs([record.key for record in page])
+            yield True
         for page in self._pages(KEPT, ""):
             parents = self._gone({_parent(record) for record in page})
             self._release([record for record in page if _parent(record) in parents])
@@ -51,6 +55,14 @@ class StepSweep:
             for page in self._pages(collection, prefix_of(task))
             for record in page
         ]
+        self._write(Commit(self._epoch, self._now_us, records=changes))
+
+    def _delete_logs(self, prefixes: list[str]) -> None:
+        """Delete the logs of those of these tasks that have been pruned."""
+        gone = self._gone({task_in(prefix) for prefix in prefixes})
+        prefixes = [prefix for prefix in prefixes if task_in(prefix) in gone]
+        changes = [RecordChange(LOGS, key, None) for prefix in prefixes for key in log_keys(prefix)]
+        changes += [RecordChange(LOGGED, prefix, None) for prefix in prefixes]
         self._write(Commit(self._epoch, self._now_us, records=changes))
 
     def _release(self, records: list[Record]) -> None:

@@ -20,7 +20,7 @@ from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.run import RunState
 from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, BatchState, Codec, Entry, Flag, Outcome, Task
+from wsaios.kernel.task import MODEL, Batch, BatchState, Body, Codec, Entry, Flag, Outcome, Task
 from wsaios.kernel.views import UNOWNED, BatchView, Overview, Status, Transition, Why, amount, moment, moment_or_none
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
@@ -129,6 +129,7 @@ class Inspector:
             finish_reason=None if body.spend is None else body.spend.finish_reason,
             truncated=body.spend is not None and body.spend.truncated > 0,
             thinking=body.thinking,
+            parent=_parent(body),
         )
 
     async def history(self, number: int) -> list[Transition]:
@@ -429,6 +430,12 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         provider_batches=msgspec.convert(batch.meta.get(SHOWN, ()), tuple[ProviderBatchView, ...]),
         cascade=None if cheap is None else view_of(cheap, *targets, cascade_of(batch.meta)),
     )
+
+
+def _parent(body: Body) -> str | None:
+    if body.durable is not None and body.durable.parent:
+        return encode(body.durable.parent)
+    return None if body.step is None else encode(body.step[0], "run")
 
 
 def _ended(outcome: Outcome) -> Why:

@@ -423,6 +423,7 @@ class Client(Blocking[AsyncClient]):
     arguments = blocking(AsyncClient.arguments)
     history = blocking(AsyncClient.history)
     why = blocking(AsyncClient.why)
+    task_logs = blocking(AsyncClient.task_logs)
     task_steps = blocking(AsyncClient.task_steps)
     signal_task = blocking(AsyncClient.signal_task)
     order_by = blocking(AsyncClient.order_by)

@@ -111,6 +111,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.StatusOf: Rule(Role.VIEWER, lambda caller, request: caller.status("task", request.task)),
     requests.HistoryOf: Rule(Role.VIEWER, owned("task")),
     requests.ArgumentsOf: Rule(Role.SUBMITTER, owned("task")),
+    requests.TaskLogs: Rule(Role.SUBMITTER, owned("task")),
     requests.WhyOf: Rule(Role.VIEWER, tasks.why),
     requests.ListTasks: Rule(Role.VIEWER, of_tenant),
     requests.ActOn: Rule(Role.SUBMITTER, tasks.act, _acted),

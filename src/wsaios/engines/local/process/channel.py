@@ -12,7 +12,7 @@ from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.local.process.requests import PipeOwner
 from wsaios.engines.local.process.streams import forward_events
 from wsaios.engines.local.process.tail import Tail
-from wsaios.engines.local.process.wire import JobProgress, framed
+from wsaios.engines.local.process.wire import JobLogged, JobProgress, framed
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.engine import Attempt
 
@@ -34,8 +34,8 @@ class Channel:
         self._lock = threading.Lock()
         self._sent_s = 0.0
         self._checkpoint_s = 0.0
-        self._waiting: dict[Context, bool] = {}
-        self._update_lock = threading.Lock()
+        self._waiting: dict[Context | Execution, bool] = {}
+        self._update_lock = threading.RLock()
         self.owner = PipeOwner(self.send)
 
     def send(self, reply: object) -> None:
@@ -51,8 +51,8 @@ class Channel:
             except BrokenPipeError:
                 return
 
-    def post(self, context: Context) -> None:
-        """Send the context's update now, or leave it to the control thread if one was sent recently."""
+    def post(self, context: Context | Execution) -> None:
+        """Send a context's update or a call's log now, or leave it to the control thread if one was sent recently."""
         now_s = time.monotonic()
         if now_s - self._sent_s >= GAP_S:
             self._sent_s = now_s
@@ -69,16 +69,24 @@ class Channel:
             self._checkpoint_s = now_s
             self._send_update(context)
 
+    def send_log(self, run: Execution) -> None:
+        """Send the lines that a call has logged, or wait until the thread that is sending them has done so."""
+        self._send_update(run)
+
     def flush(self) -> None:
         """Send all deferred updates."""
         while self._waiting:
             with suppress(KeyError):
                 self._send_update(self._waiting.popitem()[0])
 
-    def _send_update(self, context: Context) -> None:
+    def _send_update(self, context: Context | Execution) -> None:
         if os.getpid() != self._pid:
             return
         with self._update_lock:
+            if isinstance(context, Execution):
+                if context.log is not None and context.log.changed:
+                    self.send(JobLogged(*context.keys[0], context.log.take()))
+                return
             notes = context.unsent()
             if notes:
                 self.send(

@@ -30,6 +30,7 @@ from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped
 from wsaios.engines.invoke.owner import IN_WORKER, OWNER
 from wsaios.engines.local.forks import ForkGuard
+from wsaios.engines.local.log_capture import capture_records
 from wsaios.engines.local.process.channel import GAP_S, CallContext, Channel
 from wsaios.engines.local.process.forks import ForkCleanup, die_with
 from wsaios.engines.local.process.functions import Functions
@@ -124,6 +125,7 @@ class Child:
         for name, level in self._boot.log_levels.items():
             logging.getLogger(name).setLevel(level)
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
+        capture_records()
         IN_WORKER.set()
         OWNER.set(self._channel.owner)
         self._channel.send(WorkerReady())
@@ -179,6 +181,8 @@ class Child:
         finally:
             self._channel.flush()
         output = self._output.end()
+        if run.log is not None:
+            self._channel.send_log(run)
         spent_us = (time.perf_counter_ns() - began) // 1000
         self._run = None
         CALL.set(None)
@@ -230,6 +234,7 @@ class Child:
         work = Work(known.name, "", rows, job.timeout_s, job.at_most_once, metered=job.metered)
         keys = [(row.task, row.fence) for row in rows]
         run = Execution(work, rows, keys, known if isinstance(known, Handler) else _NULL_HANDLER, _NULL_LANE)
+        run.on_log = self._channel.post
         with self._lock:
             if self._closing:
                 return None

@@ -21,6 +21,7 @@ from wsaios.engines.local.process.wire import (
     FunctionRef,
     Imported,
     JobFinished,
+    JobLogged,
     JobProgress,
     JobStarted,
     LogMessage,
@@ -398,6 +399,8 @@ class ProcessLane:
                 self._on_finished(worker, reply)
             elif type(reply) is JobProgress:
                 self._on_progress(reply)
+            elif type(reply) is JobLogged:
+                self._on_logged(reply)
             elif type(reply) is JobStarted:
                 worker.begins(reply.seq)
             elif isinstance(reply, (CallRequest, DropRequest)):
@@ -488,6 +491,10 @@ class ProcessLane:
                 self._queue.appendleft(run)
                 self._delays.waits(run)
         self._soon()
+
+    def _on_logged(self, logged: JobLogged) -> None:
+        if (run := self._tracker.running.get((logged.task, logged.fence))) is not None:
+            self._tracker.log_changed(run, logged.lines)
 
     def _on_progress(self, progress: JobProgress) -> None:
         running = self._tracker.running

@@ -146,6 +146,14 @@ class JobProgress(msgspec.Struct, array_like=True, tag=2):
     notes: list[tuple[int, int, float | None, str, bytes | None, dict[str, float] | None]]
 
 
+class JobLogged(msgspec.Struct, array_like=True, tag=7):
+    """The last lines that the call of this attempt has logged, as `CallLog.take` returns them."""
+
+    task: int
+    fence: int
+    lines: bytes
+
+
 class LogMessage(msgspec.Struct, array_like=True, tag=3):
     """A forwarded `logging` record.
 
@@ -201,6 +209,7 @@ Reply = (
     | Imported
     | JobStarted
     | JobProgress
+    | JobLogged
     | LogMessage
     | StructlogEvent
     | WorkerReady

@@ -161,7 +161,7 @@ SELECT state, tasks FROM (
 SELECT state, count(*) FROM run WHERE state < 6 AND tenant = :tenant::text GROUP BY state;
 
 -- name: tenant_bytes
--- Select the bytes of one tenant's arguments and results, of its runs' data, and of its workflows' definitions.
+-- Select the bytes of one tenant's arguments, results and logs, of its runs' data, and of its workflows' definitions.
 -- Parameters: tenant
 SELECT (coalesce(sum(size::bigint + coalesce(octet_length(payload.data), 0)), 0) + (
     SELECT coalesce(sum(octet_length(input::text) + coalesce(octet_length(output::text), 0) + coalesce((
@@ -169,6 +169,9 @@ SELECT (coalesce(sum(size::bigint + coalesce(octet_length(payload.data), 0)), 0)
     ), 0)), 0) FROM run WHERE tenant = :tenant::text
 ) + (
     SELECT coalesce(sum(octet_length(content)), 0) FROM definition WHERE substr(name, 1, length(:tenant::text) + 1) = :tenant::text || ':'
+) + (
+    SELECT coalesce(sum(octet_length(value)), 0) FROM record WHERE collection = 'task_logs'::bytea
+    AND key > convert_to(:tenant::text || chr(31), 'UTF8') AND key < convert_to(:tenant::text || chr(32), 'UTF8')
 ))::bigint FROM (
     SELECT id, shard, 0 AS size FROM live
     UNION ALL

@@ -227,7 +227,7 @@ SELECT json_group_array(json_array(state, runs)) FROM (
 );
 
 -- name: tenant_bytes
--- Select the bytes of one tenant's arguments and results, of its runs' data, and of its workflows' definitions.
+-- Select the bytes of one tenant's arguments, results and logs, of its runs' data, and of its workflows' definitions.
 -- Parameters: tenant
 SELECT coalesce(sum(size + coalesce((SELECT length(data) FROM payload WHERE payload.id = task.id), 0)), 0) + (
     SELECT coalesce(sum(octet_length(input) + coalesce(octet_length(output), 0) + coalesce((
@@ -235,6 +235,9 @@ SELECT coalesce(sum(size + coalesce((SELECT length(data) FROM payload WHERE payl
     ), 0)), 0) FROM run WHERE tenant = :tenant
 ) + (
     SELECT coalesce(sum(octet_length(content)), 0) FROM definition WHERE substr(name, 1, length(:tenant) + 1) = :tenant || ':'
+) + (
+    SELECT coalesce(sum(length(value)), 0) FROM record
+    WHERE collection = 'task_logs' AND key > :tenant || char(31) AND key < :tenant || char(32)
 ) FROM (
     SELECT id, shard, 0 AS size FROM live
     UNION ALL

@@ -47,6 +47,7 @@ from wsaios.kernel.retry import (
 )
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Effective, Failure, Flag, Task
+from wsaios.kernel.task_log import KEPT_ATTEMPTS, AttemptLog, storing
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import HUNG
 from wsaios.scheduler.core.dispatch.breakers import Breakers, ProviderFault
@@ -411,6 +412,9 @@ class Reports:
         self._requeue(task, GIVEN_BACK)
 
     def _progress(self, report: ProgressReport) -> None:
+        if report.log is not None:
+            self._store_log(report, report.log)
+            return
         if report.used is not None:
             # The usage counts even if the attempt is stale.
             reservation = self._table.executor.slots.reservation((report.task, report.fence))
@@ -423,6 +427,12 @@ class Reports:
             self._table.notes[task.id] = (report.fraction, storable(report.note))
         if report.saved is not None:
             self._table.commit.saved.append(Payload(task.id, 0, report.saved))
+
+    def _store_log(self, report: ProgressReport, log: AttemptLog) -> None:
+        """Store an attempt's lines, even if it has lost its fence: they show how far it got before it was stopped."""
+        task = self._table.tasks.get(report.task)
+        if task is None or not (task.body.flags & Flag.TRANSIENT or task.fence - report.fence >= KEPT_ATTEMPTS):
+            self._table.commit.records.extend(storing(report.task, report.fence, log))
 
     def _holder(self, ref: tuple[int, int]) -> Task | None:
         """Return the task if this attempt still holds its fence. Otherwise count a stale report and return None."""

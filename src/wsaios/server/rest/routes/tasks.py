@@ -8,6 +8,7 @@ from starlette.responses import Response
 
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import state_by_name
+from wsaios.kernel.task_log import LogLine
 from wsaios.kernel.views import Why
 from wsaios.scheduler.api import requests
 from wsaios.server.access.identity import Role
@@ -118,6 +119,12 @@ async def get_task_arguments(call: Call, task_id: str) -> TaskArguments:
     """
     encoded = await call.guard.ask(requests.ArgumentsOf(number_in_path(task_id, "task")))
     return TaskArguments(msgspec.Raw(encoded))
+
+
+@routes.add("GET", "/tasks/{task_id}/logs", Role.SUBMITTER)
+async def get_task_logs(call: Call, task_id: str) -> Page[LogLine]:
+    """List the last lines that a task's handler logged, oldest first."""
+    return Page(await call.guard.ask(requests.TaskLogs(number_in_path(task_id, "task"))))
 
 
 @routes.add("GET", "/tasks/{task_id}/history", Role.VIEWER)

@@ -1,0 +1,135 @@
+"""Collect the last lines that a running call logs, to be stored with its task."""
+
+import logging
+import sys
+import traceback
+from collections import deque
+from collections.abc import Callable, Mapping, MutableMapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Any, Final, Protocol, runtime_checkable
+
+import msgspec
+
+from wsaios.engines.invoke.failures import shortened
+from wsaios.kernel.codec.text import storable
+from wsaios.kernel.ports.engine import Attempt, Work
+from wsaios.kernel.task import MODEL
+from wsaios.kernel.task_log import MAX_BYTES, MAX_LINES, LogLine
+
+_MAX_CHARS: Final = 2000
+_MAX_NAME_CHARS: Final = 100
+_BUILT_IN: Final = (MODEL, "wsaios.")
+"""These handlers keep no lines, because their libraries log the addresses of the installation's endpoints."""
+_NOT_FIELDS: Final = frozenset({"event", "task", "attempt", "handler", "level", "timestamp", "exc_info", "exception"})
+
+
+class CallLog:
+    """The last lines of one call. Any thread may add to them. It has no lock, because a signal handler may log too.
+
+    Attributes:
+        changed: Whether it has lines that `take` has not returned yet.
+    """
+
+    __slots__ = ("_added", "_lines", "changed")
+
+    def __init__(self) -> None:
+        self._lines: deque[LogLine] = deque(maxlen=MAX_LINES)
+        self._added = 0
+        self.changed = False
+
+    def add(self, line: LogLine) -> bool:
+        """Add a line, and return whether it is the first since `take`."""
+        self._lines.append(line)
+        self._added += 1
+        first, self.changed = not self.changed, True
+        return first
+
+    def take(self) -> bytes:
+        """Return the last lines as a JSON array. If earlier ones were dropped, the first line says how many."""
+        self.changed = False
+        added, room = self._added, MAX_BYTES
+        kept: deque[LogLine] = deque()
+        for line in reversed(self._lines.copy()):
+            room -= len(msgspec.json.encode(line))
+            if room < 0 and kept:
+                break
+            kept.appendleft(line)
+        if added > len(kept):
+            notice = f"earlier lines that were not kept: {added - len(kept):,}"
+            kept.appendleft(LogLine(kept[0].at, "info", notice, "wsaios", kept[0].attempt))
+        return msgspec.json.encode(list(kept))
+
+
+@runtime_checkable
+class LoggingCall(Protocol):
+    """The part of an `Execution` that collects its lines."""
+
+    work: Work
+    attempts: list[Attempt]
+    closed: bool
+    log: CallLog | None
+    on_log: Callable[[Any], None] | None
+
+
+def add_record(run: LoggingCall, record: logging.LogRecord) -> None:
+    """Add a record of `logging` to a call's lines."""
+    if not _keeps_lines(run) or record.name.partition(".")[0] == "wsaios":
+        return
+    with suppress(Exception):  # logging must not fail the handler, whatever the record holds
+        if isinstance(record.msg, dict) and "event" in record.msg:
+            message = _event_text(record.msg)
+        else:
+            message = _with_traceback(record.getMessage(), _traceback(record.exc_info))
+        _add(run, record.levelname, message, record.name)
+
+
+def recording_logger(run: LoggingCall) -> Any:
+    """Return a structlog logger with the configured processors, which also adds its events to a call's lines."""
+    import structlog  # noqa: PLC0415  # slower to import than the whole engine, and few handlers use it
+
+    def record(logger: object, method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+        # An event that goes on to `logging` is added by `add_record`.
+        if _keeps_lines(run) and not isinstance(logger, logging.Logger):
+            with suppress(Exception):  # as above
+                _add(run, "error" if method == "exception" else method, _event_text(event), "")
+        return event
+
+    # The last processor renders the event. Those before it may drop or redact it.
+    processors = list(structlog.get_config()["processors"])
+    return structlog.wrap_logger(None, processors=[*processors[:-1], record, *processors[-1:]])
+
+
+def _keeps_lines(run: LoggingCall) -> bool:
+    """Return whether a call's lines are kept. Those of a call for several tenants could show one the other's data."""
+    tenant = run.attempts[0].tenant
+    return (
+        not run.closed
+        and not run.work.handler.startswith(_BUILT_IN)
+        and all(each.tenant == tenant for each in run.attempts)
+    )
+
+
+def _add(run: LoggingCall, level: str, message: str, logger: str) -> None:
+    level, logger = shortened(level.lower(), _MAX_NAME_CHARS), shortened(logger, _MAX_NAME_CHARS)
+    if run.log is None:
+        run.log = CallLog()
+    if run.log.add(LogLine(datetime.now(UTC), level, message, logger, run.attempts[0].number)) and run.on_log:
+        run.on_log(run)
+
+
+def _event_text(event: Mapping[str, Any]) -> str:
+    fields = "".join(f" {name}={value}" for name, value in event.items() if name not in _NOT_FIELDS)
+    trace = event.get("exception") or _traceback(event.get("exc_info"))
+    return _with_traceback(f"{event.get('event', '')}{fields}", str(trace))
+
+
+def _traceback(exc_info: object) -> str:
+    error = exc_info[1] if isinstance(exc_info, tuple) else sys.exception() if exc_info is True else exc_info
+    return "".join(traceback.format_exception(error)) if isinstance(error, BaseException) else ""
+
+
+def _with_traceback(message: str, trace: str) -> str:
+    """Join the beginning of a message and the end of its traceback."""
+    message, trace = shortened(message, _MAX_CHARS), storable(trace.rstrip()[-_MAX_CHARS:])
+    return f"{message}\n{trace}" if trace else message
