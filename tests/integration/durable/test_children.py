@@ -8,7 +8,7 @@ import pytest
 from tests.acceptance.model_service import KEY, error, model_service
 from tests.integration.durable.conftest import LIMIT_S, in_state, suspended, until
 from tests.integration.durable.test_waits import advance
-from wsaios import Context, GiveUp, Scheduler, Settings, Workflow, errors
+from wsaios import AsyncClient, Context, GiveUp, Scheduler, Settings, Workflow, errors
 from wsaios.kernel.durable import FUNCTIONS, KEPT, SIGNALS, STEPS
 from wsaios.kernel.ids import decode
 from wsaios.scheduler.api.requests import ScanRecords
@@ -192,6 +192,16 @@ async def test_max_cost_is_refused_for_a_handler_that_can_have_no_children(sched
     scheduler.add_handler("plain", lambda: 1)
     with pytest.raises(errors.InvalidInput, match="plain cannot have any"):
         await scheduler.submit("plain", max_cost=1)
+
+
+async def test_a_client_can_give_a_max_cost(url):
+    async def parent(context: Context):
+        await context.call("child", "never")
+
+    async with Scheduler(url) as scheduler, AsyncClient(url) as client:
+        scheduler.add_handler("parent", parent)
+        with pytest.raises(errors.TaskFailed, match="MaxCostReached"):
+            await (await client.submit("parent", max_cost=0)).result(LIMIT_S)
 
 
 async def test_a_model_call_waits_out_an_outage_and_keeps_no_copy_of_the_conversation(scheduler, service, monkeypatch):

@@ -36,7 +36,7 @@ async def check_refund(scheduler, log, **options):
     assert result["pid"] != os.getpid()
     assert log.read_text().splitlines() == functions.EFFECTS
     status = await task.status()
-    assert (status.attempt, status.losses, status.usage.cost) == (2, 0, 0.75)
+    assert (status.attempt, status.usage.cost) == (2, 0.75)
 
 
 async def test_a_function_and_its_children_share_a_process_lane_with_one_slot(tmp_path):

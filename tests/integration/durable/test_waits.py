@@ -125,6 +125,7 @@ async def test_a_wait_that_lost_a_race_takes_no_event(scheduler):
         [winner], [loser] = await asyncio.wait(racing, return_when=asyncio.FIRST_COMPLETED)
         loser.cancel()
         await context.wait_for("end")
+        await context.wait_for("end")
         return winner.result()
 
     async def only_the_end():
@@ -132,9 +133,10 @@ async def test_a_wait_that_lost_a_race_takes_no_event(scheduler):
 
     task = await scheduler.submit("race")
     await task.signal("yes", "first")
-    await until(only_the_end)
-    await suspended(task)
-    await task.signal("end")
+    for _ in range(2):
+        await until(only_the_end)
+        await suspended(task)
+        await task.signal("end")
     assert await task.result(LIMIT_S) == "first"
 
 

@@ -64,7 +64,10 @@ class Waits:
         store.ask(queries, partial(self._loaded, request, key))
 
     def unwatch(self, request: UnwatchStep) -> None:
-        """Stop waiting for a step."""
+        """Stop waiting for a step, after the answer to any query with which `watch` has begun."""
+        self._store.ask([self._store.tasks(())], partial(self._unwatch, request))
+
+    def _unwatch(self, request: UnwatchStep, _: Answer) -> None:
         task = self._store.running(request.task, request.fence)
         if task is not None:
             for watching in self._watchers.take(task.id, request.name):
