@@ -13,6 +13,7 @@ from wsaios import Scheduler
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
 from wsaios.scheduler.api.requests import BatchResults
+from wsaios.scheduler.core.cascade import procedure
 from wsaios.scheduler.core.dispatch import breakers
 
 ROWS = 160
@@ -83,6 +84,24 @@ async def test_a_row_that_the_cheap_model_fails_or_cuts_off_goes_to_the_expensiv
     view, rows = await finish(scheduler, await submit(scheduler))
     assert view.ended == {"succeeded": ROWS}
     assert {(row.model, row.truncated) for row in rows[::8]} == {("big", False)}
+
+
+async def test_rows_that_fail_allow_no_more_errors_among_the_answers(scheduler, service, monkeypatch):
+    def script(request):
+        if (number := number_in(request)) % 2:
+            return error(400, "too long")
+        text = "wrong" if request.body["model"] == "small" and number < 32 else "right"
+        return with_logprobs(request, chat(text), -0.1)
+
+    service.script = script
+    monkeypatch.setattr(procedure, "pays_off", lambda *_: True)
+    monkeypatch.setattr(procedure, "PROBE_ROWS", 16)
+    # The sample starts with the last rows, so it misses the errors and only their allowed number limits them.
+    monkeypatch.setattr(procedure, "sample_key", lambda _, row: -row)
+    _, rows = await finish(scheduler, await submit(scheduler, rows=100))
+    answers = [json.loads(row.result) for row in rows if row.failure is None]
+    assert len(answers) == 50
+    assert answers.count("wrong") <= 10
 
 
 async def test_free_text_is_left_to_the_expensive_model_after_the_pilot(scheduler, service):

@@ -13,6 +13,7 @@ from wsaios.kernel.batch_definition import Stop, definition_of
 from wsaios.kernel.cascade import Cascade, CascadeRow, Phase, Place
 from wsaios.kernel.ids import IdRange, walk
 from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.stage import queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure, Task
@@ -134,7 +135,8 @@ class Procedure:
         order = sorted(range(len(ranked)), key=lambda rank: ranked[rank][2])
         # A sampled row without an expensive answer counts as a disagreement, which can only lower the savings.
         agrees = {rank: bool(known[number].agrees) for rank, (_, number, _) in enumerate(ranked) if number in known}
-        errors = allowed_errors(self._batch.rows, definition.agreement)
+        # A row without a cheap answer may get no answer at all, so it must not add to the errors that are allowed.
+        errors = allowed_errors(len(ranked) + self._batch.meta.get(REUSED, 0), definition.agreement)
         search = count_to_keep(order, agrees, errors, definition.confidence)
         while True:
             try:
