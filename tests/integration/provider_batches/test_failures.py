@@ -1,6 +1,8 @@
 """Whatever goes wrong at a provider's batch API, no row is lost or paid for twice."""
 
+import asyncio
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -19,6 +21,7 @@ from tests.integration.provider_batches.helpers import (
 from tests.servers.batch_apis import DROP, Job
 from wsaios import AsyncClient, Scheduler
 from wsaios.inference.provider_batches import job
+from wsaios.inference.provider_batches.job import LISTING_DELAY_S
 
 
 @pytest.mark.parametrize("ending", ["expire", "omit"])
@@ -74,6 +77,54 @@ async def test_lost_batch_is_found_although_it_is_listed_late_and_behind_others(
     assert [each.state for each in results] == ["succeeded"] * 6
     assert (provider.steps.count("create"), len(provider.batched)) == (1, 6)
     assert not any(name.startswith("other") for name in provider.deleted)
+
+
+async def test_batch_that_is_listed_minutes_late_is_not_created_again(provider, monkeypatch, capfd):
+    monkeypatch.setattr(job, "LISTING_DELAY_S", LISTING_DELAY_S)
+    # Each request for the list takes half a minute.
+    clock = SimpleNamespace(monotonic=lambda: 30.0 * provider.steps.count("list"), time_ns=time.time_ns)
+    monkeypatch.setattr(job, "time", clock)
+    provider.after, provider.hidden_lists = once("create", DROP), 8
+    _, usage, results = await run()
+    assert len(provider.jobs) == 1
+    assert_paid_once(provider, results, usage)
+    assert "looking for it" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("ending, has_counts", [("complete", True), ("complete", False), ("expire", True)])
+async def test_batch_that_ends_before_it_has_its_files_is_not_sent_again(openai, monkeypatch, ending, has_counts):
+    monkeypatch.setattr(job, "LISTING_DELAY_S", 60.0)
+    view, openai.outcomes, openai.azure = openai._view, [ending], not has_counts  # noqa: SLF001
+    no_files = {"output_file_id": None, "error_file_id": None}
+    monkeypatch.setattr(openai, "_view", lambda each: view(each) | (no_files if openai.steps.count("poll") < 3 else {}))
+    _, usage, results = await run(backoff_initial_s=0.001)
+    assert_paid_once(openai, results, usage)
+
+
+@pytest.mark.parametrize("status", [403, 404])
+async def test_results_that_cannot_be_read_stop_the_batch_and_are_not_paid_for_again(provider, status):
+    provider.before = lambda step: error(status, "not for this key") if step == "download" else None
+    async with Scheduler(LEDGER) as scheduler:
+        batch = await submit(scheduler, on_stop="pause")
+        view = await view_with(scheduler, batch, lambda view: view.stopped or provider.steps.count("download") > 10)
+        assert "not for this key" in view.stopped.message
+        provider.before = lambda _: None
+        _, usage, results = await outcome(scheduler, batch)
+    assert_paid_once(provider, results, usage)
+
+
+async def test_cancellation_is_requested_after_an_outage(provider):
+    provider.outcomes = ["stall"]
+    async with Scheduler(LEDGER) as scheduler:
+        batch = await submit(scheduler)
+        await until(lambda: provider.batched)
+        replies = [error(503, "down")] * 8
+        provider.before = lambda _: replies[0] if replies else None
+        await scheduler.cancel(batch)
+        provider.before = lambda _: replies.pop() if replies else None
+        async with asyncio.timeout(30):
+            await until(lambda: not provider.stored)
+    assert [each.state for each in provider.jobs.values()] == ["cancelled"]
 
 
 async def test_queue_quota_is_learned_from_refusals(provider):

@@ -29,6 +29,7 @@ class Status(msgspec.Struct, frozen=True):
         whole: Whether it has ended by itself, so that every row should have a result.
         files: The files with its results.
         errors: Why it was refused as a whole, each with the row that is at fault, if one is named.
+        lacks_output: Whether it has ended and seems to have answers, but names no file with them yet.
     """
 
     id: str
@@ -38,6 +39,7 @@ class Status(msgspec.Struct, frozen=True):
     done: int = 0
     files: tuple[str, ...] = ()
     errors: tuple[tuple[int | None, ApiError], ...] = ()
+    lacks_output: bool = False
 
 
 class Search(NamedTuple):

@@ -10,6 +10,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.provider_batches.api import CANCELLING, BatchApi, Status, line_of
 from wsaios.inference.provider_batches.host import BACKOFF, FIRST_POLL_S, LAST_POLL_S, Failures, Host
@@ -18,14 +19,20 @@ from wsaios.inference.provider_batches.rows import Line, SentRows, sent_rows
 from wsaios.inference.serving.meter import safe_name
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.engine import Report, Returned
+from wsaios.kernel.ports.engine import Cause, Report, Returned
 from wsaios.kernel.ports.job_actions import UpdateJob
 from wsaios.kernel.provider_batch import JOB_ROWS, PREPARING, UNCONFIRMED, Job
 from wsaios.kernel.record import RecordChange
 
-LISTING_DELAY_S: Final = 10.0
-"""How long a batch that was created must stay missing from the provider's list before it is taken not to exist."""
+LISTING_DELAY_S: Final = 300.0
+"""How long a batch must stay missing from the provider's list, or its output from the batch, to be taken not to exist.
+
+No provider states a bound. The rows are then sent again, so a wait that is too short pays for them twice.
+"""
 _RECENT_US: Final = 3_600_000_000
+_LIFETIME_US: Final = 48 * 3_600_000_000
+"""After this time a batch is taken to have ended, so that a cancellation would save nothing."""
+_PASSING: Final = frozenset({Cause.OUTAGE, Cause.OVERLOAD, Cause.RATE_LIMIT})
 _CANCELLING_POLL_S: Final = 10.0
 _DELETE_TRIES: Final = 5
 _NOT_CREATED: Final = frozenset({*range(400, 500), HTTPStatus.NOT_IMPLEMENTED}) - {HTTPStatus.REQUEST_TIMEOUT, 499}
@@ -75,7 +82,9 @@ class RunningJob:
                 except NotRunning:
                     raise
                 except Exception as error:  # noqa: BLE001  # whatever it is, the job must not be forgotten
-                    if self._is_abandoned() and (self._failures.count >= _DELETE_TRIES or _is_gone(error)):
+                    if self._is_abandoned() and self._is_hopeless(error):
+                        if self.job.state != PREPARING and self.job.settled < self.job.rows:
+                            self._warn("gave up on a provider's batch, which may still be billed", reason=str(error))
                         await self._close()
                         return
                     self._confirm()
@@ -137,6 +146,7 @@ class RunningJob:
         """Look for the batch until it is found, or certainly does not exist."""
         is_recent = time.time_ns() // 1000 - self.job.creating_us < _RECENT_US
         certain_s, wait_s, told = time.monotonic() + LISTING_DELAY_S * is_recent, FIRST_POLL_S, False
+        is_first = True
         while True:
             is_late = time.monotonic() >= certain_s
             search = await api.find(self.job, {job.id for job in self._host.jobs()})
@@ -152,6 +162,12 @@ class RunningJob:
             if search.undecided:
                 self._error = None
                 self._confirm()
+            elif is_first:
+                minutes = f"{LISTING_DELAY_S / 60:g} minutes"
+                reason = str(self._error or "the scheduler stopped while it was creating one")
+                message = f"the provider may have created a batch; looking for it for {minutes} before sending again"
+                self._warn(message, reason=reason)
+            is_first = False
             if search.undecided and not told:
                 told = True
                 self._warn("a batch at the provider is probably ours; waiting for it to end, which shows whose it is")
@@ -160,10 +176,12 @@ class RunningJob:
 
     async def _poll(self, api: BatchApi, status: Status | None) -> Status:
         """Return the status once the batch has ended, cancelling it if it is no longer wanted."""
-        wait_s, polls = FIRST_POLL_S, 0
+        wait_s, polls, output_due_s = FIRST_POLL_S, 0, None
         while True:
             status = status or await api.status(self.job.id)
-            self._failures.count = 0
+            # A download that fails is repeated from here, and its failures have to add up.
+            if not status.ended or safe_name(status.state) != self.job.state:
+                self._failures.count = 0
             if not status.ended and self._has_to_cancel():
                 if not self._is_cancelling:
                     self._is_cancelling, wait_s = True, FIRST_POLL_S
@@ -174,9 +192,14 @@ class RunningJob:
                     with suppress(ApiError):
                         status = await api.cancel(self.job.id)
             await self._save(status)
-            if status.ended:
+            if status.lacks_output and output_due_s is None:
+                output_due_s = time.monotonic() + LISTING_DELAY_S
+                self._warn(
+                    "a provider's batch has ended without its output file; waiting for that before sending again"
+                )
+            if status.ended and not (status.lacks_output and time.monotonic() < (output_due_s or 0)):
                 return status
-            await self._rest(wait_s, cancels=not self._is_cancelling)
+            await self._rest(wait_s, busy=status.ended, cancels=not (self._is_cancelling or status.ended))
             status, wait_s = None, min(_CANCELLING_POLL_S if self._is_cancelling else LAST_POLL_S, wait_s * BACKOFF)
 
     async def _delete(self, api: BatchApi) -> None:
@@ -205,6 +228,13 @@ class RunningJob:
         """Return whether no task waits for the job any more."""
         core = self._host.loop.core
         return core is not None and not any(core.cycle.provider_rows.is_live(row.ref) for row in self.sent.rows)
+
+    def _is_hopeless(self, error: Exception) -> bool:
+        """Return whether to forget an abandoned job. During an outage its batch may go on, so it is tried again."""
+        may_run = time.time_ns() // 1000 - self.job.creating_us < _LIFETIME_US
+        if may_run and cause_of(error) in _PASSING:
+            return False
+        return self._failures.count >= _DELETE_TRIES or _is_gone(error)
 
     def _has_to_cancel(self) -> bool:
         core = self._host.loop.core

@@ -137,17 +137,20 @@ class OpenAiBatches:
     def _status(self, batch: dict[str, Any]) -> Status:
         state, counts = str(batch["status"]), batch.get("request_counts") or {}
         errors = (batch.get("errors") or {}).get("data") or [] if state == "failed" else []
+        done = counts.get("completed")
+        has_answers = state == "completed" and not batch.get("error_file_id") if done is None else bool(done)
         return Status(
             str(batch["id"]),
             state,
             ended=state in _ENDED,
             whole=state == "completed",
-            done=int(counts.get("completed") or 0),
+            done=int(done or 0),
             files=tuple(str(batch[name]) for name in ("output_file_id", "error_file_id") if batch.get(name)),
             errors=tuple(
                 (each["line"] - 1 if type(each.get("line")) is int else None, error_of(self.server, 400, each))
                 for each in errors or [{"message": "the batch has failed"}] * (state == "failed")
             ),
+            lacks_output=state in _ENDED and has_answers and not batch.get("output_file_id"),
         )
 
 
