@@ -62,7 +62,8 @@ class Metric(msgspec.Struct, frozen=True):
         return self.max_ratio if axis == "waiting" or not self.interleaved_ratio else self.interleaved_ratio
 
 
-# docs/how-to/measure.md explains the tolerances.
+# More lanes, tenants or handlers get a wider tolerance, because their tasks start one by one. So does the idle round
+# trip, because disk syncs dominate it.
 METRICS: Final = (
     Metric("per_s", f"{TASKS:,} tasks, submit → result", "/s", 1.25, higher_is_better=True, interleaved_ratio=1.5),
     Metric("cpu_us", "CPU time per task", "µs", 1.25, interleaved_ratio=1.5),

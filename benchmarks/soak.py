@@ -33,7 +33,8 @@ SAMPLES: Final = 360
 MIN_INTERVAL_S: Final = 2.0
 END_S: Final = 60.0
 CHARTS_PER_ROW: Final = 4
-# docs/how-to/measure.md explains the tolerances.
+# Reasons for the tolerances: the allocator keeps pages, clients and workers come and go, files do not shrink,
+# autovacuum runs once a minute, and the CPUs and the disk are shared.
 QUANTITIES: Final = (
     Quantity("rss_mib", "process memory", "MiB", share=0.03, min_change=3.0),
     Quantity("descriptors", "open descriptors", "", min_change=2.0),

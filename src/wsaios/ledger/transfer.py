@@ -1,4 +1,12 @@
-"""The database-independent parts of a ledger copy: table order, row format, progress marker and endpoint interface."""
+"""The database-independent parts of a ledger copy: table order, row format, progress marker and endpoint interface.
+
+Details of the design in docs/adr/0028:
+
+- Progress is committed with each page, in a `copying` table that marks the target as incomplete.
+- A random token in the source's owner row reveals whether another process has owned it since.
+- Row counts and digests of all tables are compared before the mark is removed.
+- The intake is not copied, because SQLite has none. It must be empty at the start and the end.
+"""
 
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, Protocol

@@ -1,4 +1,12 @@
-"""`Channel`: the `Owner` of a worker's calls. It repeats each request until the ledger's owner has answered it."""
+"""`Channel`: the `Owner` of a worker's calls. It repeats each request until the ledger's owner has answered it.
+
+Details of the design in docs/adr/0058:
+
+- Requests bypass the numbered messages and the event loop, because `context.state` blocks even in a coroutine.
+- At each heartbeat the worker lists its open requests, and the owner repeats an answer or asks for the
+  request again. Across a change of leader, submissions are recognised by their token, and a write of the state by a
+  receipt in the same commit.
+"""
 
 import secrets
 import threading

@@ -3,6 +3,16 @@
 The lock ends with its session, so a new owner need not wait when the old one died and its connection was closed. The
 lease covers an owner that goes silent while the server keeps its session: one that hangs, or whose machine or network
 has failed. Neither mechanism provides safety; that comes from the epoch that every commit checks.
+
+Details of the design in docs/adr/0025:
+
+- If the lock is free, a successor takes over when the owner has resigned, its lease has expired, or it was a local
+  process that is gone.
+- If the lock is held and the lease has expired, the successor terminates that session, unless the server is executing
+  its statement: the successor would be blocked too.
+- After a server restart or promotion, or 2 s without contact, a successor waits one lease, because the owner could not
+  renew.
+- An owner stops dispatching at 80 % of its lease until the database confirms it.
 """
 
 import asyncio

@@ -1,4 +1,13 @@
-"""Daily table partitions: created in advance, and dropped once all tasks of their day have expired."""
+"""Daily table partitions: created in advance, and dropped once all tasks of their day have expired.
+
+Details of the design in docs/adr/0029:
+
+- The partition key is the id, which contains the time and is used by every lookup. Queries with `id = ANY (…)` also
+  pass the smallest and largest id, or they would visit all partitions.
+- Partitions are created and then attached, which blocks no reader or writer. With the default partition, no commit
+  waits for one.
+- Before a drop, tasks are counted by shard, 100,000 per step, to keep the shards' totals right.
+"""
 
 from collections import Counter
 from collections.abc import Iterable

@@ -1,4 +1,12 @@
-"""Cancel, pause, resume and replay: immediately for one task, and in chunks for a batch, a lane or everything."""
+"""Cancel, pause, resume and replay: immediately for one task, and in chunks for a batch, a lane or everything.
+
+Details of the design in docs/adr/0019:
+
+- Bulk replays and cancels proceed 1,000 tasks at a time and resume after a crash. Where they conflict, the later one
+  wins; tasks since addressed by id are skipped.
+- A bulk cancel first ends the tasks in memory and starts nothing meanwhile, so freed slots do not go to tasks about to
+  be cancelled.
+"""
 
 from collections.abc import Iterable
 from functools import partial

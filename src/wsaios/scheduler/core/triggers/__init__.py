@@ -1,1 +1,11 @@
-"""Triggers that start tasks, batches and runs on a schedule, an event or a state change."""
+"""Triggers that start tasks, batches and runs on a schedule, an event or a state change.
+
+Details of the design in docs/adr/0036:
+
+- A trigger is stored as facts: its declaration, its progress and any queued firings. Its name is its identity, and its
+  next time is a timer.
+- An event or state change is committed with everything that it starts. Events wait in order until all listeners are
+  ready, so none is partly delivered.
+- A new kind of target needs a class in `kernel.trigger.Start` and a branch in `scheduler/planning/triggers/targets.py`
+  and `scheduler/core/triggers/launch.py`.
+"""
