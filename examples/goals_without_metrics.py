@@ -5,19 +5,23 @@ import asyncio
 from wsaios import Scheduler
 
 
-def generate_content(topic="AI"):
+def generate_content(topic: str = "AI") -> str:
+    """Stand in for writing a text."""
     return f"生成了关于{topic}的内容"
 
 
-def publish_content(content):
+def publish_content(content: str) -> str:
+    """Stand in for publishing it."""
     return f"发布了: {content[:20]}..."
 
 
-def check_rank(keyword="AI"):
+def check_rank(keyword: str = "AI") -> dict[str, int | str]:
+    """Stand in for asking a search engine."""
     return {"rank": 5, "keyword": keyword}
 
 
-async def main():
+async def main() -> None:
+    """Register the actions, add the goals, and let the scheduler work."""
     scheduler = Scheduler()
     scheduler.executor.register("generate", generate_content)
     scheduler.executor.register("publish", publish_content)
