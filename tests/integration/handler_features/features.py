@@ -102,6 +102,21 @@ async def mapped(_context, numbers):
     return [row["result"] for row in rows]
 
 
+@scheduler.handler()
+async def tenant(number: int, context: wsaios.Context) -> str:
+    return f"{context.tenant} {number}"
+
+
+async def tenants_below(_context):
+    flow = {"name": "below", "steps": [{"id": "only", "handler": "tenant", "args": {"number": 3}}]}
+    task = await scheduler.submit("tenant", {"number": 1})
+    batch = await scheduler.submit_many("tenant", [{"number": 2}])
+    run = await scheduler.run_workflow(flow | {"output": "${steps.only.result}"})
+    rows = await scheduler.map([{"number": 4}], handler="tenant", quiet=True)
+    of_batch = [await each.result() async for each in scheduler.as_completed(batch)]
+    return [await task.result(), *of_batch, await run.result(), rows[0]["result"]]
+
+
 async def failures(_context):
     failing = await scheduler.submit("double", {"number": -1})
     late = await scheduler.submit("double", {"number": 1}, delay_s=3600)

@@ -8,6 +8,7 @@ import pytest
 
 from tests.integration.cluster.helpers import TIMEOUT_S
 from tests.integration.handler_features.sites import HANDLERS, run
+from wsaios import Limit
 
 
 def new_key():
@@ -48,6 +49,12 @@ class EveryLane:
     async def test_map_runs_rows_as_subtasks(self, scheduler, handler):
         numbers = [1, 2, HANDLERS.index(handler)]
         assert await run(scheduler, handler, "mapped", {"numbers": numbers}, tenant="own") == [2 * n for n in numbers]
+
+    async def test_subtasks_belong_to_their_parents_tenant_and_run_within_its_limit(self, scheduler, handler):
+        for tenant in (new_key(), new_key()):
+            await scheduler.limit(Limit(f"tenant:{tenant}", {"tasks": 1}))
+            found = await run(scheduler, handler, "tenants_below", tenant=tenant)
+            assert found == [f"{tenant} {number}" for number in (1, 2, 3, 4)]
 
     async def test_errors_keep_their_classes(self, scheduler, handler):
         expected = ["TaskFailed", "InvalidInput", "InvalidInput", "TimeoutError", "cancelled"]

@@ -6,6 +6,8 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from typing import Any
 
+from wsaios.engines.local.blocked_calls import BlockedCalls
+from wsaios.engines.local.coroutine_lane import CoroutineLane
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.engine import Attempt
@@ -29,11 +31,17 @@ class LocalOwner:
         self._call_component = call_component
         self._tracker = tracker
         self._thread = threading.get_ident()
+        tracker.thread_waits = self._blocked = BlockedCalls(tracker)
 
     def ask(self, attempts: Sequence[Attempt], request: Request[A]) -> Future[A]:
         """Send a request to the dispatcher."""
         self._tracker.check_usable("this call's context")
-        return asyncio.run_coroutine_threadsafe(self._answer(attempts, request), self._tracker.loop)
+        future = asyncio.run_coroutine_threadsafe(self._answer(attempts, request), self._tracker.loop)
+        run = self._tracker.running.get((attempts[0].task, attempts[0].fence)) if request.waits else None
+        if run is not None and not isinstance(run.lane, CoroutineLane):
+            self._blocked.track_wait(run, waiting=True)
+            future.add_done_callback(lambda _: self._blocked.track_wait(run, waiting=False))
+        return future
 
     def call_component(self, _attempts: Sequence[Attempt], call: ComponentCall, /) -> bytes:
         """Call the method on the event loop. Like ``scheduler.state``, this also works after the call has ended."""

@@ -19,12 +19,12 @@ class SlotReleasingLane(Protocol):
 
 
 CALL: Final[ContextVar[tuple[SlotReleasingLane | None, Execution] | None]] = ContextVar("wsaios_call", default=None)
-"""The call that the current code belongs to, and its lane if that lane can release slots."""
+"""The call that the current code belongs to, and what tracks its waits, if anything does."""
 _NOTHING: Final = nullcontext()
 
 
 def releasing_slot() -> AbstractContextManager[None]:
-    """Return a context manager that releases the current call's slot, or does nothing outside a coroutine handler."""
+    """Return a context manager that releases the current call's slot; for a thread, see `BlockedCalls`."""
     call = CALL.get()
     return _NOTHING if call is None or call[0] is None else _released(call[0], call[1])
 

@@ -209,7 +209,7 @@ class ThreadLane:
 
     def _single(self, run: Execution) -> list[Ended]:
         context = self._base.copy()
-        context.run(CALL.set, (None, run))
+        context.run(CALL.set, (self._tracker.thread_waits, run))
         if run.attempts[0].traceparent is not None:
             context.run(enter_attempts, run.attempts)
         try:
@@ -226,7 +226,7 @@ class ThreadLane:
         call = BatchCall(run, self._writer)
         run.partial_outcomes = call.outcomes
         context = self._base.copy()
-        context.run(CALL.set, (None, run))
+        context.run(CALL.set, (self._tracker.thread_waits, run))
         context.run(enter_attempts, run.attempts)
         while (next_call := call.next()) is not None:
             part, rows = next_call

@@ -13,6 +13,7 @@ from wsaios.engines.invoke.outcomes import stopped
 from wsaios.engines.invoke.owner import NO_OWNER, Owner, refuse_fork
 from wsaios.engines.invoke.usage import add_charges, add_used
 from wsaios.engines.local.deadlines import Deadlines
+from wsaios.engines.local.slot_release import SlotReleasingLane
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.engine import (
     Attempt,
@@ -53,6 +54,7 @@ class Tracker:
         self.loop = loop
         self.warn = warn
         self.owner: Owner = NO_OWNER
+        self.thread_waits: SlotReleasingLane | None = None
         self._pid = os.getpid()
         self.deadlines = Deadlines(loop, _overdue)
         self.running: dict[Key, Execution] = {}
@@ -201,14 +203,14 @@ class Tracker:
         self._settle(run)
         self._soon()
 
-    def track_wait(self, run: Execution, *, waiting: bool) -> None:
+    def track_wait(self, run: Execution, *, waiting: bool, tenant_only: bool = False) -> None:
         """Report that a call releases its slot to await other tasks, or takes the slot back."""
         task, fence = run.keys[0]
         # If the opposite report has not been sent yet, the two cancel out.
-        if self._reports and self._reports[-1] == SlotReleased(task, fence, back=waiting):
+        if self._reports and self._reports[-1] == SlotReleased(task, fence, waiting, tenant_only):
             self._reports.pop()
             return
-        self._reports.append(SlotReleased(task, fence, back=not waiting))
+        self._reports.append(SlotReleased(task, fence, not waiting, tenant_only))
         self._soon()
 
     def flush(self) -> None:

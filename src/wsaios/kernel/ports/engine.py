@@ -176,11 +176,15 @@ class Replaced(msgspec.Struct):
 
 
 class SlotReleased(msgspec.Struct):
-    """A report that a call released its slot to await other tasks or, with `back`, that it took the slot again."""
+    """A report that a call released its slot to await other tasks or, with `back`, that it took the slot again.
+
+    With `tenant_only`, the call keeps its slot, and releases only its place in its tenant's limit.
+    """
 
     task: int
     fence: int
     back: bool = False
+    tenant_only: bool = False
 
 
 class Yielded(msgspec.Struct):

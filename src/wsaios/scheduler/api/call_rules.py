@@ -90,9 +90,13 @@ async def _submitted(caller: Caller, request: Any) -> Any:
     return replace(request, options={**request.options, "tenant": caller.tenant(request.options.get("tenant"))})
 
 
+def batch_key_of(tenant: str, key: str) -> str:
+    """Return the stored form of a batch key that a tenant's call uses, which keeps it apart from all others."""
+    return f"call:{tenant}:{key}"
+
+
 async def _keyed(caller: Caller, request: Any) -> Any:
-    """Keep the batch keys of each tenant's calls apart from all others."""
-    return replace(request, key=f"call:{caller.attempts[0].tenant}:{request.key}") if caller.confined else request
+    return replace(request, key=batch_key_of(caller.attempts[0].tenant, request.key)) if caller.confined else request
 
 
 async def _opened(caller: Caller, request: requests.BatchOpen) -> Any:

@@ -197,8 +197,10 @@ class SubmitService:
         future.add_done_callback(release)
         return future
 
-    async def submit_each(self, calls: Sequence[tuple[str, Mapping[str, object]]]) -> list[int]:
-        """Accept one task for each (handler, arguments) pair, either all of them or none.
+    async def submit_each(
+        self, calls: Sequence[tuple[str, Mapping[str, object]]], options: Mapping[str, Any] | None = None
+    ) -> list[int]:
+        """Accept one task for each (handler, arguments) pair, with the same options, either all of them or none.
 
         Raises:
             InvalidInput: a call is invalid; the error gives its 1-based position.
@@ -207,7 +209,9 @@ class SubmitService:
         tasks = []
         for position, (handler, arguments) in enumerate(calls, start=1):
             try:
-                tasks.append(self._calls.build(handler, arguments, {}, self._spec(handler), self._clock.now_us()))
+                tasks.append(
+                    self._calls.build(handler, arguments, options or {}, self._spec(handler), self._clock.now_us())
+                )
             except InvalidInput as error:
                 raise InvalidInput(f"action {position}, {error.field}", error.reason) from error
         size = sum(len(task.payload) for task in tasks)

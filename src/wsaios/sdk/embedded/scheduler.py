@@ -56,6 +56,7 @@ from wsaios.sdk.embedded.run_handlers import HandlerResolver, check_lanes, regis
 from wsaios.sdk.embedded.shared_components import ComponentProxy
 from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_standby, may_stand_by
 from wsaios.sdk.embedded.startup import Startup, restart_error
+from wsaios.sdk.embedded.subtasks import Subtasks
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.embedded.view import Role, SchedulerView
 from wsaios.sdk.handler_info import describe
@@ -135,6 +136,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         self._service = wiring.service
         self._service.batch_runs.describe = lambda name: describe(registry, name, wiring.offer_of(name))
         self._dispatcher = Dispatcher(self._service)
+        self._subtasks = Subtasks(wiring)
         self._location = locate(self.url)
         self._can_stand_by = may_stand_by(self._location, standby, serves=chosen.serves)
         self._started = self._ever_started = False
@@ -431,7 +433,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         - `timeout_s`: the time limit of each attempt.
         - `delivery`: ``"at_least_once"`` or ``"at_most_once"``.
         - `lane`: the lane to run in.
-        - `tenant`: the account for fair share and limits.
+        - `tenant`: the account for fair share and limits. In a handler, it defaults to that of the handler's task.
         - `idempotency_key`: submitting again with the same key returns the same task.
         - `depends_on`: tasks that must succeed first.
         - `concurrency_key`, `concurrency_limit`: at most that many tasks with the same key run at a time.
@@ -445,6 +447,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             QueueFull: the error says when to retry.
             Unacknowledged: the outcome is unknown; submit again with the same `idempotency_key`.
         """
+        options = self._subtasks.options(options, arguments)
         number = await self._service.submissions.submit(handler, arguments, continued(options))
         if "idempotency_key" in options:
             await self._keep_with_caller("task", options)
@@ -464,7 +467,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             raise NotPossible(
                 "submit actions", "this scheduler", "on standby", "submit tasks, or wait until it owns the ledger"
             )
-        return [encode(number) for number in await self._service.submissions.submit_each(calls)]
+        options = self._subtasks.options({}, calls)
+        return [encode(number) for number in await self._service.submissions.submit_each(calls, options)]
 
     @on_scheduler_loop
     @forward_on_standby
@@ -496,7 +500,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             InvalidInput: names the invalid row (counted from 1).
             IdempotencyConflict: the key belongs to a batch with other rows.
         """
-        meta, traced = {"name": name} if name else {}, continued(options)
+        options = self._subtasks.options(options)
+        meta, traced, rows = {"name": name} if name else {}, continued(options), self._subtasks.rows(options, rows)
         batch = await self._service.submissions.submit_many(handler, rows, traced, keep=keep, meta=meta)
         await self._keep_with_caller("batch", options)
         return Batch(self, batch)
@@ -521,7 +526,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             raise self._wiring.loop.not_running()
         if self.on_standby:
             raise NotPossible("use map on", "this scheduler", "on standby", "use a client's map")
-        return await LocalScheduler(self, self._registry, self._service.submissions).map(data, options)
+        return await LocalScheduler(self, self._registry, self._service.submissions, self._subtasks).map(data, options)
 
     async def as_completed(self, tasks: Batch | Iterable[Task]) -> AsyncIterator[Task]:
         """Yield each task once, as it finishes in any state; tasks that have already finished come first."""
@@ -580,6 +585,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             UnknownHandler: lists every handler that the workflow calls and that cannot be found.
         """
         called, workflows = name_in(definition), self._service.workflows
+        options = self._subtasks.options(options, input)
         if called:
             number = await workflows.start_named(called, input, continued(options))
         else:

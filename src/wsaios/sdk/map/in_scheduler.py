@@ -5,13 +5,18 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from msgspec.structs import replace
+
 from wsaios.config.file import Config
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.task import MODEL, Batch
+from wsaios.scheduler.api.call_rules import batch_key_of
+from wsaios.scheduler.api.requests import A, BatchLookUp, BatchResume, PutBlob, Request
 from wsaios.scheduler.service.submit import SubmitService
 from wsaios.sdk.batch.driver import BatchListener
 from wsaios.sdk.batch.plan import BatchPlan, handler_options
+from wsaios.sdk.embedded.subtasks import Subtasks
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.options import MapCall
 from wsaios.sdk.map.shared import SharedScheduler
@@ -38,10 +43,14 @@ _ADDED: WeakKeyDictionary[Registry, _Added] = WeakKeyDictionary()
 class LocalScheduler(SharedScheduler):
     """A started `Scheduler` that owns its ledger. Use it on that scheduler's event loop."""
 
-    def __init__(self, scheduler: Operations, registry: Registry, submissions: SubmitService) -> None:
+    def __init__(
+        self, scheduler: Operations, registry: Registry, submissions: SubmitService, subtasks: Subtasks
+    ) -> None:
         super().__init__(scheduler)
         self._registry = registry
         self._submissions = submissions
+        self._subtasks = subtasks
+        self._tenant = subtasks.tenant()
         self._added = _ADDED.setdefault(registry, _Added())
         self._own: list[str] = []
         self._used: list[str] = []
@@ -53,6 +62,16 @@ class LocalScheduler(SharedScheduler):
             return await super().map(data, options)
         finally:
             self._added.users.subtract(self._used)
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request. A tenant's handler has its own batches and attachments."""
+        own: Any = request
+        if self._tenant and isinstance(request, BatchLookUp | BatchResume):
+            own = replace(own, key=batch_key_of(self._tenant, own.key))
+        elif self._tenant and isinstance(request, PutBlob):
+            own = replace(own, tenant=self._tenant)
+        answer: A = await super().ask(own)
+        return answer
 
     async def release(self, batch: Batch, listener: BatchListener) -> None:
         """Add the handlers of a resumed batch, which has its new caps by now, and undo a pause."""
@@ -72,7 +91,9 @@ class LocalScheduler(SharedScheduler):
         meta: dict[str, Any],
     ) -> Batch:
         await self._add_handlers()
-        return await self._submissions.submit_many(handler, rows, options, keep=True, key=key, meta=meta)
+        options, key = self._subtasks.options(options), batch_key_of(self._tenant, key) if self._tenant else key
+        counted = self._subtasks.rows(options, rows)
+        return await self._submissions.submit_many(handler, counted, options, keep=True, key=key, meta=meta)
 
     def _adds(self, name: str, call: MapCall) -> bool:
         registry = self._registry

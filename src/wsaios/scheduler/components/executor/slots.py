@@ -152,6 +152,14 @@ class Slots:
         if reservation.lane in self.reserved:
             self._graded[reservation.lane][reservation.shard.grade] += step
 
+    def set_blocked(self, ref: Ref, *, blocked: bool) -> None:
+        """Stop counting a call for its tenant while it awaits other tasks in its slot, or count it again."""
+        reservation = self._reservations.get(ref)
+        if reservation is not None and reservation.blocked != blocked:
+            reservation.blocked = blocked
+            if self.limiters.any:
+                self.limiters.set_released(reservation, released=blocked, tenant_only=True)
+
     def _accrue(self, reservation: Reservation, now_us: int) -> None:
         """Charge the slot time used so far: a call may release and retake its slot for hours before it finishes."""
         reservation.used_us += max(0, now_us - reservation.since_us)

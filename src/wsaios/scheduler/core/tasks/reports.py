@@ -190,7 +190,10 @@ class Reports:
         elif type(report) is SlotReleased:
             table = self._table
             ref = report.task, report.fence
-            table.executor.slots.set_released(ref, released=not report.back, now_us=table.now_us)
+            if report.tenant_only:
+                table.executor.slots.set_blocked(ref, blocked=not report.back)
+            else:
+                table.executor.slots.set_released(ref, released=not report.back, now_us=table.now_us)
         elif type(report) is Yielded:
             self._yielded(report)
         else:

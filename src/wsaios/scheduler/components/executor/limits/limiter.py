@@ -53,6 +53,7 @@ class Limiter:
         varied: Tasks may need different amounts of this limit.
         returns: A call frees capacity when it finishes.
         keyed: This is the limit of a concurrency key.
+        of_tenant: This is the limit of a tenant.
     """
 
     def __init__(self, name: str) -> None:
@@ -69,6 +70,7 @@ class Limiter:
         self.capacities: dict[str, int] = {}
         self._tasks = MANY
         self.keyed = name.startswith("key:")
+        self.of_tenant = name.startswith("tenant:")
 
     def change(self, limit: Limit, stored: Callable[[str], Used | None]) -> None:
         """Apply a new definition of the limit. `stored` returns the ledger's usage for a newly added rate, by unit."""
@@ -209,6 +211,8 @@ def _counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:
 
 def _counted(limiter: Limiter, reservation: Reservation) -> int:
     """Return 1 if the call counts as running under this limit, else 0."""
+    if reservation.blocked and limiter.of_tenant:
+        return 0
     return 0 if reservation.away & AWAITING and not limiter.keyed else 1
 
 

@@ -132,9 +132,11 @@ class Limiters:
             if limiter.queue and (limiter.returns or now_us is None or reservation.spent):
                 self.dirty[limiter.name] = None
 
-    def set_released(self, reservation: Reservation, *, released: bool) -> None:
+    def set_released(self, reservation: Reservation, *, released: bool, tenant_only: bool = False) -> None:
         """Stop counting a call while it awaits other tasks (`released`), or count it again."""
         for limiter in self.of(reservation.shard, reservation.lane):
+            if tenant_only and not limiter.of_tenant:
+                continue
             limiter.set_released(reservation, released=released)
             if released and limiter.queue and limiter.returns:
                 self.dirty[limiter.name] = None

@@ -1,0 +1,70 @@
+"""Give the work that a handler submits in the scheduler's process to the handler's tenant, as on a worker.
+
+Unlike there, such a handler may name another tenant, and may use the work of all tenants.
+"""
+
+from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator, Mapping
+from typing import Any
+
+import msgspec
+
+from wsaios.bootstrap.wiring import Wiring
+from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.sdk.identifiers import Rows
+
+
+class Subtasks:
+    """Completes and counts the submissions of the call that the current code belongs to. Use it on the event loop."""
+
+    def __init__(self, wiring: Wiring) -> None:
+        self._wiring = wiring
+
+    def tenant(self) -> str:
+        """Return the current call's tenant. It is empty outside a call, for ``default``, and for rows of several."""
+        call = self._wiring.engine.calling()
+        if call is None:
+            return ""
+        tenant, *others = {attempt.tenant for attempt in call.attempts}
+        return "" if others or tenant == DEFAULT_TENANT else tenant
+
+    def options(self, options: dict[str, Any], data: object = None) -> dict[str, Any]:
+        """Return the options with the call's tenant, unless they name one, and count `data` against its stored bytes.
+
+        Raises:
+            QuotaExceeded: the tenant has no room for the data.
+        """
+        if not (tenant := self.tenant()):
+            return options
+        if options.get("tenant") is None:
+            options = {**options, "tenant": tenant}
+        self._count(options["tenant"], data)
+        return options
+
+    def rows(self, options: Mapping[str, Any], rows: Rows) -> Rows:
+        """Return the rows of a batch with these completed options. Each is counted as it is read."""
+        if not self.tenant() or self._wiring.tenant_quotas is None:
+            return rows
+        if isinstance(rows, AsyncIterable):
+            return self._counted_async(options["tenant"], rows)
+        return self._counted(options["tenant"], rows) if isinstance(rows, Iterable) else rows
+
+    def _counted(self, tenant: str, rows: Iterable[Any]) -> Iterator[Any]:
+        for row in rows:
+            self._count(tenant, row)
+            yield row
+
+    async def _counted_async(self, tenant: str, rows: AsyncIterable[Any]) -> AsyncIterator[Any]:
+        async for row in rows:
+            self._count(tenant, row)
+            yield row
+
+    def _count(self, tenant: object, data: object) -> None:
+        quotas = self._wiring.tenant_quotas
+        if quotas is None or data is None or not isinstance(tenant, str):
+            return
+        try:
+            size_bytes = len(msgspec.json.encode(data, enc_hook=str))
+        except (TypeError, ValueError, RecursionError):
+            # The submission itself says what is wrong with it.
+            return
+        quotas.take(tenant, 0, size_bytes)
