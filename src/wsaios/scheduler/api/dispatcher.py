@@ -152,7 +152,7 @@ class Dispatcher:
             ),
             TaskLogs: lambda request: task_logs(inspector, service.records, request.task),
             TaskSteps: lambda request: durable.steps(request.task),
-            ListWaits: lambda request: durable.waits(request.tenant, request.cursor, request.limit),
+            ListWaits: lambda request: durable.waits(request.tenant, request.cursor, request.limit, request.task),
             LoadSteps: lambda each: durable.read(each.task, each.fence, each.after),
             SaveStep: lambda each: durable.write(each.task, each.fence, each.step, each.ran_us),
             AwaitStep: lambda each: durable.watch(

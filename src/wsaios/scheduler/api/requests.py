@@ -756,11 +756,15 @@ class TaskSteps(Read[list[TaskStep]], frozen=True, tag="task_steps"):
 
 
 class ListWaits(Read[list[WaitView]], frozen=True, tag="waits"):
-    """List the tasks of a tenant (empty: all) that wait for an event, after the `cursor` of an earlier page."""
+    """List the tasks of a tenant (empty: all) that wait for an event, after the `cursor` of an earlier page.
+
+    With `task`, list only the waits of that task.
+    """
 
     tenant: str
     cursor: str
     limit: int
+    task: Number = 0
 
 
 class LoadSteps(Write[StepPage | None], frozen=True, tag="steps_load"):

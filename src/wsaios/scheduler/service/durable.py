@@ -149,13 +149,15 @@ class DurableService:
                 found.append((step.started_us, _view(step, ended=view.outcome is not None)))
         return [step for _, step in sorted(found, key=lambda each: each[0])]
 
-    async def waits(self, tenant: str, cursor: str, limit: int) -> list[WaitView]:
+    async def waits(self, tenant: str, cursor: str, limit: int, task: int = 0) -> list[WaitView]:
         """Return the tasks of a tenant (empty: of all) that wait for an event, by tenant and then oldest task first."""
         try:
             after = bytes.fromhex(cursor).decode()
         except ValueError:
             raise InvalidInput("cursor", f"must be the cursor of an earlier page, not {cursor!r:.80}") from None
         prefix = approval_key(check_name("tenant", tenant)) if tenant else ""
+        if task:
+            prefix = approval_key(tenant or (await self._inspector.view(task)).shard.tenant, prefix_of(task))
         most = check_integer("limit", limit, 1, _MAX_LIST)
         return [
             msgspec.structs.replace(msgspec.json.decode(record.value, type=WaitView), cursor=record.key.encode().hex())

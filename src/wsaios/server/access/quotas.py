@@ -43,6 +43,11 @@ class Quotas:
         return self._quotas.get(tenant, self._default)
 
     @property
+    def tenants(self) -> list[str]:
+        """The tenants that have quotas of their own."""
+        return [tenant for tenant in self._quotas if tenant != EACH]
+
+    @property
     def bounds_usage(self) -> bool:
         """Whether `check_usage` can fail for any tenant."""
         return any((each.tokens, each.cost, each.stored_bytes) != (None,) * 3 for each in self._quotas.values())
@@ -118,6 +123,13 @@ class Quotas:
                             await meters[unit].keep_fresh(max_age_s)
             await asyncio.sleep(_REFRESH_S if any(self._meters.values()) else 1.0)
 
+    async def stored_bytes(self, tenant: str) -> int:
+        """Measure the bytes that count towards a tenant's quota. This scans its tasks."""
+        size_bytes, after = (await self._ask(OverviewOf(tenant))).size_bytes, ""
+        while page := await Records(self._ask, STORED).scan(tenant_key(tenant), after, _PAGE):
+            size_bytes, after = size_bytes + sum(int(record.value) for record in page), page[-1].key
+        return size_bytes
+
     def _meters_of(self, tenant: str) -> dict[str, Meter]:
         meters = self._meters.get(tenant)
         if meters is None:
@@ -153,11 +165,8 @@ class Quotas:
         return sum(live.values()) - live.get(State.RUNNING.word, 0), 1.0
 
     async def _stored(self, tenant: str, _: str) -> Measurement:
-        size_bytes, after = (await self._ask(OverviewOf(tenant))).size_bytes, ""
-        while page := await Records(self._ask, STORED).scan(tenant_key(tenant), after, _PAGE):
-            size_bytes, after = size_bytes + sum(int(record.value) for record in page), page[-1].key
         # Room is made only when finished tasks are pruned or files are deleted.
-        return size_bytes, 3600.0
+        return await self.stored_bytes(tenant), 3600.0
 
     async def _used(self, tenant: str, unit: str) -> Measurement:
         now = datetime.now(UTC)

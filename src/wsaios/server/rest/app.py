@@ -31,7 +31,9 @@ from wsaios.server.rest.routes import (
     settings,
     state,
     tasks,
+    tenants,
     triggers,
+    waiting_steps,
     workers,
     workflows,
 )
@@ -53,9 +55,11 @@ ROUTES: Final = (
     state.routes,
     relations.routes,
     accounts.routes,
+    tenants.routes,
     workers.routes,
     alerts.routes,
     durable.routes,
+    waiting_steps.routes,
     *openai_api.OTHER_ROUTES,
 )
 """The routes under /api/v1 and /v1. They are matched in this order, so the busiest come first."""

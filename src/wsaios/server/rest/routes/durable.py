@@ -9,7 +9,17 @@ from wsaios.kernel.durable import TaskStep, WaitView
 from wsaios.scheduler.api import requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.models import Body
-from wsaios.server.rest.parameters import PAGE_SIZE, Filter, Name, Page, PageSize, number_in_path, page, token_of
+from wsaios.server.rest.parameters import (
+    PAGE_SIZE,
+    Filter,
+    Name,
+    Page,
+    PageSize,
+    number_in,
+    number_in_path,
+    page,
+    token_of,
+)
 from wsaios.server.rest.routing import Call, Routes
 
 routes: Final = Routes("tasks")
@@ -49,8 +59,8 @@ async def signal_task(call: Call, task_id: str, body: TaskSignal) -> Delivered:
 
 @routes.add("GET", "/waits", Role.VIEWER)
 async def list_waits(
-    call: Call, *, tenant: Filter = "", cursor: WaitCursor = "", limit: PageSize = PAGE_SIZE
+    call: Call, *, tenant: Filter = "", task: Filter = "", cursor: WaitCursor = "", limit: PageSize = PAGE_SIZE
 ) -> Page[WaitView]:
     """List the tasks that wait for an event, with what each shows to the person who is to send it."""
-    waits = await call.guard.ask(requests.ListWaits(tenant, cursor, limit))
+    waits = await call.guard.ask(requests.ListWaits(tenant, cursor, limit, number_in("task", task, "task")))
     return page(waits, limit, lambda wait: wait.cursor)
