@@ -68,7 +68,7 @@ class Quota(msgspec.Struct, frozen=True, kw_only=True):
         running: The most calls in progress.
         cpu: The amount of the resource ``cpu`` that its running calls may hold together.
         memory_mb: The amount of the resource ``memory_mb`` that its running calls may hold together.
-        stored_bytes: The size of its files, and of its tasks' arguments and results.
+        stored_bytes: The size of its files, and of its tasks' arguments, results and logs.
         tokens: The tokens that its model calls may use in each `period`.
         cost: What its model calls may cost in each `period`.
         period: A calendar day or month in UTC. By default a month.

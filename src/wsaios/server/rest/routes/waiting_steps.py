@@ -49,7 +49,8 @@ async def list_waiting_steps(
     by_version: dict[str, Waits] = {}
     for run in runs:
         if run.version not in by_version:
-            steps = msgspec.json.decode(await call.guard.ask(requests.RunDefinition(run.version)))["steps"]
+            definition = await call.guard.ask(requests.RunDefinition(run.version))
+            steps = msgspec.json.decode(definition)["steps"]
             by_version[run.version] = {step["id"]: step["wait_for"] for step in steps if step.get("wait_for")}
         if waits := by_version[run.version]:
             with suppress(UnknownRun):  # it has finished and been pruned since it was listed
