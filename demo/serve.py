@@ -21,6 +21,7 @@ from wsaios.server.app import Server
 from wsaios.server.http import HttpListener
 
 PROMPTS = Path(__file__).with_name("prompts.csv")
+PRICE = {"input": 2.5, "output": 10, "currency": "USD"}
 FAILING_SHARE = 0.02
 LARGE_AT_S = 120
 REVIEW = {
@@ -82,7 +83,7 @@ async def main(folder: str, port: int) -> None:
     scheduler = Scheduler(f"sqlite:///{folder}/demo.db")
     scheduler.add_handler("fetch_page", fetch_page, max_attempts=1)
     scheduler.add_handler("try_threshold", try_threshold)
-    scheduler.add_model("simulated", SimulatedModel, batch_size=1, running=4, price={"input": 2.5, "output": 10})
+    scheduler.add_model("simulated", SimulatedModel, batch_size=1, running=4, price=PRICE)
     strategy = {"actions": ["try_threshold"], "params": {"threshold": {"low": 0.0, "high": 1.0}}}
     scheduler.goals.add("Find the best threshold", 5, cadence_s=2, metric="result.score", strategies=[strategy])
     server = Server(scheduler)

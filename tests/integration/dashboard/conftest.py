@@ -5,6 +5,8 @@ import socket
 
 import pytest
 
+from tests.acceptance.two_models import PRICES
+from tests.servers.batch_apis import OpenAiBatchService, batch_service
 from tests.servers.postgres import lacking
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import Served
@@ -38,15 +40,29 @@ latency.enabled = false
 
 [alerts.degrade]
 """
+MODEL = """
+[models.{name}]
+base_url = "{url}"
+api_key_env = "OPENAI_API_KEY"
+price = {{ input = {input}, output = {output}, currency = "USD" }}
+"""
 
 
 @pytest.fixture(scope="module")
-def served(tmp_path_factory):
+def provider():
+    with batch_service(OpenAiBatchService) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def served(tmp_path_factory, provider):
     folder = tmp_path_factory.mktemp("served")
     with served_redis(folder) as redis, socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))
-        (folder / "wsaios.toml").write_text(CONFIG.format(broker=redis.url, port=refusing.getsockname()[1]))
-        with Served(folder, "--app", "tests.integration.dashboard.app:scheduler") as server:
+        prices = PRICES | {"held": PRICES["big"]}
+        models = "".join(MODEL.format(name=name, url=provider.url, **price) for name, price in prices.items())
+        (folder / "wsaios.toml").write_text(CONFIG.format(broker=redis.url, port=refusing.getsockname()[1]) + models)
+        with Served(folder, "--app", "tests.integration.dashboard.app:scheduler", env=provider.environment) as server:
             yield server
     assert "Traceback" not in server.output, server.output
 

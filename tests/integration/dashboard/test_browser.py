@@ -1,16 +1,22 @@
 """Use the dashboard in Chromium, as a user does."""
 
 import csv
+import json
 import re
 
 import pytest
 
+from tests.acceptance.model_service import chat, error
+from tests.acceptance.two_models import answer, asked, number_in
 from tests.integration.service.helpers import finished, ok, submit, unique
 from tests.servers.wsaios_serve import ADMIN_KEY
 from tests.servers.wsaios_worker import WorkerProcess
+from wsaios.server.dashboard.files import FOLDER
 
 pytestmark = pytest.mark.slow
 HTML = "<img src=x onerror=alert(1)><script>alert(2)</script>"
+CHINESE = dict(re.findall(r'^  "(.+)": "(.+)",$', (FOLDER / "lib/chinese.js").read_text("utf-8"), re.MULTILINE))
+SCHEMA = {"type": "object", "required": ["label"], "properties": {"label": {"type": "string"}}}
 
 
 def expect(locator):
@@ -34,7 +40,9 @@ def shows_state(page, state):
 
 
 @pytest.fixture
-def key(served):
+def key(served, provider):
+    provider.reset()
+    provider.script = answer
     return served.new_key(unique(), "operator")
 
 
@@ -65,8 +73,8 @@ def test_a_viewer_signs_in_and_sees_each_empty_page_in_both_languages(served, pa
 def test_a_file_runs_without_a_template_and_its_notes_are_shown(page, key, tmp_path):
     (tmp_path / "in.csv").write_text("prompt,tools\nhello,search\n")
     sign_in(page, key, "#/upload")
-    page.get_by_label("Model").select_option("model/echo")
-    page.get_by_label("File").set_input_files(tmp_path / "in.csv")
+    page.get_by_label("Model", exact=True).select_option("model/echo")
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
     press(page, "Start batch")
     shows_state(page, "succeeded")
     expect(page.locator("main")).to_contain_text("the column 'tools' is not sent")
@@ -75,18 +83,19 @@ def test_a_file_runs_without_a_template_and_its_notes_are_shown(page, key, tmp_p
 def test_a_file_of_prompts_becomes_answers_and_its_html_stays_text(page, key, tmp_path):
     (tmp_path / "<i>in.csv").write_text(f"id,text\na,{HTML}\nb,你好\n", encoding="utf-8")
     sign_in(page, key, "#/upload")
-    expect(page.get_by_label("Model")).not_to_have_value(re.compile("MiniLM"))
-    page.get_by_label("Model").select_option("model/echo")
-    page.get_by_label("File").set_input_files(tmp_path / "<i>in.csv")
+    expect(page.get_by_label("Model", exact=True)).not_to_have_value(re.compile("MiniLM"))
+    page.get_by_label("Model", exact=True).select_option("model/echo")
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "<i>in.csv")
     press(page, "Start batch")
     expect(page.get_by_role("alert")).to_contain_text("prompt")
     page.get_by_label("Prompt template").fill("<b>Say</b>\n{text}")
+    page.get_by_text("IDs and attachments").click()
     page.get_by_label("ID column").fill("id")
     press(page, "Start batch")
     shows_state(page, "succeeded")
     expect(page.get_by_role("heading", level=1)).to_have_text("<i>in.csv")
     expect(page.locator("tbody tr").first).to_contain_text(HTML)
-    expect(page.locator(".tile").last).to_have_text("Cost14")
+    expect(page.locator(".tile").last).to_have_text("Cost14.00 (no currency set)")
     assert page.locator("main :is(img, script, b, i)").count() == 0
     with page.expect_download() as download:
         press(page, "CSV")
@@ -190,9 +199,10 @@ def test_an_alert_shows_on_every_page_until_it_resolves(served, page):
 
 def test_a_model_shows_the_health_of_its_endpoint(served, page, key):
     sign_in(page, key, "#/models")
-    expect(page.locator("tbody .badge")).to_have_text(["unchecked"])
+    health = page.locator("tbody tr", has_text="model/down").locator(".badge")
+    expect(health).to_have_text(["unchecked"])
     submit(served.client(key), "model/down", {"prompt": "Hello."})
-    expect(page.locator("tbody .badge")).to_have_text(["unhealthy"])
+    expect(health).to_have_text(["unhealthy"])
 
 
 def test_a_celery_worker_is_listed_and_drained(served, page):
@@ -212,13 +222,13 @@ def test_a_celery_worker_is_listed_and_drained(served, page):
 def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp_path):
     (tmp_path / "in.csv").write_text("prompt\n" + "".join(f"row {n}\n" for n in range(5)))
     sign_in(page, key, "#/upload")
-    page.get_by_label("Model").select_option("model/echo")
-    page.get_by_label("File").set_input_files(tmp_path / "in.csv")
+    page.get_by_label("Model", exact=True).select_option("model/echo")
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
     page.get_by_label("Token budget").fill("1")
     press(page, "Start batch")
     shows_state(page, "paused")
     expect(page.locator("section", has_text="Why it stopped")).to_contain_text("reaches its token_budget of 1")
-    page.get_by_label("Token budget").fill("1000")
+    page.locator(".caps").get_by_label("Token budget").fill("1000")
     press(page, "Save and resume")
     shows_state(page, "succeeded")
     page.get_by_label("With input columns").check()
@@ -226,3 +236,122 @@ def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp
         press(page, "CSV")
     with download.value.path().open(encoding="utf-8-sig", newline="") as file:
         assert [row["prompt"] for row in csv.DictReader(file)] == [f"row {n}" for n in range(5)]
+
+
+def fill_in(page, key, file, rows, *, chinese=False):
+    """Sign in, choose a file and the model `big`, and return the function that translates the page's words."""
+    file.write_text("review,stars\n" + "".join(f"order {n},five\n" for n in range(1, rows + 1)))
+    sign_in(page, key, "#/upload")
+    expect(page.locator("form.new-batch")).to_be_visible()
+    if chinese:
+        press(page, "中文")
+
+    def t(text, *values):
+        return (CHINESE[text] if chinese else text).format(*values)
+
+    page.get_by_label(t("Model"), exact=True).select_option("model/big")
+    page.get_by_label(t("File"), exact=True).set_input_files(file)
+    page.get_by_label(t("Prompt template")).fill("Classify: ")
+    press(page, "{review}")
+    return t
+
+
+@pytest.mark.parametrize("chinese", [False, True], ids=["English", "Chinese"])
+def test_a_file_is_previewed_tried_and_run_and_a_failed_row_shows_its_prompt(page, key, provider, tmp_path, chinese):
+    provider.script = lambda request: error(400, "Invalid prompt") if number_in(request) == 12 else answer(request)
+    t = fill_in(page, key, tmp_path / "reviews.csv", 14, chinese=chinese)
+    expect(page.locator("#first-rows th")).to_have_text(["review", "stars"])
+    page.get_by_text(t("System text, schema and parameters")).click()
+    page.get_by_label(t("Schema"), exact=True).fill(json.dumps(SCHEMA))
+    page.get_by_label(t("Most tokens per answer")).fill("20")
+    page.get_by_label(t("Maximum cost in {0}", "USD")).fill("5")
+    expect(page.locator("#first-prompts")).to_contain_text("Classify: order 3")
+    expect(page.locator(".price").first).to_contain_text(f"USD{t('with the longest answers')}")
+    assert provider.requests == []
+
+    press(page, t("Try {0} rows", 10))
+    expect(page.locator("#trial dl")).to_contain_text(f"10 / 10{t('Cost')}0.09")
+    press(page, t("Start batch"))
+    shows_state(page, t("partly failed"))
+    assert asked(provider, "big") == dict.fromkeys(range(1, 15), 1)
+    expect(page.locator(".tiles")).to_contain_text(f"{t('Reused')}10")
+    expect(page.locator(".template pre").first).to_have_text("Classify: {review}")
+    expect(page.locator(".rows th")).to_have_text([t("Row"), "review", "stars", "label", t("State")])
+    expect(page.locator(".rows tbody tr").first.locator(".value")).to_have_text(["order 1", "five", "odd"])
+
+    page.get_by_role("link", name=t("Failed ({0})", 1), exact=True).click()
+    expect(page.locator(".rows tbody tr")).to_have_text([re.compile("Invalid prompt.*Classify: order 12")])
+    press(page, t("Details"))
+    expect(page.get_by_role("dialog").locator(".conversation p")).to_have_text("Classify: order 12")
+
+
+def test_a_cheap_model_is_estimated_and_each_row_names_its_model(served, page, key, tmp_path):
+    fill_in(page, key, tmp_path / "reviews.csv", 160)
+    page.get_by_role("radio", name=re.compile("^Cheap model first")).check()
+    page.get_by_label("Cheap model", exact=True).select_option("small")
+    page.get_by_label("Agreement").fill("80")
+    expect(page.locator(".price")).to_contain_text(["USD"] * 4)
+    press(page, "Start batch")
+    shows_state(page, "succeeded")
+    summary = page.locator("section", has_text="Cheap model: small")
+    expect(summary).to_contain_text("With a confidence of 90%, at least 80% of all answers")
+    expect(summary).to_contain_text(re.compile(r"Saved \(estimated\)[\d.]+ USD"))
+    rows = ok(served.client(key).get(f"{page.url.partition('#')[2]}/results?limit=25"))["items"]
+    expect(page.locator(".rows tbody td:nth-child(5)")).to_have_text([row["model"] for row in rows])
+
+
+def test_the_batches_at_the_provider_are_listed(page, key, provider, tmp_path):
+    provider.outcomes = ["stall"]
+    fill_in(page, key, tmp_path / "reviews.csv", 6)
+    page.get_by_role("radio", name=re.compile("^Provider's batch API")).check()
+    page.get_by_label("Finish within").fill("8")
+    press(page, "Start batch")
+    card = page.locator("section", has_text="Batches at the provider")
+    expect(card.locator("tbody tr")).to_have_text([re.compile(r"batch_\w+(validating|running)")])
+    expect(card).to_contain_text("finish within 8 h")
+    press(page, "Cancel")
+    shows_state(page, "cancelled")
+
+
+def test_images_are_attached_and_answers_that_were_cut_off_can_be_listed(page, key, provider, tmp_path):
+    provider.script = lambda request: chat("A cat", "length" if "image/gif" in json.dumps(request.body) else "stop")
+    images = {"猫.png": b"\x89PNG\r\n\x1a\n", "b.gif": b"GIF89a"}
+    for name, content in (images | {"in.csv": "\n".join(["photo", *images]).encode()}).items():
+        (tmp_path / name).write_bytes(content)
+    sign_in(page, key, "#/upload?model=big")
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
+    page.get_by_text("IDs and attachments").click()
+    page.get_by_label("Attachment column").fill("photo")
+    page.get_by_label("Prompt template").fill("Describe the photo.")
+    expect(page.locator("#first-prompts")).to_contain_text("is not among the uploaded attachments")
+    page.get_by_label("Images or PDFs").set_input_files([tmp_path / name for name in images])
+    expect(page.locator("#first-prompts")).to_contain_text("[image/png")
+    press(page, "Start batch")
+    shows_state(page, "succeeded")
+    sent = {each.body["messages"][-1]["content"][1]["image_url"]["url"] for each in provider.requests}
+    assert sent == {"data:image/png;base64,iVBORw0KGgo=", "data:image/gif;base64,R0lGODlh"}
+    page.get_by_role("link", name="Cut off").click()
+    expect(page.locator(".rows tbody tr")).to_have_text([re.compile("^2b.gifA catsucceededcut off")])
+
+
+def test_a_viewer_sees_why_a_batch_is_held_but_not_what_it_asks(served, page, provider):
+    tenant, provider.script = unique(), lambda _: error(503, "Overloaded")
+    http = served.client(served.new_key(tenant, "operator"))
+    body = {"handler": "model/held", "prompt": "private {n}", "rows": [{"n": "private"}] * 8}
+    path = f"/batches/{ok(http.post('/batches', json=body), 201)['id']}"
+    sign_in(page, served.new_key(tenant, "viewer"), f"#{path}")
+    expect(page.locator(".attention")).to_contain_text("Overloaded")
+    expect(page.locator(".rows tbody tr")).to_have_count(8)
+    expect(page.locator("main")).not_to_contain_text("private")
+    ok(http.post(f"{path}/cancel", json={}))
+    shows_state(page, "cancelled")
+
+
+def test_the_charts_come_from_the_server_and_leave_gaps(page):
+    sign_in(page, ADMIN_KEY)
+    queue = page.locator("section", has_text="Queue length")
+    expect(queue.locator("polyline").first).to_be_attached()
+    samples = [{"at_s": at, "running": level, "waiting": None} for at, level in enumerate([1, 2, None, 3, 4], 1)]
+    page.route("**/activity*", lambda route: route.fulfill(json={"items": [] if "?" in route.request.url else samples}))
+    page.reload()
+    expect(queue.locator("[data-state=running] polyline")).to_have_count(2)

@@ -3,6 +3,7 @@ import { credential } from "./lib/api.js";
 import { h } from "./lib/dom.js";
 import { language, switchLanguage, t } from "./lib/language.js";
 import { hideNotice, showError } from "./lib/notice.js";
+import { loadCurrencies } from "./lib/usage.js";
 import { empty } from "./lib/widgets.js";
 import { alertList, watchAlerts } from "./pages/alerts.js";
 import { batchList, batchPage } from "./pages/batches.js";
@@ -83,6 +84,8 @@ async function show() {
   document.title = section ? `${section.title} · WSAIOS` : "WSAIOS";
   if (!page) return root.append(empty(t("There is no such page.")));
   try {
+    await loadCurrencies();
+    signal.throwIfAborted();
     await page({ root, id, query: new URLSearchParams(search), signal });
   } catch (error) {
     if (signal.aborted) return;

@@ -11,7 +11,7 @@ export const credential = {
     refresh();
   },
   forget() {
-    for (const name of ["wsaios.key", "wsaios.samples"]) sessionStorage.removeItem(name);
+    sessionStorage.removeItem("wsaios.key");
     refresh();
   },
 };

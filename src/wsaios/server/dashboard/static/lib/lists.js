@@ -5,7 +5,8 @@ import { t } from "./language.js";
 import { poll } from "./live.js";
 import { card, empty, table } from "./widgets.js";
 
-function address(query, changes) {
+/** Return the current address with these parameters changed. An empty one is left out. */
+export function address(query, changes) {
   const entries = Object.entries({ ...Object.fromEntries(query), ...changes }).filter(([, value]) => value);
   return `${location.hash.split("?")[0]}?${new URLSearchParams(entries)}`;
 }

@@ -1,14 +1,35 @@
 // Tokens and cost, as several pages show them.
 
+import { items } from "./api.js";
 import { number } from "./format.js";
-import { t } from "./language.js";
+import { language, t } from "./language.js";
+
+let currencies = new Map();
+
+/** Learn the currency of each model's price. Until that succeeds, only amounts in US dollars have a currency. */
+export async function loadCurrencies() {
+  const models = await items("/models").catch(() => []);
+  currencies = new Map(models.filter((model) => model.currency).map((model) => [model.handler, model.currency]));
+}
+
+const ownCurrency = () => [...currencies.values()].find((code) => code !== "USD");
+
+/** Return the currency of a model's handler. Other costs are in that of the models, as all prices must share one. */
+export const currencyOf = (handler = "") =>
+  handler.startsWith("model/") ? (currencies.get(handler) ?? ownCurrency() ?? null) : (ownCurrency() ?? [...currencies.values()][0]);
+
+export function money(amount, currency = currencyOf()) {
+  const digits = amount >= 1 || !amount ? { minimumFractionDigits: 2, maximumFractionDigits: 2 } : { minimumSignificantDigits: 2, maximumSignificantDigits: 3 };
+  const shown = amount.toLocaleString(language(), digits);
+  return currency ? `${shown} ${currency}` : amount ? t("{0} (no currency set)", shown) : "0";
+}
 
 /** Format the cost of a usage. Amounts that may be in two currencies are shown apart. */
 export function cost(usage) {
   if (usage.calls <= usage.unpriced) return number(null);
-  if (!usage.cost_usd) return number(usage.cost);
+  if (!usage.cost) return money(0);
   const other = usage.cost - usage.cost_usd;
-  return `${number(usage.cost_usd)} USD${other > 1e-10 ? ` + ${number(other)}` : ""}`;
+  return [usage.cost_usd && money(usage.cost_usd, "USD"), other > 1e-10 && money(other, ownCurrency() ?? null)].filter(Boolean).join(" + ");
 }
 
 /** Return the field and the label of each count that most usage lacks, if this one has it. */

@@ -1,19 +1,20 @@
 // The list of batches, and one batch.
 import { download, get, items } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
-import { failure, moment, number, shortened, text } from "../lib/format.js";
+import { moment, number, shortened, text } from "../lib/format.js";
 import { t } from "../lib/language.js";
-import { pagedList, pager } from "../lib/lists.js";
+import { address, pagedList, pager } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { unsuccessful } from "../lib/samples.js";
-import { action, badge, bar, busy, card, controls, empty, facts, heading, itemHeading, link, note, table, tiles } from "../lib/widgets.js";
-import { cost, details } from "../lib/usage.js";
-import { raiseCapsForm } from "./batch_caps.js";
+import { action, badge, bar, busy, card, controls, empty, facts, heading, itemHeading, link, note, tiles } from "../lib/widgets.js";
+import { cost, currencyOf, details, money } from "../lib/usage.js";
+import { cascadeCard, errorsCard, GROUPED_ERRORS, providerCard, statusCard, templateCard } from "./batch/cards.js";
+import { rowReader, rowTable } from "./batch/rows.js";
 
 const FORMATS = ["csv", "xlsx", "jsonl", "parquet"];
-const GROUPED_ERRORS = 500;
 
 function stateOf(batch) {
+  if (batch.state === "staging") return "uploading";
   if (batch.state !== "sealed") return batch.state;
   if (!batch.finished) return batch.paused ? "paused" : "running";
   if (batch.ended.cancelled) return "cancelled";
@@ -45,89 +46,77 @@ export const batchList = (page) =>
     otherwise: noBatches(),
   });
 
-/**
- * Group tasks by their error, largest group first.
- * Messages that differ only in numbers or ids are one cause, unless those are HTTP statuses.
- */
-function causes(tasks) {
-  const groups = new Map();
-  for (const task of tasks) {
-    const message = failure(task.failure) || task.reason || task.state;
-    const cause = message.replace(/[\w-]*\d[\w-]*/g, (word) => (/^[45]\d\d$/.test(word) && /HTTP|status|code/i.test(message) ? word : "#"));
-    if (!groups.has(cause)) groups.set(cause, { message, example: task.id, count: 0 });
-    groups.get(cause).count += 1;
-  }
-  return [...groups.values()].sort((a, b) => b.count - a.count);
-}
-
-const errorsCard = (tasks, total) =>
-  card(t("Errors by cause"),
-    table(causes(tasks).slice(0, 20), [
-      [t("Rows"), (group) => number(group.count), "number"],
-      [t("Error"), (group) => shortened(group.message), "text"],
-      [t("Example"), (group) => link("tasks", group.example)],
-    ]),
-    tasks.length === GROUPED_ERRORS && note(t("Counted over the last {0} of {1} failed rows.", number(tasks.length), number(total))));
-
-function downloads(batch) {
+function downloads(batch, hasInputs) {
   // The page is redrawn while the batch runs, and keeps the elements that have not changed. So look the box up.
   const keepColumns = () => document.getElementById("keep-columns").checked;
   const save = (format) => busy(() => download(`/batches/${batch.id}/download`, { format, keep_columns: keepColumns() }, `${batch.id}.${format}`));
   return h("div", { class: "downloads" },
-    h("label", {}, h("input", { type: "checkbox", id: "keep-columns" }), t("With input columns")),
+    h("label", {}, h("input", { type: "checkbox", id: "keep-columns", checked: hasInputs }), t("With input columns")),
     t("Download"), FORMATS.map((format) => h("button", { onclick: save(format) }, format.toUpperCase())));
 }
 
-const STOP_REASONS = {
-  outage: t("The provider was down for too long."),
-  account: t("The provider rejects every call. Check the key, the credit and the model."),
-  refused: t("The provider refused all of the first rows for the same reason."),
-  unusable: t("None of the first rows gave a usable answer."),
-};
+function resultsCard(batch, rows, query, failed) {
+  const only = query.get("only") ?? "";
+  const tab = (value, label) =>
+    h("a", { href: address(query, { only: value, cursor: "" }), "aria-current": value === only && "true" }, label);
+  const nothing = rows.next ? t("No such rows up to row {0}.", number(Number(rows.next))) : t("No such rows.");
+  return card(null,
+    h("header", {}, h("h2", {}, t("Results")),
+      h("div", { class: "tabs" }, tab("", t("All")), tab("failed", t("Failed ({0})", number(failed))), tab("truncated", t("Cut off"))),
+      downloads(batch, rows.hasInputs)),
+    rows.items.length ? rowTable(batch, rows) : empty(nothing),
+    pager(query, rows.next));
+}
 
-function stopCard(batch) {
-  const { reason, message } = batch.stopped;
-  return card(t("Why it stopped"), reason in STOP_REASONS && note(STOP_REASONS[reason]), h("pre", { class: "error" }, message),
-    reason === "cap" && !batch.finished && raiseCapsForm(batch));
+function summaryCard(batch) {
+  const { max_cost, token_budget } = batch.definition;
+  return card(null, bar(batch.ended, batch.rows),
+    facts(
+      [t("Batch"), batch.id],
+      batch.handler.startsWith("model/") ? [t("Model"), batch.handler.slice("model/".length)] : [t("Handler"), batch.handler],
+      [t("Tenant"), batch.tenant],
+      [t("Submitted"), moment(batch.created_at)],
+      [t("Maximum cost"), max_cost && money(max_cost, currencyOf(batch.handler))],
+      [t("Token budget"), token_budget && number(token_budget)]),
+    Array.isArray(batch.meta.notes) && batch.meta.notes.map((each) => note(text(each))));
 }
 
 export function batchPage({ root, id, query, signal }) {
-  const path = `/batches/${id}`;
+  const [path, readRows] = [`/batches/${id}`, rowReader(id)];
   let counted = { failed: 0, errors: [] };
+  let doneBefore = null;
   return follow(path, signal, async () => {
     const batch = await get(path);
     const failed = unsuccessful(batch.ended);
-    const [[usage], results, errors] = await Promise.all([
+    // A batch whose rows are finishing is not held, whatever one of them waits for.
+    const isStill = !batch.finished && (doneBefore ?? batch.done) === batch.done;
+    const [[usage], rows, hold, errors] = await Promise.all([
       items("/usage", { batch: id }),
-      get(`${path}/results`, { cursor: query.get("cursor"), limit: 25 }),
+      readRows({ only: query.get("only"), cursor: query.get("cursor"), limit: 25 }),
+      isStill && get(`${path}/why`),
       // Finding a few failed rows can take a scan of the batch, so ask only when their number has changed.
       failed === counted.failed ? counted.errors : items("/tasks", { batch: id, state: ["failed", "lost", "expired"], limit: GROUPED_ERRORS }),
     ]);
-    counted = { failed, errors };
+    const isFirst = doneBefore === null;
+    [counted, doneBefore] = [{ failed, errors }, batch.done];
     update(root,
       itemHeading("batches", t("Batches"), nameOf(batch), stateOf(batch),
         failed > 0 && action(t("Replay failed rows"), `${path}/replay`),
         !batch.finished && batch.state === "sealed" && controls(path, batch.paused)),
-      card(null, bar(batch.ended, batch.rows), facts(
-        [t("Batch"), batch.id], [t("Handler"), batch.handler], [t("Tenant"), batch.tenant], [t("Submitted"), moment(batch.created_at)]),
-        Array.isArray(batch.meta.notes) && batch.meta.notes.map((each) => note(text(each)))),
-      h("div", {}, batch.stopped && stopCard(batch)),
+      summaryCard(batch),
+      h("div", {}, statusCard(batch, hold)),
       tiles(
         [t("Rows"), `${number(batch.done)} / ${number(batch.rows)}`, `#/tasks?batch=${id}`],
         [t("Succeeded"), number(batch.ended.succeeded ?? 0), `#/tasks?batch=${id}&state=succeeded`],
-        [t("Failed"), number(failed), `#/tasks?batch=${id}&state=failed,lost,expired`],
+        [t("Failed"), number(failed), address(query, { only: "failed", cursor: "" })],
+        ...(batch.reused ? [[t("Reused"), number(batch.reused)]] : []),
         [t("Tokens"), number(usage.tokens)],
         ...details(usage).map(([name, label]) => [label, number(usage[name])]),
         [t("Cost"), cost(usage)]),
-      h("div", {}, errors.length > 0 && errorsCard(errors, failed)),
-      card(t("Results"), downloads(batch),
-        table(results.items, [
-          [t("Row"), (row) => link("tasks", row.id, number(row.row)), "number"],
-          ...(batch.meta.id_column ? [[text(batch.meta.id_column), (row) => shortened(text(row.input_id ?? ""), 60)]] : []),
-          [t("State"), (row) => badge(row.state)],
-          [t("Result"), (row) => shortened(row.state === "succeeded" ? text(row.result) : failure(row.failure), 300), "text"],
-        ]),
-        pager(query, results.next)));
+      h("div", {}, templateCard(batch), cascadeCard(batch), providerCard(batch), errors.length > 0 && errorsCard(errors, failed)),
+      resultsCard(batch, rows, query, failed));
+    // A filter or another page of rows draws the page anew, which would leave the rows out of sight.
+    if (isFirst && location.hash.includes("?")) root.lastChild.scrollIntoView({ block: "nearest" });
     return batch.finished || batch.state === "aborted";
   });
 }

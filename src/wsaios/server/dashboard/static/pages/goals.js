@@ -6,6 +6,7 @@ import { number, pairs, shortened } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
+import { money } from "../lib/usage.js";
 import { action, badge, card, empty, facts, heading, itemHeading, link, table } from "../lib/widgets.js";
 
 const setting = ({ workflow, actions, params }) => `${workflow || actions.join(" → ")} ${pairs(params)}`;
@@ -41,7 +42,7 @@ export function goalPage({ root, id, signal }) {
         [t("Target"), goal.target],
         [t("Cycles"), goal.cycles],
         [t("Tokens"), number(goal.spent.tokens)],
-        [t("Cost"), number(goal.spent.cost)],
+        [t("Cost"), money(goal.spent.cost)],
         [t("Best setting"), goal.best && setting(goal.best)],
         [t("Details"), goal.reason])),
       h("div", { class: "columns" }, curve(t("Metric"), "running", "value"), curve(t("Reward"), "succeeded", "reward")),

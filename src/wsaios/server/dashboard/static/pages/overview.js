@@ -1,11 +1,11 @@
 // The scheduler at a glance.
-import { items } from "../lib/api.js";
+import { get, items } from "../lib/api.js";
 import { chart } from "../lib/chart.js";
 import { h, update } from "../lib/dom.js";
 import { duration, number, sum } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
-import { latencyMeter, levels, rates, takeSample } from "../lib/samples.js";
+import { points, sampleReader, span, unsuccessful } from "../lib/samples.js";
 import { card, heading, note, table, tiles } from "../lib/widgets.js";
 import { batchColumns, newBatchButton, noBatches } from "./batches.js";
 
@@ -19,37 +19,37 @@ function warnings({ owned, lacking, paused, suspects }) {
   return h("div", {}, lines.filter(Boolean).map((line) => h("p", { class: "warning" }, line)));
 }
 
-function charts(samples) {
-  const otherwise = t("Measuring…");
+function charts(samples, succeeded) {
+  const axis = { span: span(samples), otherwise: t("Measuring…") };
   return h("div", { class: "columns" },
-    chart(t("Throughput"), [{ label: t("Succeeded per second"), state: "succeeded", points: rates(samples, "succeeded") }], { otherwise }),
+    chart(t("Throughput"), [{ label: t("Succeeded per second"), state: "succeeded", points: points(samples, "succeeded_per_s") }], axis),
     chart(t("Queue length"), [
-      { label: t("Waiting"), state: "waiting", points: levels(samples, "waiting") },
-      { label: t("Running"), state: "running", points: levels(samples, "running") },
-    ], { otherwise }),
+      { label: t("Waiting"), state: "waiting", points: points(samples, "waiting") },
+      { label: t("Running"), state: "running", points: points(samples, "running") },
+    ], axis),
     chart(t("Latency"), [
-      { label: "p50", state: "running", points: levels(samples, "p50") },
-      { label: "p95", state: "waiting", points: levels(samples, "p95") },
-    ], { formatY: duration, otherwise: samples.at(-1).succeeded ? otherwise : t("No task has succeeded yet.") }),
-    chart(t("Failures"), [{ label: t("Failed per second"), state: "failed", points: rates(samples, "failed") }], { otherwise }));
+      { label: "p50", state: "running", points: points(samples, "p50_s") },
+      { label: "p95", state: "waiting", points: points(samples, "p95_s") },
+    ], { ...axis, formatY: duration, otherwise: succeeded ? t("No task has succeeded in this period.") : t("No task has succeeded yet.") }),
+    chart(t("Failures"), [{ label: t("Failed per second"), state: "failed", points: points(samples, "failed_per_s") }], axis));
 }
 
 export function overviewPage({ root, signal }) {
-  const meter = latencyMeter();
+  const readSamples = sampleReader();
   return poll(signal, async () => {
-    const [{ overview, samples }, batches] = await Promise.all([takeSample(signal, meter), items("/batches", { limit: 5 })]);
-    const now = samples.at(-1);
+    const [overview, samples, batches] = await Promise.all([get("/overview", { size: "false" }), readSamples(), items("/batches", { limit: 5 })]);
+    const { running = 0, ...waiting } = overview.live;
     update(root,
       heading(t("Overview"), null, newBatchButton()),
       warnings(overview),
       tiles(
-        [t("Running"), number(now.running), "#/tasks?state=running"],
-        [t("Waiting"), number(now.waiting), "#/tasks?state=pending,ready,retrying,paused"],
-        [t("Succeeded"), number(now.succeeded), "#/tasks?state=succeeded"],
-        [t("Failed"), number(now.failed), "#/tasks?state=failed,lost,expired"],
+        [t("Running"), number(running), "#/tasks?state=running"],
+        [t("Waiting"), number(sum(Object.values(waiting))), "#/tasks?state=pending,ready,retrying,paused"],
+        [t("Succeeded"), number(overview.ended.succeeded ?? 0), "#/tasks?state=succeeded"],
+        [t("Failed"), number(unsuccessful(overview.ended)), "#/tasks?state=failed,lost,expired"],
         [t("Unfinished runs"), number(sum(Object.values(overview.runs))), "#/runs"]),
-      charts(samples),
+      charts(samples, overview.ended.succeeded),
       card(t("Latest batches"), table(batches, batchColumns(), noBatches())),
-      note(t("The charts are sampled while this page is open. Latency is from submission to result, over the 100 newest successful tasks.")));
+      note(t("The charts show up to an hour, since the server started. Latency is from submission to result.")));
   });
 }

@@ -1,54 +1,137 @@
-// Start a batch from a file of prompts.
+// Start a batch from a file of prompts, after a preview, an estimate and a trial.
 import { items, post } from "../lib/api.js";
-import { h } from "../lib/dom.js";
+import { h, update } from "../lib/dom.js";
+import { shortened } from "../lib/format.js";
 import { t } from "../lib/language.js";
-import { busy, heading, note } from "../lib/widgets.js";
-import { capFields, takeCaps } from "./batch_caps.js";
+import { conversation } from "../lib/prompts.js";
+import { currencyOf } from "../lib/usage.js";
+import { busy, card, empty, heading, note, table } from "../lib/widgets.js";
+import { capsIn, costLabel } from "./batch/caps.js";
+import { steps, uploadOf } from "./batch/form.js";
+import { runTrial, TRIAL_ROWS } from "./batch/trial.js";
+import { offerWays, showEstimate, wayOptions } from "./batch/ways.js";
 import { noModels } from "./resources.js";
 
-/** Remove the schema and the parameters from a form's data, and return those that were filled in as options. */
-function takeJson(data) {
-  const options = {};
-  for (const name of ["schema", "params"]) {
-    try {
-      if (data.get(name).trim()) options[name] = JSON.parse(data.get(name));
-    } catch (error) {
-      throw new Error(`${name}: ${error.message}`);
-    }
-    data.delete(name);
-  }
-  return options;
+// Each estimate uploads everything, so a larger upload is estimated only on request.
+const AUTOMATIC_BYTES = 4 << 20;
+const TYPING_MS = 500;
+const ESTIMATED_FIELDS = ["file", "attachments", "handler", "prompt", "system", "schema", "params", "max_tokens", "id", "attach", "cheap_model"];
+
+/** The server's advice for a missing template names options of the command line. */
+function rethrowPlainly(error) {
+  if (!error.message.includes("give a template with --prompt")) throw error;
+  throw Object.assign(new Error(t("The file has no column “prompt”, so write a prompt template.")), { isHint: true });
 }
 
-export async function uploadPage({ root, query }) {
+function insertPlaceholder(textarea, column) {
+  textarea.setRangeText(`{${column}}`, textarea.selectionStart, textarea.selectionEnd, "end");
+  textarea.focus();
+  textarea.dispatchEvent(new Event("input", { bubbles: true }));
+}
+
+async function showColumns(form) {
+  const [file] = form.elements.file.files;
+  const body = new FormData();
+  body.set("file", file ?? "");
+  const { columns = [], rows = [], error } = file ? await post("/batches/preview/upload", body).catch((error) => ({ error })) : {};
+  if (file !== form.elements.file.files[0]) return;
+  update(form.querySelector("#first-rows"),
+    table(rows, columns.map((name, index) => [name, (row) => shortened(row[index], 60)]), error && h("p", { class: "error" }, error.message)));
+  update(form.querySelector("#columns"), columns.map((value) => h("option", { value })));
+  update(form.querySelector("#placeholders"), columns.map((name) =>
+    h("button", { type: "button", onclick: () => insertPlaceholder(form.elements.prompt, name) }, `{${name}}`)));
+}
+
+const firstPrompts = ({ first, notes }) => [
+  first.map((messages, index) => h("section", {}, h("h3", {}, t("Row {0}", index + 1)), conversation(messages))),
+  notes.map(note),
+];
+
+/** Keep the first prompts in `panel`, and the form's costs, in line with its fields. */
+function livePreview(form, panel, signal) {
+  let [version, timer, estimate] = [0, null, null];
+  function show(found, ...content) {
+    showEstimate(form, (estimate = found));
+    panel.removeAttribute("aria-busy");
+    update(panel, content);
+  }
+  async function load() {
+    const asked = version;
+    try {
+      const body = await uploadOf(form, { cheap_model: form.elements.cheap_model.value || null });
+      const found = await post("/batches/estimate/upload", body).catch(rethrowPlainly);
+      if (asked === version) show(found, firstPrompts(found));
+    } catch (error) {
+      if (asked === version) show(null, error.isHint ? empty(error.message) : h("p", { class: "error" }, error.message));
+    }
+  }
+  function outdate() {
+    version += 1;
+    clearTimeout(timer);
+    const { file, attachments } = form.elements;
+    if (!file.files.length) return show(null, empty(t("Choose a file to see its first prompts and the cost.")));
+    if ([...file.files, ...attachments.files].reduce((total, each) => total + each.size, 0) > AUTOMATIC_BYTES) {
+      return show(null, h("div", { class: "empty" }, h("button", { type: "button", onclick: busy(load) }, t("Preview and estimate"))));
+    }
+    showEstimate(form, (estimate = null));
+    panel.setAttribute("aria-busy", "true");
+    timer = setTimeout(() => signal.aborted || load(), TYPING_MS);
+  }
+  return { outdate, rows: () => estimate?.rows };
+}
+
+export async function uploadPage({ root, query, signal }) {
   const models = await items("/models");
-  // The first model is preselected, and the built-in embedding model would answer a prompt with numbers.
-  const builtIn = (model) => model.name === "all-MiniLM-L6-v2";
-  models.sort((a, b) => builtIn(a) - builtIn(b));
+  // The first model is preselected, and an embedding model would answer a prompt with numbers.
+  const embeds = (model) => model.embeds || model.name === "all-MiniLM-L6-v2";
+  models.sort((a, b) => embeds(a) - embeds(b));
   root.append(heading(t("New batch")));
-  if (!models.length) return root.append(h("section", { class: "card" }, noModels()));
+  if (!models.length) return root.append(card(null, noModels()));
+
+  const [prompts, trial] = [h("div", { id: "first-prompts" }), h("div", { id: "trial" })];
+  const options = (data, name) => ({ name, hold: true, reuse: data.has("reuse") || null, ...capsIn(data) });
+  const nameOf = (data) => data.get("file").name.slice(0, 50).toWellFormed();
   const onsubmit = busy(async () => {
-    const body = new FormData(form);
-    for (const name of ["prompt", "system", "id"]) if (!body.get(name).trim()) body.delete(name);
-    const options = { name: body.get("file").name.slice(0, 60), hold: true, on_stop: "pause", ...takeCaps(body), ...takeJson(body) };
-    body.set("options", JSON.stringify(options));
-    location.hash = `#/batches/${(await post("/batches/upload", body)).id}`;
+    const data = new FormData(form);
+    const body = await uploadOf(form, { ...options(data, nameOf(data)), ...wayOptions(data), on_stop: "pause" });
+    location.hash = `#/batches/${(await post("/batches/upload", body).catch(rethrowPlainly)).id}`;
   });
-  const form = h("form", { class: "card", onsubmit },
-    h("label", {}, t("File"), h("input", { type: "file", name: "file", required: true })),
-    note(t("CSV, Excel, JSON Lines, Parquet, or text with one prompt on each line. Each row becomes one task.")),
-    h("label", {}, t("Model"), h("select", { name: "handler" }, models.map(({ name, handler }) =>
-      h("option", { value: handler, selected: name === query.get("model") }, name)))),
-    h("label", {}, t("Prompt template"), h("textarea", { name: "prompt", rows: 5 })),
-    note(t("Put a column's name in braces, as in “Summarize: {text}”.")),
-    note(t("Without a template, the columns “prompt” or “messages”, “system” and “max_tokens” are sent.")),
-    h("label", {}, t("System text (optional)"), h("textarea", { name: "system", rows: 2 })),
-    h("label", {}, t("JSON Schema of the answer (optional)"), h("textarea", { name: "schema", rows: 2 })),
-    h("label", {}, t("Parameters as JSON (optional)"), h("input", { name: "params", placeholder: '{"temperature": 0}' })),
-    h("label", {}, t("ID column (optional)"), h("input", { name: "id" })),
-    note(t("The download has this column's values as “input_id”. They must be unique.")),
-    capFields(),
-    note(t("The batch pauses when it reaches either. You can then raise it and resume.")),
-    h("button", { class: "primary" }, t("Start batch")));
+  const tryRows = busy(async () => {
+    if (!form.elements.file.reportValidity()) return;
+    const data = new FormData(form);
+    // A batch that starts before the trial has ended would pay for the trial's rows again.
+    start.disabled = true;
+    try {
+      await runTrial(trial, await uploadOf(form, options(data, t("{0} (trial)", nameOf(data)))), preview.rows, signal).catch(rethrowPlainly);
+    } finally {
+      start.disabled = false;
+    }
+  });
+  const start = h("button", { class: "primary" }, t("Start batch"));
+  // Enter in a field must not spend money.
+  const onkeydown = (event) => event.key === "Enter" && event.target.matches("input:not([type=file])") && event.preventDefault();
+  const form = h("form", { class: "new-batch", onsubmit, onkeydown },
+    h("div", { class: "steps" }, h("div", {}, steps(models, query.get("model"))), card(t("First prompts"), prompts)),
+    trial,
+    h("footer", {}, h("button", { type: "button", onclick: tryRows }, t("Try {0} rows", TRIAL_ROWS)), start));
+  const preview = livePreview(form, prompts, signal);
+
+  function adapt() {
+    const model = models.find((each) => each.handler === form.elements.handler.value);
+    offerWays(form, model, models);
+    form.elements.max_cost.labels[0].textContent = costLabel(currencyOf(model.handler));
+    form.elements.reuse.disabled = !model.reuse;
+    form.elements.reuse.parentElement.hidden = !model.reuse;
+  }
+  form.addEventListener("input", ({ target }) => {
+    adapt();
+    if (target.name === "file") showColumns(form);
+    // A cheap model that the server refuses must not block the estimate of the other ways.
+    const dropsCheap = target.name === "way" && form.elements.cheap.disabled && form.elements.cheap_model.value && !preview.rows();
+    if (dropsCheap) form.elements.cheap_model.value = "";
+    if (dropsCheap || ESTIMATED_FIELDS.includes(target.name)) preview.outdate();
+  });
   root.append(form);
+  adapt();
+  preview.outdate();
 }

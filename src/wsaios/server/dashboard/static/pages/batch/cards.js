@@ -1,0 +1,126 @@
+// The cards of a batch's page that say what it asks, how it runs and why it does not.
+import { h } from "../../lib/dom.js";
+import { duration, failure, number, pairs, percent, shortened, text } from "../../lib/format.js";
+import { t } from "../../lib/language.js";
+import { currencyOf, money } from "../../lib/usage.js";
+import { bar, card, facts, link, note, table } from "../../lib/widgets.js";
+import { raiseCapsForm } from "./caps.js";
+
+export const GROUPED_ERRORS = 500;
+
+const attention = (title, ...content) => h("section", { class: "card attention" }, h("h2", {}, title), content);
+const exactPercent = (share) => `${number(share * 100)}%`;
+
+const stopReasons = () => ({
+  cap: t("It has reached its cap. Raise the cap to go on; finished rows are not paid for again."),
+  uncounted: t("The provider reports no usage, so the cap cannot be applied."),
+  outage: t("The provider was down for too long."),
+  account: t("The provider rejects every call. Check the key, the credit and the model."),
+  refused: t("The provider refused all of the first rows for the same reason."),
+  unusable: t("None of the first rows gave a usable answer."),
+  reuse: t("The answers of earlier batches could not be read."),
+  provider_batch: t("The provider's batch API cannot be used."),
+  cheap_model: t("The cheap model cannot be used."),
+});
+
+/** Return why a batch has stopped, or what its `hold` says that it waits for; nothing if it simply runs. */
+export function statusCard(batch, hold, { changeable = true } = {}) {
+  if (batch.stopped) {
+    const { reason, message } = batch.stopped;
+    const raisable = changeable && reason === "cap" && !batch.finished;
+    return attention(t("Why it stopped"), h("p", {}, stopReasons()[reason]), h("pre", {}, message), raisable && raiseCapsForm(batch, currencyOf(batch.handler)));
+  }
+  if (!hold || batch.paused) return null;
+  if (hold.outage) {
+    const words = t("The provider is down. The rows are held for up to {0}, and go on when it answers.", duration(batch.definition.outage_timeout_s));
+    return attention(t("Why it waits"), h("p", {}, words), h("pre", {}, hold.outage));
+  }
+  if (hold.retry) return attention(t("Some rows will be retried"), h("pre", {}, hold.retry));
+  return hold.waiting && hold.waiting.waits_for !== "nothing" && attention(t("Why it waits"), h("p", {}, hold.waiting.detail));
+}
+
+/** Return what a batch asks. The server leaves it out for a viewer. */
+export function templateCard({ definition: { prompt, system, schema, params, then_prompts } }) {
+  const parts = [
+    [t("Prompt template"), prompt],
+    [t("System text"), system],
+    ...Object.entries(then_prompts).map(([handler, template]) => [t("Template for {0}", handler), template]),
+    [t("Schema"), schema && text(schema)],
+    [t("Parameters"), pairs(params)],
+  ].filter(([, value]) => value);
+  return parts.length > 0 && card(null, h("div", { class: "template" }, parts.map(([label, value]) => h("div", {}, h("h3", {}, label), h("pre", {}, value)))));
+}
+
+function cascadeStatus({ cascade, rows }) {
+  const { phase, cheap_model: cheap } = cascade;
+  if (cascade.abandoned) return t("{0} was dropped, because {1}.", cheap, cascade.abandoned);
+  if (cascade.kept) {
+    return t("With a confidence of {0}, at least {1} of all answers equal those of the main model.", exactPercent(cascade.confidence), exactPercent(cascade.agreement));
+  }
+  if (phase === "decided") return t("No answer of {0} was kept.", cheap);
+  if (phase === "sampling") return t("The two models are being compared on a random sample.");
+  return t("{0} has answered {1} of {2} rows. No row finishes until the models have been compared.", cheap, number(cascade.asked), number(rows));
+}
+
+export function cascadeCard(batch) {
+  const { cascade, rows } = batch;
+  if (!cascade) return null;
+  const amount = (cost) => cost !== null && money(cost, cascade.usd ? "USD" : currencyOf(batch.handler));
+  const status = batch.finished && !cascade.asked ? t("No answer of {0} was kept.", cascade.cheap_model) : cascadeStatus(batch);
+  return card(t("Cheap model: {0}", cascade.cheap_model), facts(
+    [t("Answers kept"), `${number(cascade.kept)} / ${number(rows)} (${percent(cascade.kept / rows)})`],
+    [t("Agreement in the sample"), cascade.sampled > 0 && `${number(cascade.agreed)} / ${number(cascade.sampled)} (${percent(cascade.agreed / cascade.sampled)})`],
+    [t("Its cost"), amount(cascade.cheap_cost)],
+    [cascade.saved < 0 ? t("Extra cost (estimated)") : t("Saved (estimated)"), cascade.phase === "decided" && cascade.saved !== null && amount(Math.abs(cascade.saved))]),
+    note(status));
+}
+
+/** The label and the colour of each state that a provider's batch can have. */
+const providerStates = () => new Map([
+  [["preparing", "unconfirmed"], t("uploading"), "pending"],
+  [["validating"], t("validating"), "pending"],
+  [["in_progress"], t("running"), "running"],
+  [["finalizing"], t("finishing"), "running"],
+  [["completed", "ended"], t("finished"), "succeeded"],
+  [["cancelling", "canceling"], t("cancelling"), "waiting"],
+].flatMap(([states, ...shown]) => states.map((state) => [state, shown])));
+
+export function providerCard({ provider_batches: batches, definition }) {
+  if (!definition.provider_batch && !batches.length) return null;
+  const state = (each) => {
+    const [label, colour] = providerStates().get(each.state) ?? [t(each.state), each.state];
+    return h("span", { class: "badge", "data-state": colour, title: each.state }, label);
+  };
+  return card(t("Batches at the provider"),
+    table(batches, [
+      ["ID", (each) => each.id || "–", "id"],
+      [t("State"), state],
+      [t("Progress"), (each) => bar({ running: each.done }, each.rows), "wide"],
+      [t("Rows"), (each) => `${number(each.done)} / ${number(each.rows)}`, "number"],
+    ], note(t("No rows have been sent to the provider's batch API."))),
+    definition.finish_within_s && note(t("Rows are sent online if that is needed to finish within {0}.", duration(definition.finish_within_s))));
+}
+
+/**
+ * Group tasks by their error, largest group first.
+ * Messages that differ only in numbers or ids are one cause, unless those are HTTP statuses.
+ */
+function causes(tasks) {
+  const groups = new Map();
+  for (const task of tasks) {
+    const message = failure(task.failure) || task.reason || task.state;
+    const cause = message.replace(/[\w-]*\d[\w-]*/g, (word) => (/^[45]\d\d$/.test(word) && /HTTP|status|code/i.test(message) ? word : "#"));
+    if (!groups.has(cause)) groups.set(cause, { message, example: task, count: 0 });
+    groups.get(cause).count += 1;
+  }
+  return [...groups.values()].sort((a, b) => b.count - a.count);
+}
+
+export const errorsCard = (tasks, total) =>
+  card(t("Errors by cause"),
+    table(causes(tasks).slice(0, 20), [
+      [t("Rows"), (group) => number(group.count), "number"],
+      [t("Error"), (group) => shortened(group.message), "text"],
+      [t("Example"), ({ example }) => link("tasks", example.id, t("Row {0}", number(example.row)))],
+    ]),
+    tasks.length === GROUPED_ERRORS && note(t("Counted over the last {0} of {1} failed rows.", number(tasks.length), number(total))));
