@@ -175,6 +175,9 @@ class Registry:
             offered = replace(offered, model=replace(offered.model, batch_api=False))
         if (model := self.models.served.get(offered.name.removeprefix(MODEL))) is not None:
             model.limits.announce(announced_in(offered))
+            if offered.fingerprints and self.specs[offered.name].lane in self.remote:
+                # Answers are reused as those of the model that gave them.
+                model.limits.identify(offered.fingerprints)
         elif self._model_specs.offers.get(offered.name) != offered:
             self._model_specs.offers[offered.name] = offered
             self.refresh_models()

@@ -27,6 +27,7 @@ from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.transport import Consuming, WorkerTransport
 from wsaios.engines.remote.worker import Worker
+from wsaios.inference.serving.identity import setting_digests
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, UnknownHandler
 from wsaios.kernel.ports.telemetry import LaneLoad
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
@@ -217,10 +218,14 @@ class WorkerProgram:
             if name not in specs:
                 self._offers.pop(name, None)
             elif name not in self._offers or self._offers[name].spec is not specs[name]:
-                self._offers[name] = Offer(specs[name], schema, describe(self._registry, name))
+                model = self._registry.models.served.get(name.removeprefix(MODEL)) if name.startswith(MODEL) else None
+                settings = {} if model is None else setting_digests(model)
+                self._offers[name] = Offer(specs[name], schema, describe(self._registry, name), settings)
+        # An applied version is dropped as soon as a ``batch run`` starts, so its settings are no reason to refuse one.
+        applied = self._config.version > 0
         return Registration(
             self.slots,
-            dict(self._offers),
+            {name: msgspec.structs.replace(it, settings={}) if applied else it for name, it in self._offers.items()},
             options.weight,
             options.labels,
             options.resources,

@@ -40,6 +40,15 @@ def model_identity(model: ServedModel) -> dict[str, Any]:
     return {"backend": config.backend, "api": backend.api} | {name: each for name, each in settings.items() if each}
 
 
+def setting_digests(model: ServedModel) -> dict[str, str]:
+    """Return a digest of each setting that affects a model's answers and is the same on every machine, by key."""
+    config = model.config
+    settings = {"backend": config.backend, "system": config.system, "params": config.params, "schema": config.schema}
+    if isinstance(model.backend, OpenAiModel):
+        settings["model"] = {str(each.model): True for each in model.backend.endpoints}
+    return {key: fingerprint(value) for key, value in settings.items()}
+
+
 def model_revision(model: ServedModel) -> str | None:
     """Return the revision of a model's server addresses, of its weights, or of the source of its class."""
     if isinstance(model.backend, OpenAiModel):

@@ -1,16 +1,18 @@
 """A batch in a remote lane: its Ray actors, and stand-ins for a handler or model class that only workers can import."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from msgspec.structs import replace
 
+from wsaios.config.convert import key_path
 from wsaios.config.lanes import RemoteLane
 from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.identity import setting_digests
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler
 
 
@@ -49,6 +51,18 @@ def refuse_model_settings(declared: ModelConfig | None, *, base_url: str | None,
         raise InvalidInput("--base-url", "does not reach workers; set the model's base_url in their settings")
     if cache and not (declared is not None and declared.cache):
         raise InvalidInput("--cache", "does not reach workers; set the model's cache = true in their settings")
+
+
+def refuse_other_model(model: ServedModel, declared: ModelConfig, offered: Mapping[str, str]) -> None:
+    """Raise `InvalidInput` if workers have other values for the keys that the model's table sets here.
+
+    `offered` are their `setting_digests`. The batch would get another model's answers, at this one's price.
+    """
+    own, default = setting_digests(model), ModelConfig()
+    given = [key for key in own if getattr(declared, key) != getattr(default, key)]
+    if differing := [key for key in given if offered.get(key, own[key]) != own[key]]:
+        reason = f"the workers have another value for {', '.join(differing)}; give them and this command the same table"
+        raise InvalidInput(key_path("models", model.name), reason)
 
 
 def allow_missing_class(model: ServedModel) -> None:

@@ -15,9 +15,9 @@ from wsaios.config.lanes import local_lanes
 from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.batch_progress import BatchProgress
 from wsaios.kernel.config_version import ModelUpdate
-from wsaios.kernel.errors import UnknownHandler
+from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.kernel.ports.events import Hold, RestrictToBatch
-from wsaios.kernel.task import MODEL, Batch
+from wsaios.kernel.task import MODEL, Batch, HandlerSpec
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, BatchEnd, Request
@@ -25,7 +25,7 @@ from wsaios.scheduler.service.explain import NO_WORKER
 from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.sdk.batch.blockers import describe_limits, refuse_paused
 from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host
-from wsaios.sdk.batch.on_workers import is_stand_in
+from wsaios.sdk.batch.on_workers import is_stand_in, refuse_other_model
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.worker_signature import planned_for
 from wsaios.sdk.handler_info import described_by
@@ -41,13 +41,14 @@ class OwnScheduler(Host):
     def __init__(self, plan: BatchPlan, url: str, grace_s: float) -> None:
         self._plan = plan
         self._url = url
+        self._refusal: InvalidInput | None = None
         settings = Settings(lanes_from(plan.folder), grace_s=grace_s, serves=False)
         settings = replace(settings, retention_s=plan.models.config.ledger.retention_s)
         settings = replace(settings, lanes=local_lanes(plan.models.config.lanes, settings.lanes))
         settings = replace(settings, limits=configured_limits(settings.limits, plan.models.config))
         self.wiring = Wiring(url, settings, plan.registry.handlers, plan.registry.specs, plan.remote)
         self._dispatcher = Dispatcher(self.wiring.service)
-        self.wiring.follow_workers(plan.registry.take_offer)
+        self.wiring.follow_workers(self._take_offer)
         connect_provider_batches(self.wiring, plan.registry.handlers, plan.models.served)
         plan.registry.connect(self.wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
 
@@ -106,6 +107,7 @@ class OwnScheduler(Host):
         Raises:
             NotPossible: the work is paused.
             ModelUnavailable: a model cannot be loaded.
+            InvalidInput: the workers have other settings for a model.
         """
         wiring, plan = self.wiring, self._plan
         await refuse_paused(wiring, self._url, plan, batch)
@@ -113,12 +115,33 @@ class OwnScheduler(Host):
         TUNING.expect_requests(plan.models.concurrent_requests)
         for note in await describe_limits(wiring, plan, batch):
             listener.note(note)
+        if self._refusal is not None:
+            raise self._refusal
         wiring.loop.post(RestrictToBatch(batch.id))
         wiring.loop.post(Hold(held=False))
 
     async def wait(self, batch: Batch) -> None:
-        """Wait until every row of the batch has finished."""
-        await self._dispatcher.wait(BatchEnd(batch.id))
+        """Wait until every row of the batch has finished. Raises `InvalidInput` if a worker with other models joins."""
+        finished = asyncio.ensure_future(self._dispatcher.wait(BatchEnd(batch.id)))
+        try:
+            while self._plan.on_workers and not finished.done():
+                await asyncio.wait([finished], timeout=TICK_S)
+                if self._refusal is not None:
+                    raise self._refusal
+            await finished
+        finally:
+            finished.cancel()
+
+    def _take_offer(self, offered: HandlerSpec) -> HandlerSpec:
+        """Pass on what workers offer. If their model is another one, hold all rows before any of them is sent there."""
+        models, name, offer = self._plan.models, offered.name.removeprefix(MODEL), self.wiring.offer_of(offered.name)
+        if offered.name in self._plan.on_workers and offer is not None and name in models.config.models:
+            try:
+                refuse_other_model(models.served[name], models.config.models[name], offer.settings)
+            except InvalidInput as error:
+                self._refusal = error
+                self.wiring.loop.post(Hold(held=True))
+        return self._plan.registry.take_offer(offered)
 
     async def final_progress(self, batch: Batch) -> BatchProgress:
         """Return the progress of a finished batch, waiting out a short outage of the ledger."""
