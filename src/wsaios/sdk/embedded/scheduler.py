@@ -462,10 +462,10 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
     async def submit_each(self, calls: Sequence[tuple[str, Mapping[str, object]]]) -> list[str]:
         """Submit one task per (handler, arguments) pair, atomically, and return the task ids."""
         if self._is_remote():
-            raise NotPossible("submit actions", "this scheduler", "on a worker", "use submit or submit_many")
+            raise NotPossible("submit actions to", "this scheduler", "on a worker", "use submit or submit_many")
         if self.on_standby:
             raise NotPossible(
-                "submit actions", "this scheduler", "on standby", "submit tasks, or wait until it owns the ledger"
+                "submit actions to", "this scheduler", "on standby", "submit tasks, or wait until it owns the ledger"
             )
         options = self._subtasks.options({}, calls)
         return [encode(number) for number in await self._service.submissions.submit_each(calls, options)]
