@@ -56,7 +56,6 @@ from wsaios.sdk.embedded.run_handlers import HandlerResolver, check_lanes, regis
 from wsaios.sdk.embedded.shared_components import ComponentProxy
 from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_standby, may_stand_by
 from wsaios.sdk.embedded.startup import Startup, restart_error
-from wsaios.sdk.embedded.subtasks import Subtasks
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.embedded.view import Role, SchedulerView
 from wsaios.sdk.handler_info import describe
@@ -69,6 +68,7 @@ from wsaios.sdk.reload.follower import checked_setting
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings
 from wsaios.sdk.remote.call_client import away_from_owner, call_client
+from wsaios.sdk.subtasks import Subtasks
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
 

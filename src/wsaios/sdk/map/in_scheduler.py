@@ -16,12 +16,12 @@ from wsaios.scheduler.api.requests import A, BatchLookUp, BatchResume, PutBlob, 
 from wsaios.scheduler.service.submit import SubmitService
 from wsaios.sdk.batch.driver import BatchListener
 from wsaios.sdk.batch.plan import BatchPlan, handler_options
-from wsaios.sdk.embedded.subtasks import Subtasks
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.options import MapCall
 from wsaios.sdk.map.shared import SharedScheduler
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.registry import Registry
+from wsaios.sdk.subtasks import Subtasks
 
 
 class _Added:

@@ -42,11 +42,12 @@ class Subtasks:
 
     def rows(self, options: Mapping[str, Any], rows: Rows) -> Rows:
         """Return the rows of a batch with these completed options. Each is counted as it is read."""
-        if not self.tenant() or self._wiring.tenant_quotas is None:
+        given: object = rows
+        if not self.tenant() or self._wiring.tenant_quotas is None or not isinstance(given, Iterable | AsyncIterable):
             return rows
         if isinstance(rows, AsyncIterable):
             return self._counted_async(options["tenant"], rows)
-        return self._counted(options["tenant"], rows) if isinstance(rows, Iterable) else rows
+        return self._counted(options["tenant"], rows)
 
     def _counted(self, tenant: str, rows: Iterable[Any]) -> Iterator[Any]:
         for row in rows:
