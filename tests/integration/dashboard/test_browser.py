@@ -227,7 +227,7 @@ def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp
     page.get_by_label("Token budget").fill("1")
     press(page, "Start batch")
     shows_state(page, "paused")
-    expect(page.locator("section", has_text="Why it stopped")).to_contain_text("reaches its token_budget of 1")
+    expect(page.locator("section", has_text="Why it stopped")).to_contain_text("It has reached its cap")
     page.locator(".caps").get_by_label("Token budget").fill("1000")
     press(page, "Save and resume")
     shows_state(page, "succeeded")

@@ -135,7 +135,9 @@ async def get_batch(call: Call, batch_id: str, wait: WaitSeconds = 0) -> Batch:
 async def explain_batch(call: Call, batch_id: str) -> Hold:
     """Explain what a batch's rows are waiting for."""
     progress = await call.guard.ask(requests.BatchProgressOf(number_in_path(batch_id, "batch"), explain=True))
-    waiting = await call.guard.ask(requests.WhyOf(progress.waiting)) if progress.waiting else None
+    if not progress.waiting:
+        return Hold(progress.outage, progress.retry, None)
+    waiting = await call.guard.ask(requests.WhyOf(progress.waiting))
     return Hold(progress.outage, progress.retry, waiting)
 
 

@@ -3,7 +3,7 @@ import { items } from "./api.js";
 import { sum } from "./format.js";
 
 const KEPT_S = 3600;
-const SHORTEST_SPAN_S = 300;
+const SHORTEST_SPAN_S = 60;
 
 export const unsuccessful = (ended) => sum([ended.failed, ended.lost, ended.expired]);
 

@@ -28,7 +28,9 @@ export function statusCard(batch, hold, { changeable = true } = {}) {
   if (batch.stopped) {
     const { reason, message } = batch.stopped;
     const raisable = changeable && reason === "cap" && !batch.finished;
-    return attention(t("Why it stopped"), h("p", {}, stopReasons()[reason]), h("pre", {}, message), raisable && raiseCapsForm(batch, currencyOf(batch.handler)));
+    // The page has these amounts already, with their currency.
+    const repeatsAmounts = raisable && message.includes("which reaches its");
+    return attention(t("Why it stopped"), h("p", {}, stopReasons()[reason]), !repeatsAmounts && h("pre", {}, message), raisable && raiseCapsForm(batch, currencyOf(batch.handler)));
   }
   if (!hold || batch.paused) return null;
   if (hold.outage) {

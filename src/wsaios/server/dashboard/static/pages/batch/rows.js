@@ -46,7 +46,8 @@ const marks = (row) => [badge(row.state), row.truncated && h("span", { class: "b
 
 /** Return the names of all inputs: the id, then those in the template, then the others. */
 function inputNames(batch, rows) {
-  const rank = (name) => (name === batch.meta.id_column ? 0 : batch.definition.prompt?.includes(`{${name}`) ? 1 : 2);
+  const isUsed = (name) => ["}", ".", "["].some((end) => batch.definition.prompt?.includes(`{${name}${end}`));
+  const rank = (name) => (name === batch.meta.id_column ? 0 : isUsed(name) ? 1 : 2);
   const names = new Set([batch.meta.id_column ?? [], rows.map((row) => Object.keys(row.input ?? {}))].flat(2).map(String));
   return [...names].sort((a, b) => rank(a) - rank(b));
 }
