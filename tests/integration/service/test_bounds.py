@@ -119,12 +119,19 @@ async def test_unfinished_runs_and_their_copies_of_an_event_count(tmp_path):
         assert (await ended(http, runs[0]))["result"] == {"s": "yes"}
 
 
-async def test_subtasks_count_against_stored_bytes(tmp_path):
+@pytest.mark.parametrize("way", ["request", "submit", "submit_many"])
+async def test_subtasks_count_against_stored_bytes(tmp_path, way):
     async def parent(context: Context):
-        subtask = SubmitOne("echo", json.dumps({"value": "x" * 30_000}).encode(), {"delay_s": 3600}, "", again=False)
+        row = {"value": "x" * 30_000}
+        subtask = SubmitOne("echo", json.dumps(row).encode(), {"delay_s": 3600}, "", again=False)
+        ways = {
+            "request": lambda: context._ask(subtask),  # noqa: SLF001
+            "submit": lambda: server.scheduler.submit("echo", row, delay_s=3600),
+            "submit_many": lambda: server.scheduler.submit_many("echo", [row], delay_s=3600),
+        }
         for number in range(50):
             try:
-                await context._ask(subtask)  # noqa: SLF001
+                await ways[way]()
             except QuotaExceeded:
                 return number
         return None
