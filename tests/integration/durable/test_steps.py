@@ -178,10 +178,8 @@ async def test_a_retry_and_a_replay_run_only_the_step_whose_exception_was_not_ca
     async def order(context: Context):
         with pytest.raises(Declined):
             await context.step("caught", work, "caught", 1)
-        try:
-            return await context.step("pay", work, "pay", 2)
-        finally:
-            await context.step("log", work, "log", 0)
+        await context.step("log", work, "log", 0)
+        return await context.step("pay", work, "pay", 2)
 
     task = await scheduler.submit("order")
     with pytest.raises(errors.TaskFailed, match="pay was declined"):

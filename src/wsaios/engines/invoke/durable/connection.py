@@ -5,6 +5,8 @@ from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Final, NoReturn, Protocol
 
+from wsaios.engines.invoke.durable.order import let_others_react
+from wsaios.engines.invoke.durable.timers import has_timer
 from wsaios.engines.invoke.owner import Owner
 from wsaios.kernel.durable import StepRecord
 from wsaios.kernel.errors import Fenced, Interrupted, LedgerUnavailable, NotPossible, NotRunning, Unacknowledged
@@ -126,7 +128,11 @@ class Connection:
             self._timer = None
         if self._waiting and not self._working and not self.over and self.suspend_after_s is not None:
             after_s = max(SETTLE_S, self.suspend_after_s if self._short_waits else 0.0)
-            self._timer = asyncio.get_running_loop().call_later(after_s, lambda: self._start(self._suspend()))
+            self._timer = asyncio.get_running_loop().call_later(after_s, self._settled)
+
+    def _settled(self) -> None:
+        self._timer = None
+        self._start(self._suspend())
 
     def _start(self, work: Awaitable[None]) -> None:
         task = asyncio.ensure_future(work)
@@ -134,8 +140,12 @@ class Connection:
         task.add_done_callback(self._background.discard)
 
     async def _suspend(self) -> None:
-        if self._waiting and not self._working:
-            await self._answer(SuspendCall(*self._ref, sorted(self._waiting)))
+        await let_others_react()
+        # A call that keeps its slot while it waits for a child must be suspended, because the child may need that slot.
+        blocks_child = self._short_waits and not hasattr(getattr(self._call, "lane", None), "track_wait")
+        if self._timer is None and self._waiting and not self._working:
+            if blocks_child or not has_timer(self._call):
+                await self._answer(SuspendCall(*self._ref, sorted(self._waiting)))
             self._changed()
 
     async def _stop_awaiting(self, name: str) -> None:

@@ -37,6 +37,12 @@ class _Stored(msgspec.Struct, array_like=True):
     args: list[Any]
     attributes: dict[str, Any]
     members: "list[_Stored]"
+    numbers: dict[str, dict[str, Any]] = {}
+    """The public numbers of the attributes that are stored as text, such as the `status_code` of a `response`."""
+
+
+class _Text(str):  # noqa: SLOT000  # it takes attributes
+    """Stands for an object that was not JSON."""
 
 
 def from_step(error: E, origin: Origin) -> E:
@@ -78,7 +84,20 @@ def _stored(error: BaseException) -> _Stored:
     if isinstance(error, OSError):
         known = {name: getattr(error, name) for name in ("errno", "strerror", "filename")}
         attributes |= {name: _plain(value) for name, value in known.items() if value is not None}
-    return _Stored(classes, [_plain(each) for each in error.args], attributes, [])
+    numbers = {name: _numbers(vars(error).get(name)) for name, value in attributes.items() if isinstance(value, str)}
+    return _Stored(classes, [_plain(each) for each in error.args], attributes, [], numbers)
+
+
+def _numbers(value: object) -> dict[str, Any]:
+    """Return an object's public numbers. Its strings are left out, because they may be credentials."""
+    fields = getattr(value, "__dict__", {})
+    return {name: _plain(each) for name, each in fields.items() if isinstance(each, int | float) and name[:1] != "_"}
+
+
+def _with_numbers(value: Any, numbers: dict[str, Any] | None) -> Any:
+    if numbers:
+        vars(value := _Text(value)).update(numbers)
+    return value
 
 
 def _plain(value: object) -> object:
@@ -97,7 +116,7 @@ def _revived(was: _Stored) -> Exception:
             error = _blank(_class_named(module, name), was)
             for attribute, value in was.attributes.items():
                 with suppress(Exception):
-                    object.__setattr__(error, attribute, value)
+                    object.__setattr__(error, attribute, _with_numbers(value, was.numbers.get(attribute)))
             return error
     return Exception(*was.args)
 

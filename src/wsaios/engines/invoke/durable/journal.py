@@ -1,6 +1,7 @@
 """The steps of one call of a durable function: each returns its stored outcome, or else runs and is stored."""
 
 import asyncio
+import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -12,6 +13,7 @@ import msgspec
 from wsaios.engines.invoke.durable.connection import Connection, RunningCall
 from wsaios.engines.invoke.durable.errors import Origin, from_step, revived, stored
 from wsaios.engines.invoke.durable.names import ENCLOSING, Enclosing, StepNames
+from wsaios.engines.invoke.durable.order import Order
 from wsaios.engines.invoke.durable.step_functions import as_type, call_step, result_of
 from wsaios.engines.invoke.owner import Owner
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -42,6 +44,7 @@ class Journal:
         self._active: dict[str, StepKind] = {}
         self._failing: set[str] = set()
         self._loading = asyncio.Lock()
+        self._order: Order | None = None
 
     async def step(self, given: str, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         """Return the result of a function, which runs unless it has before."""
@@ -117,6 +120,9 @@ class Journal:
             base, name = self._names.begin(given)
         except InvalidInput as error:
             raise self._final(error, "") from None
+        if isinstance(handled := sys.exception(), Exception) and ENCLOSING.get() is None:
+            # This step may undo earlier ones, and a retry would continue as if it had not.
+            self._final(handled, "")
         if self._failing:
             self._failing = set()
         self._active[name] = kind
@@ -131,10 +137,15 @@ class Journal:
             async with self._loading:
                 if self._ended is None:
                     self._ended = await self._load()
+                    self._order = Order() if self._ended else None
+        if self._order is None:
+            return None
         step = self._ended.pop(name, None)
-        if step is not None:
-            # Steps that overlapped when they ran must overlap now, so that their names are treated alike.
-            await asyncio.sleep(0)
+        if step is None:
+            await self._order.new()
+        else:
+            with self._connection.working():
+                await self._order.stored(name, step.ended_us)
             self._check_kind(step, kind)
         return step
 

@@ -1,0 +1,52 @@
+"""Return stored steps in the order in which they ended, so that a race has the same winner after a restart."""
+
+import asyncio
+from typing import Final
+
+_ITERATIONS: Final = 10
+
+
+async def let_others_react() -> None:
+    """Yield often enough for a result to pass through nested `gather` and `wait` calls, and for a cancellation."""
+    for _ in range(_ITERATIONS):
+        await asyncio.sleep(0)
+
+
+class Order:
+    """Lets the stored steps that are in progress end one after another, and holds new steps until they have.
+
+    A step that lost a race has no stored outcome. The function cancels it again while it is held here, so it neither
+    runs again nor takes an event that a later step is waiting for.
+    """
+
+    def __init__(self) -> None:
+        self._stored: dict[str, tuple[int, asyncio.Event]] = {}
+        self._idle = asyncio.Event()
+        self._idle.set()
+        self._releasing: asyncio.Task[None] | None = None
+
+    async def stored(self, name: str, ended_us: int) -> None:
+        """Return when it is the turn of a stored step."""
+        self._stored[name] = ended_us, (turn := asyncio.Event())
+        if self._idle.is_set():
+            self._idle.clear()
+            self._releasing = asyncio.create_task(self._release())
+        try:
+            await turn.wait()
+        finally:
+            self._stored.pop(name, None)
+
+    async def new(self) -> None:
+        """Return when no stored step is in progress."""
+        await let_others_react()
+        await self._idle.wait()
+
+    async def _release(self) -> None:
+        await let_others_react()
+        while self._stored:
+            # Steps that ended in one commit have the same time, and the function saw them end together.
+            first_us = min(ended_us for ended_us, _ in self._stored.values())
+            for name in [name for name, (ended_us, _) in self._stored.items() if ended_us == first_us]:
+                self._stored.pop(name)[1].set()
+            await let_others_react()
+        self._idle.set()

@@ -1,0 +1,46 @@
+"""Find the calls that have a timer of asyncio running: a timeout or a sleep, which a suspension would lose."""
+
+import asyncio
+import gc
+import time
+from collections.abc import Iterator
+from contextvars import Context
+from functools import lru_cache
+from typing import Any, Final
+
+_SCANS_PER_S: Final = 20
+
+
+def has_timer(call: object) -> bool:
+    """Return whether code of this call is in `asyncio.timeout`, `wait_for`, `sleep`, or `wait` with a timeout."""
+    return id(call) in _calls_with_timers(asyncio.get_running_loop(), int(time.monotonic() * _SCANS_PER_S))
+
+
+@lru_cache(maxsize=1)
+def _calls_with_timers(loop: asyncio.AbstractEventLoop, _period: int) -> frozenset[int]:
+    """Return the `id` of each such call. Calls that ask in the same period share one scan."""
+    found: set[int] = set()
+    for timer in _timers(loop):
+        parts = gc.get_referents(timer)
+        if any(callable(part) and not isinstance(part, type) and _is_of_asyncio(part) for part in parts):
+            found.update(id(call) for part in parts if isinstance(part, Context) for call in _calls_in(part))
+    return frozenset(found)
+
+
+def _calls_in(context: Context) -> Iterator[object]:
+    """Yield the second value of each pair in a context. One of them is the call in `slot_release.CALL`."""
+    for value in context.values():
+        if isinstance(value, tuple) and value[1:]:
+            yield value[1]
+
+
+def _timers(loop: asyncio.AbstractEventLoop) -> Iterator[Any]:
+    """Yield a loop's timers. No loop has an interface for that, and only the garbage collector sees those of uvloop."""
+    scheduled = getattr(loop, "_scheduled", None)
+    sets = [scheduled] if scheduled is not None else [each for each in gc.get_referents(loop) if isinstance(each, set)]
+    for each in sets:
+        yield from (timer for timer in tuple(each) if type(timer).__name__ == "TimerHandle" and not timer.cancelled())
+
+
+def _is_of_asyncio(callback: object) -> bool:
+    return str(getattr(callback, "__module__", "")).startswith("asyncio.")
