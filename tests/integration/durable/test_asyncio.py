@@ -111,6 +111,29 @@ def test_a_timeout_of_asyncio_ends_a_wait_on_uvloop(tmp_path):
     pytest.importorskip("uvloop").run(main())
 
 
+@pytest.mark.parametrize("kind", ["step", "wait_for"])
+async def test_a_step_that_timed_out_does_so_again_although_it_could_succeed(scheduler, kind):
+    paths, possible = [], asyncio.Event()
+
+    @scheduler.handler()
+    async def choose(context: Context):
+        await context.step("begin", int)
+        try:
+            await with_timeout(context.step("x", possible.wait) if kind == "step" else context.wait_for("x"))
+            paths.append("in time")
+        except TimeoutError:
+            paths.append("too late")
+        await context.wait_for("go")
+
+    task = await scheduler.submit("choose")
+    await suspended_for(task, "go")
+    possible.set()
+    await task.signal("x")
+    await task.signal("go")
+    await task.result(LIMIT_S)
+    assert paths == ["too late"] * 2
+
+
 async def test_a_function_is_suspended_only_after_the_code_beside_its_wait_has_run(scheduler):
     asked = []
 

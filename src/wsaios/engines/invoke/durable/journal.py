@@ -15,6 +15,7 @@ from wsaios.engines.invoke.durable.errors import Origin, from_step, revived, sto
 from wsaios.engines.invoke.durable.names import ENCLOSING, Enclosing, StepNames
 from wsaios.engines.invoke.durable.order import Order
 from wsaios.engines.invoke.durable.step_functions import as_type, call_step, result_of
+from wsaios.engines.invoke.durable.timers import until_no_timer
 from wsaios.engines.invoke.owner import Owner
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.durable import MAX_COST_REACHED, StepError, StepKind, StepPage, StepRecord, StepWait
@@ -29,6 +30,8 @@ _ARGUMENTS: Final = JsonWriter(1 << 30)
 """The scheduler applies the limit of the handler."""
 _SHOW: Final = JsonWriter(16_000, "show a summary, or a link")
 _ROWS_PER_PAGE: Final = 1000
+_CANCELLED: Final = " (cancelled)"
+"""Ends the name of the record which says that the function cancelled a step, and continued without its result."""
 
 
 class Journal:
@@ -43,6 +46,7 @@ class Journal:
         self._ended: dict[str, StepRecord] | None = None
         self._active: dict[str, StepKind] = {}
         self._failing: set[str] = set()
+        self._cancelled: list[str] = []
         self._loading = asyncio.Lock()
         self._order: Order | None = None
 
@@ -122,12 +126,15 @@ class Journal:
             raise self._final(error, "") from None
         if isinstance(handled := sys.exception(), Exception) and ENCLOSING.get() is None:
             # This step may undo earlier ones, and a retry would continue as if it had not.
-            self._final(handled, "")
+            from_step(handled, Origin(self._ref[0], tuple(self._cancelled), final=True))
         if self._failing:
             self._failing = set()
         self._active[name] = kind
         try:
             yield name
+        except asyncio.CancelledError:
+            self._cancelled.append(name + _CANCELLED)
+            raise
         finally:
             del self._active[name]
             self._names.end(base)
@@ -138,8 +145,14 @@ class Journal:
                 if self._ended is None:
                     self._ended = await self._load()
                     self._order = Order() if self._ended else None
+        if self._cancelled:
+            await self._save_cancelled()
         if self._order is None:
             return None
+        if name + _CANCELLED in self._ended:
+            # The timeout that cancelled it must do so again, even if the step could succeed by now.
+            with self._connection.working():
+                await until_no_timer(self._call)
         step = self._ended.pop(name, None)
         if step is None:
             await self._order.new()
@@ -148,6 +161,15 @@ class Journal:
                 await self._order.stored(name, step.ended_us)
             self._check_kind(step, kind)
         return step
+
+    async def _save_cancelled(self) -> None:
+        """Record the cancelled steps. That waits for the next step, because a timeout that is not caught is retried."""
+        error = StepError("CancelledError", "the function continued without this step")
+        names, self._cancelled = self._cancelled, []
+        with self._connection.working():
+            for name in names:
+                if name not in (self._ended or ()):
+                    await self._save(StepRecord(name, "step", "failed", error=error), time.monotonic())
 
     async def _load(self) -> dict[str, StepRecord]:
         ended: dict[str, StepRecord] = {}

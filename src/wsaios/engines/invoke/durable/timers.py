@@ -16,6 +16,17 @@ def has_timer(call: object) -> bool:
     return id(call) in _calls_with_timers(asyncio.get_running_loop(), int(time.monotonic() * _SCANS_PER_S))
 
 
+async def until_no_timer(call: object) -> None:
+    """Return when a call has no such timer."""
+    while True:
+        # The wait comes first, because the latest scan may be older than the timer.
+        # It is not `asyncio.sleep`, whose timer would count as the call's own.
+        asyncio.get_running_loop().call_later(2 / _SCANS_PER_S, (passed := asyncio.Event()).set, context=Context())
+        await passed.wait()
+        if not has_timer(call):
+            return
+
+
 @lru_cache(maxsize=1)
 def _calls_with_timers(loop: asyncio.AbstractEventLoop, _period: int) -> frozenset[int]:
     """Return the `id` of each such call. Calls that ask in the same period share one scan."""
