@@ -23,11 +23,13 @@ class Origin(NamedTuple):
     Attributes:
         steps: If the function does not catch it, those of these steps that have failed run again.
         final: Another attempt of the task would not help.
+        handled: The function ran another step after it got the exception.
     """
 
     task: int
     steps: Collection[str]
     final: bool
+    handled: bool = False
 
 
 class _Stored(msgspec.Struct, array_like=True):
@@ -52,7 +54,10 @@ def from_step(error: E, origin: Origin) -> E:
 
 
 def origins(error: BaseException, task: int) -> list[Origin]:
-    """Return the steps of a task that raised this exception, its cause or a member of its group."""
+    """Return the steps of a task that raised this exception, its cause or a member of its group.
+
+    An exception that the function only replaced with another counts as a cause, also without ``raise ... from``.
+    """
     found: list[Origin] = []
     seen, left = set(), [error]
     while left:
@@ -62,7 +67,13 @@ def origins(error: BaseException, task: int) -> list[Origin]:
             found += [origin for origin in vars(each).get(_ORIGIN, ()) if origin.task == task]
             left += [each.__cause__] if each.__cause__ is not None else []
             left += each.exceptions if isinstance(each, BaseExceptionGroup) else ()
+            left += [each.__context__] if each.__context__ is not None and not _handled(each.__context__) else []
     return found
+
+
+def _handled(error: BaseException) -> bool:
+    members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+    return any(origin.handled for origin in vars(error).get(_ORIGIN, ())) or any(map(_handled, members))
 
 
 def stored(error: Exception) -> StepError:

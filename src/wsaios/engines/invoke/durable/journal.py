@@ -47,6 +47,7 @@ class Journal:
         self._active: dict[str, StepKind] = {}
         self._failing: set[str] = set()
         self._cancelled: list[str] = []
+        self._raised: list[Exception] = []
         self._loading = asyncio.Lock()
         self._order: Order | None = None
 
@@ -62,7 +63,8 @@ class Journal:
         if step.error is None:
             return result_of(function, step.result)
         if step.error.exception:
-            raise from_step(revived(step.error), self._origin(name, final=False))
+            self._raised.append(error := from_step(revived(step.error), self._origin(name, final=False)))
+            raise error
         raise self._final(InvalidInput(f"step {name!r}", step.error.message), name)
 
     async def call(
@@ -124,9 +126,12 @@ class Journal:
             base, name = self._names.begin(given)
         except InvalidInput as error:
             raise self._final(error, "") from None
-        if isinstance(handled := sys.exception(), Exception) and ENCLOSING.get() is None:
-            # This step may undo earlier ones, and a retry would continue as if it had not.
-            from_step(handled, Origin(self._ref[0], tuple(self._cancelled), final=True))
+        # A step that follows an exception may undo earlier ones, and a retry would continue as if it had not.
+        follows = Origin(self._ref[0], tuple(self._cancelled), final=ENCLOSING.get() is None, handled=True)
+        if isinstance(handled := sys.exception(), Exception):
+            from_step(handled, follows)
+        # The tasks of `gather` do not see the exception that their creator is handling.
+        earlier = list(self._raised)
         if self._failing:
             self._failing = set()
         self._active[name] = kind
@@ -134,8 +139,12 @@ class Journal:
             yield name
         except asyncio.CancelledError:
             self._cancelled.append(name + _CANCELLED)
+            earlier = []
             raise
         finally:
+            if earlier:
+                marked = {id(from_step(each, follows)) for each in earlier}
+                self._raised = [each for each in self._raised if id(each) not in marked]
             del self._active[name]
             self._names.end(base)
 
@@ -193,6 +202,7 @@ class Journal:
             step.state, step.error = "failed", stored(error)
             from_step(error, self._origin(name, final=False))
             await self._save(step, began_s)
+            self._raised.append(error)
             raise
         finally:
             ENCLOSING.reset(token)
@@ -243,6 +253,7 @@ class Journal:
 
     def _final(self, error: Exception, name: str) -> Exception:
         """Mark an error that fails the task at once if it is not caught. A replay then runs the step `name` again."""
+        self._raised.append(error)
         return from_step(error, self._origin(name, final=True) if name else Origin(self._ref[0], (), final=True))
 
     def _origin(self, name: str, *, final: bool) -> Origin:
