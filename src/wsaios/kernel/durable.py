@@ -17,6 +17,8 @@ FUNCTIONS: Final = "durable.functions"
 """The record collection with one empty record for each task that has steps or events."""
 KEPT: Final = "durable.kept"
 """The record collection of the tasks, batches and runs that are kept as long as a parent. The pruning SQL reads it."""
+LATE: Final = "durable.late"
+"""The record collection of `LateUsage`, by task."""
 PARENT: Final = "parent_step"
 """The key of `ParentStep` in the metadata of a batch."""
 MAX_SIGNALS: Final = 1000
@@ -147,6 +149,19 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     charged: int = 0
 
 
+class LateUsage(msgspec.Struct, frozen=True, array_like=True):
+    """Usage that reached a task after it had ended. It moves into the task's record if the task is replayed.
+
+    Attributes:
+        delegated: `spend` is that of its children.
+        charged: What its budget is to be charged, in billionths.
+    """
+
+    spend: Spend
+    delegated: bool
+    charged: int
+
+
 class ParentStep(msgspec.Struct, frozen=True):
     """The ``call_many`` that a batch belongs to: its task, its `step_key`, and the task whose `max_cost` bounds it."""
 
@@ -229,4 +244,5 @@ def end_of(prefix: str) -> str:
 
 
 encode_step: Final = msgspec.msgpack.Encoder().encode
+decode_late: Final = msgspec.msgpack.Decoder(LateUsage).decode
 decode_step: Final = msgspec.msgpack.Decoder(StepRecord).decode

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.durable import FUNCTIONS, KEPT, SIGNALS, STEPS, end_of, prefix_of
+from wsaios.kernel.durable import FUNCTIONS, KEPT, LATE, SIGNALS, STEPS, end_of, prefix_of
 from wsaios.kernel.ports.ledger import Answer, ById, Commit, IdempotencyRow, Ledger, Query, RecordsBetween
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.task_log import LOGGED, LOGS, log_keys, task_in
@@ -51,7 +51,7 @@ class StepSweep:
         changes = [
             RecordChange(collection, record.key, None)
             for task in tasks
-            for collection in (STEPS, SIGNALS, FUNCTIONS)
+            for collection in (STEPS, SIGNALS, LATE, FUNCTIONS)
             for page in self._pages(collection, prefix_of(task))
             for record in page
         ]

@@ -9,11 +9,12 @@ import msgspec
 from wsaios.kernel.batch_definition import DEFINITION, DIGEST, STOP, definition_of, stop_of
 from wsaios.kernel.cascade import CASCADE, WAITS, cascade_of, is_held, view_of
 from wsaios.kernel.clock import Clock
+from wsaios.kernel.durable import LATE, decode_late, end_of, prefix_of
 from wsaios.kernel.errors import UnknownBatch, UnknownTask
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.intake import NOT_ADMITTED
 from wsaios.kernel.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFilter
-from wsaios.kernel.ports.ledger import PausedKeys, Payload, Reads, Rows, TaskView, Totals
+from wsaios.kernel.ports.ledger import PausedKeys, Payload, Reads, RecordsBetween, Rows, TaskView, Totals
 from wsaios.kernel.provider_batch import PACE, SHOWN, ProviderBatchView
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.reuse import REUSED
@@ -21,6 +22,7 @@ from wsaios.kernel.run import RunState
 from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch, BatchState, Body, Codec, Entry, Flag, Outcome, Task
+from wsaios.kernel.usage import NOTHING, Usage
 from wsaios.kernel.views import UNOWNED, BatchView, Overview, Status, Transition, Why, amount, moment, moment_or_none
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
@@ -34,6 +36,7 @@ ID_COLUMN: Final = "id_column"
 AHEAD_COUNTED: Final = 10_000
 SCAN_ROWS: Final = 5000
 """The rows that one query of a filtered list examines, so that other queries can run in between."""
+_ALL_RECORDS: Final = 10_000_000
 Read = Callable[..., Awaitable[Any]]
 
 
@@ -125,12 +128,23 @@ class Inspector:
             losses=body.losses,
             row=await self._row_of(record.id, shard.batch) if shard.batch else None,
             then=body.then,
-            usage=None if body.spend is None else body.spend.view(),
+            usage=await self._usage(record.id, body),
             finish_reason=None if body.spend is None else body.spend.finish_reason,
             truncated=body.spend is not None and body.spend.truncated > 0,
             thinking=body.thinking,
             parent=_parent(body),
         )
+
+    async def _usage(self, number: int, body: Body) -> Usage | None:
+        """Return a task's usage, with that of the children which ended after it."""
+        spend = body.spend
+        if body.durable is not None and body.durable.has_waited:
+            prefix = prefix_of(number)
+            query = RecordsBetween(LATE, prefix, end_of(prefix), _ALL_RECORDS, descending=False, now_us=0)
+            for record in (await self._read(self._reads.asked, query)).records:
+                if (late := decode_late(record.value).spend) != NOTHING:
+                    spend = (spend or NOTHING) + late
+        return None if spend is None else spend.view()
 
     async def history(self, number: int) -> list[Transition]:
         """Return all state transitions of a task, oldest first."""

@@ -119,8 +119,7 @@ class Children:
         durable = outcome.body.durable
         if durable is None or outcome.state not in _REPLAYABLE or not (durable.recorded or durable.digest == digest):
             return False
-        if not durable.orphaned:
-            durable.passed, durable.charged = outcome.body.spend, budgets.own_cost(outcome.body)
+        durable.passed, durable.charged = outcome.body.spend, budgets.own_cost(outcome.body)
         self._control.replay(outcome)
         return outcome.id in self._table.tasks
 

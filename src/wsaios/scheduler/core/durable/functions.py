@@ -8,6 +8,7 @@ import msgspec
 
 from wsaios.kernel.durable import (
     KEPT,
+    LATE,
     NEVER_US,
     STEPS,
     StepPage,
@@ -146,6 +147,9 @@ class Functions:
                 if watcher.requests[0].fence != event.fence:
                     for request in self.watchers.take(task.id, name):
                         self._table.reply(request.token)
+            if task.body.flags & Flag.REPLAYED:
+                late = self._store.under(LATE, prefix_of(task.id))
+                self._table.ask(late, partial(self._notices.take_late_usage, task.id))
         prefix = step_key(task.id, len(task.body.then))
         low = f"{event.after}\0" if event.after else prefix
         query = RecordsBetween(STEPS, low, end_of(prefix), _PAGE_STEPS, descending=False, now_us=0)

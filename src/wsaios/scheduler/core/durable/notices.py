@@ -10,13 +10,16 @@ from wsaios.kernel import blobs
 from wsaios.kernel.batch_definition import stop_of
 from wsaios.kernel.durable import (
     APPROVALS,
+    LATE,
     MAX_COST_REACHED,
     STEPS,
     Durable,
+    LateUsage,
     ParentStep,
     StepError,
     StepRecord,
     approval_key,
+    decode_late,
     decode_step,
     name_in,
     parent_of,
@@ -27,7 +30,7 @@ from wsaios.kernel.ports.events import Act, Closed, Scope
 from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Codec, Failure, Task
+from wsaios.kernel.task import Batch, Codec, Failure, Outcome, Task
 from wsaios.kernel.usage import BY_BATCH, NOTHING, Spend, Subtotal
 from wsaios.scheduler.core.durable.budgets import budget_of, own_cost
 from wsaios.scheduler.core.durable.store import Store
@@ -105,6 +108,24 @@ class Notices:
         """Add to a task what an attempt used before it was suspended."""
         self._send(Notice("usage", task, spend=spend))
 
+    def take_late_usage(self, number: int, answer: Answer) -> None:
+        """Move into a replayed task the usage that reached it while it was finished."""
+        task = self._table.tasks.get(number)
+        if task is None:
+            return
+        body, durable = task.body, self._store.enrol(task)
+        for key, value in self._store.records_in(answer, LATE, number, prefix_of(number)):
+            late = decode_late(value)
+            self._store.put(LATE, number, key, None)
+            self._table.touch(task)
+            if late.spend != NOTHING:
+                body.spend = (body.spend or NOTHING) + late.spend
+                durable.passed = (durable.passed or NOTHING) + late.spend
+                durable.delegated += late.spend.nanocost if late.delegated else 0
+            if (budget := durable.budget) is not None:
+                budget.spent += late.charged
+                budget.paid += late.charged > 0
+
     def wake(self, task: Task, reason: str) -> None:
         """Make a suspended task ready."""
         table = self._table
@@ -168,6 +189,28 @@ class Notices:
         self._done(key)
         if (task := self._store.live(answer, notice.number)) is not None:
             self._apply(notice, task)
+        elif notice.spend is not None or notice.cost:
+            # A task that has ended since the query was answered is among the unfinished ones.
+            ended: list[Task | Outcome] = [*answer.outcomes, *answer.tasks]
+            for each in ended[:1]:
+                self._keep_late_usage(key, notice, each)
+
+    def _keep_late_usage(self, key: str, notice: Notice, ended: Task | Outcome) -> None:
+        """Store usage beside a finished task, whose record cannot change, and pass it on to the task above."""
+        spend = msgspec.structs.replace(notice.spend or NOTHING, truncated=0)
+        late = LateUsage(spend, notice.kind == "child", notice.cost)
+        self._store.put(LATE, ended.id, f"{prefix_of(ended.id)}{key}", msgspec.msgpack.encode(late))
+        if notice.spend is not None and ended.body.durable is not None and ended.body.durable.parent:
+            self._send(Notice("child", ended.body.durable.parent, spend=spend))
+        elif notice.spend is not None and late.delegated:
+            self._pass_over_batch(ended.shard, spend)
+
+    def _pass_over_batch(self, shard_id: int, spend: Spend) -> None:
+        """Add the usage of a row's child to the function that called the batch, whose totals do not include it."""
+        shard = self._table.shards.get(shard_id)
+        batch = None if shard is None else self._table.batches.get(shard.batch)
+        if batch is not None and (parent := parent_of(batch.meta)) is not None:
+            self._send(Notice("child", parent.task, spend=spend))
 
     def _apply(self, notice: Notice, task: Task) -> None:
         body, durable = task.body, self._store.enrol(task)
@@ -180,6 +223,7 @@ class Notices:
                 added = msgspec.structs.replace(notice.spend, truncated=0)
                 body.spend = (body.spend or NOTHING) + added
                 durable.delegated += added.nanocost
+                self._pass_over_batch(task.shard, added)
             if any(wait.name == notice.name for wait in durable.waits):
                 self.wake(task, f"step {notice.name!r} has ended")
         elif (budget := budget_of(task)) is not None:
