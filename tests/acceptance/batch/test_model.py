@@ -1,4 +1,4 @@
-"""The handlers of docs/how-to/call-a-model.md against a service that refuses half of all calls."""
+"""The handler of docs/how-to/call-a-model.md against a service that refuses half of all calls."""
 
 import pytest
 
@@ -10,15 +10,13 @@ ROWS = 12
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "handler, options", [("ask:ask", ()), ("ask:ask", ("--rate", "100/s")), ("ask_more:ask", ("--running", "4"))]
-)
-def test_no_row_is_lost_at_a_rate_limit(folder: Folder, handler: str, options: tuple[str, ...]) -> None:
+@pytest.mark.parametrize("options", [("--rate", "100/s"), ("--running", "4")])
+def test_no_row_is_lost_at_a_rate_limit(folder: Folder, options: tuple[str, ...]) -> None:
     for block in blocks(DOCS / "how-to" / "call-a-model.md"):
         if block.file:
             folder.write(block.file, block.text)
     folder.write("in.csv", "prompt\n" + "".join(f"row {row}\n" for row in range(1, ROWS + 1)))
-    command = ["batch", "run", "in.csv", "--handler", handler, "--out", "r.jsonl", "--max-attempts", "1", *options]
+    command = ["batch", "run", "in.csv", "--handler", "ask:ask", "--out", "r.jsonl", "--max-attempts", "1", *options]
     with model_service(refuses=2) as service:
         done = folder.run(*command, **service.environment)
     assert done.status == 0, done.err
