@@ -39,7 +39,8 @@ class Settings(msgspec.Struct, frozen=True):
     Attributes:
         lanes: extra lanes, or replacements for the built-in lanes ``default``, ``thread`` and ``process``. The
             ``process`` lane has one slot per CPU and prefetches short calls beyond that.
-        limits: bounds on the size of a payload and on how much submitted work may wait for its commit.
+        limits: the maximum size of a task's arguments, and how much submitted work may wait to be written to the
+            ledger. For limits on running work, see `bounds`.
         grace_s: how long running calls may take to finish when the scheduler stops.
         retention_s: how long finished work is kept. None uses the value last set by an owner of this ledger, or 7 days.
         policy: the order in which work starts: a name such as ``"deadline"``, or a policy from `wsaios.policies`. It is
@@ -48,7 +49,8 @@ class Settings(msgspec.Struct, frozen=True):
         fair_share: True, or a `FairShare` with weights, to share capacity between tenants. It is stored like `policy`.
             None uses the stored value, or no sharing.
         only_client: only accept work; make no scheduling decisions and run nothing.
-        carries: with `only_client`, also advance workflow runs as far as possible without starting a task.
+        carries: with `only_client`, still process workflow runs, for example to deliver a signal or to create the tasks
+            of steps that become ready. Those tasks are not started.
         who: the name under which other processes see this one as the ledger's owner.
         serves: False makes the scheduler work for its own process only: it accepts no clients and pursues no goals.
         http_allow_private: let actions of type ``api``, ``http`` steps and callbacks call addresses that are not
@@ -56,7 +58,8 @@ class Settings(msgspec.Struct, frozen=True):
         http_private_hosts: allow such addresses only for these host names, addresses and networks, such as
             ``("hooks.internal", "10.2.0.0/16")``. ``WSAIOS_HTTP_PRIVATE_HOSTS`` adds more, separated by commas.
         lease_s: how long the owner of a PostgreSQL ledger may fail to renew its lease before another may take over.
-        bounds: limits on running work. They are stored in the ledger, alongside any stored under other names.
+        bounds: `Limit` values for lanes, handlers, tenants and keys. They are stored in the ledger. Stored limits on
+            other lanes, handlers, tenants and keys stay in effect.
         quotas: the caps on tokens and cost by tenant, or by ``*`` for each tenant that is not listed.
         callback_secret: the secret that signs callbacks: ``whsec_…``, or several separated by spaces. None uses
             ``WSAIOS_CALLBACK_SECRET``. It is hidden in `repr`.

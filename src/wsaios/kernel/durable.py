@@ -176,7 +176,7 @@ class TaskStep(msgspec.Struct, frozen=True):
     Attributes:
         name: A repeated name ends in ``#2``, ``#3`` and so on.
         kind: The method of `Context`: step, call, call_many, sleep or wait_for.
-        state: waiting, succeeded, failed or cancelled. A `step` is listed once it has ended.
+        state: waiting, succeeded, failed or cancelled. A step of the kind ``step`` is listed only after it has ended.
         result: None for ``call_many``, whose results are those of the batch.
         child: The id of its task or batch.
         usage: The tokens and cost of that child.

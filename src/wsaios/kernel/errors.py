@@ -486,11 +486,14 @@ class NoOwner(NotRunning):
 
 
 class BatchStopped(WsaiosError):
-    """The batch of a `map` stopped by itself. The same call resumes it.
+    """The scheduler stopped the batch of a `map` call early. Repeat the call to resume the batch.
 
     Attributes:
         batch: The batch's id.
-        reason: ``cap``, ``uncounted``, ``outage``, ``account``, ``refused`` or ``unusable``.
+        reason: The cause, such as ``cap`` (`max_cost` or `token_budget` was reached), ``uncounted`` (the cap cannot be
+            enforced, because usage is not reported), ``outage`` (the provider is down), ``account`` (the provider
+            rejects the account), ``refused`` (the first rows were all refused with the same error) or ``unusable`` (the
+            first rows all got unusable answers).
         rows: What `map` would return. A row that has not run has no result, and the error ``Unfinished``.
     """
 

@@ -36,7 +36,7 @@ class Rate(msgspec.Struct, frozen=True):
     """A rate limit: at most `amount` in any sliding window of `per_s` seconds.
 
     With `burst` it is a token bucket of that capacity, which starts full and refills evenly by `amount` every `per_s`
-    seconds. Starts are then spread out: t seconds allow at most burst + amount × t / per_s.
+    seconds. This spreads the starts out: in any t seconds, at most burst + amount × t / per_s can be used.
     """
 
     amount: float
@@ -89,7 +89,7 @@ class Limit(msgspec.Struct, frozen=True):
         return bool(self.running or self.rates or self.learn)
 
     def over(self, other: "Limit | None") -> "Limit":
-        """Return this limit, with the settings that it lacks taken from `other`."""
+        """Return a copy of this limit in which `other` supplies the settings that this one does not have."""
         if other is None:
             return self
         return Limit(

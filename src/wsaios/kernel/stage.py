@@ -18,7 +18,7 @@ class Stage(msgspec.Struct, frozen=True):
 
     The stage holds at most `buffer` rows of a batch, counting running rows but not paused ones. When it is full,
     `overflow` applies: ``"wait"`` holds back the previous handler, ``"reject"`` fails the new row, and
-    ``"drop_oldest"`` cancels the batch's first waiting row.
+    ``"drop_oldest"`` cancels the oldest row that is waiting at this stage.
     """
 
     handler: str

@@ -173,7 +173,20 @@ class TriggerParsers(NamedTuple):
 
 
 class TriggerView(msgspec.Struct, frozen=True):
-    """The status of a trigger. Times are UTC; `state` is active, paused, done (its time has passed) or broken."""
+    """The status of a trigger. Times are UTC.
+
+    Attributes:
+        state: ``active``, ``paused``, ``done`` (a one-time trigger whose time has passed) or ``broken`` (it cannot
+            fire).
+        next_at: When it is next scheduled to fire.
+        last_for: The time that its latest firing was scheduled for, or at which the event or change occurred.
+        last_started: The id of the task, batch or run that it started last.
+        running: Whether that work is unfinished.
+        waiting: The number of queued firings.
+        skipped: The number of firings that started nothing, for example because of the `overlap` option.
+        missed: The number of scheduled times that passed without a firing and were not caught up.
+        fault: Why it cannot fire, or the latest error of its condition or its target; empty if there is none.
+    """
 
     name: str
     spec: TriggerSpec

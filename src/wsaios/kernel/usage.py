@@ -44,7 +44,7 @@ class Usage(_Totals, frozen=True, kw_only=True):
 
     Attributes:
         calls: Requests that were paid for. Each row of a micro-batch counts as one.
-        input_tokens, output_tokens: The totals, which include the kinds below.
+        input_tokens, output_tokens: The totals, including cached, cache write and reasoning tokens.
         tokens: Input and output tokens together.
         cost: In the currency of the prices. Calls without a price add nothing.
         unpriced: How many of the calls have no known cost, because the price or the token counts were missing.
@@ -52,9 +52,10 @@ class Usage(_Totals, frozen=True, kw_only=True):
         cached_input_tokens: The input tokens that were read from the provider's prompt cache.
         cache_write_tokens: The input tokens that were written to that cache.
         reasoning_tokens: The output tokens that the model spent on thinking.
-        estimated: How many of the calls have estimated tokens, because they got no answer or one without counts.
-        cost_usd: The part of `cost` that is known to be in US dollars. It differs from both 0 and `cost` only if the
-            currency of the prices has changed, or was not always declared.
+        estimated: How many of the calls have estimated token counts, because no answer arrived or the answer had no
+            counts.
+        cost_usd: The part of `cost` that is known to be in US dollars. It is usually either 0 or equal to `cost`. It
+            lies in between only if the currency of the prices has changed, or was not always declared.
     """
 
     cached_input_tokens: int = 0
@@ -65,7 +66,9 @@ class Usage(_Totals, frozen=True, kw_only=True):
 
 
 class UsageRow(Usage, frozen=True):
-    """The usage of one group. Of the four fields that name the group, those that were not grouped by are None.
+    """One row of a usage report: the usage of one combination of model, tenant, batch and day.
+
+    Each of these four fields is None unless the report is grouped by it.
 
     Attributes:
         model: The name of the model, or of the handler that reported its own usage.

@@ -74,11 +74,15 @@ class Why(msgspec.Struct, frozen=True):
     """An explanation of a task's current state.
 
     Attributes:
-        waits_for: intake, dependency, time, event, child, seal, pause, slot, order, limit, queue, handler, lane,
-            alone or nothing.
+        waits_for: One word for what the task is waiting for; `detail` explains it in a sentence. It is ``dependency``,
+            ``time``, ``event``, ``child``, ``pause``, ``slot``, ``limit``, ``handler``, ``lane``, ``order`` (its turn
+            has not come), ``queue`` (the queue of its next stage is full), ``seal`` (its batch is still being
+            uploaded), ``intake`` (the scheduler has not admitted it yet), ``alone`` (a task that may have caused a
+            crash is to run by itself) or ``nothing``.
         ahead: Tasks and suspended calls ahead of it in its lane, counted up to 10,000; None if it is not queued.
         starts_in_s: Estimated seconds until it starts; None if unknown.
-        in_time: Whether it meets `deadline`, an estimate until it finishes; None if unknown or without a deadline.
+        in_time: Whether it finishes by `deadline`. This is an estimate until the task has finished. None if it is
+            unknown, or if the task has no deadline.
     """
 
     id: str
@@ -112,11 +116,13 @@ class BatchView(msgspec.Struct, frozen=True):
         ended: Number of finished rows, by state name.
         then: The queue of each pipeline stage.
         paused: Whether the batch itself is paused and unfinished. A paused lane or scheduler does not count.
-        stopped: Why it has stopped by itself; None once it is resumed, or its failed rows are replayed.
+        stopped: Why the scheduler stopped the batch, such as a cap or an outage; None if it did not. Resuming the batch
+            or replaying its failed rows resets it to None.
         reused: Number of rows that took the answer of another batch instead of making a call.
-        stores_columns: Whether the ledger has the columns of its input, and not only the arguments of its calls.
+        stores_columns: Whether the ledger stores all columns of the input rows, and not only the arguments of the
+            calls.
         provider_batches: Its latest batches at the provider's batch API.
-        cascade: What its cheap model has done; None if it has none.
+        cascade: The progress and results of its `cheap_model`; None if it has no cheap model.
     """
 
     id: str
@@ -144,7 +150,7 @@ class BatchView(msgspec.Struct, frozen=True):
 
     @property
     def finished(self) -> bool:
-        """Whether the batch is sealed and all its rows have finished."""
+        """Whether the batch's upload is complete and all its rows have finished."""
         return self.state == "sealed" and self.done >= self.rows
 
 
@@ -210,10 +216,13 @@ class StepView(msgspec.Struct, frozen=True):
         state: ``"pending"`` before it starts, ``"waiting"`` for its event, or a task state.
         depends_on: Ids of the steps that it depends on.
         began_at: When its first task started or, if it only waited for an event, when its dependencies finished.
-        items: Length of its fan-out list, or None. Of these, `done` have finished and `failed` did not succeed.
+        items: The number of items of a `foreach` step; None for other steps.
+        done: How many of those items have finished.
+        failed: How many of the finished items did not succeed.
         event: The event that it waits for, or will wait for.
-        kept: Number of events buffered for it. If it is waiting, its filter has rejected them.
-        children: Ids of the child runs that it has started, in the order of its fan-out list.
+        kept: The number of events that are stored for it and not yet delivered. If the step is already waiting, these
+            are events that its filter has rejected.
+        children: Ids of the child runs that it has started, in the order of its `foreach` items.
     """
 
     id: str

@@ -46,8 +46,8 @@ class JsonFormatter(logging.Formatter):
 def use_json_logs(level: int | str = "INFO") -> None:
     """Write the logs of this process to standard error as JSON, one object per line.
 
-    This covers the scheduler's own log, `logging`, structlog and warnings, also from the handlers of process lanes.
-    It replaces structlog's configuration, and those handlers of the root logger that print.
+    This covers the scheduler's own log, `logging`, structlog and warnings, including those of handlers in process
+    lanes. It replaces structlog's configuration, and removes the root logger's handlers that write to the console.
 
     Raises:
         InvalidInput: `level` is not a level of `logging`.

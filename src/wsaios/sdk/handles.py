@@ -67,7 +67,7 @@ class Task:
         """Send an event to this task. It is durable on return, and is kept until `Context.wait_for` takes it.
 
         Raises:
-            NotPossible: the task has ended, or has 1,000 events that it has not waited for.
+            NotPossible: the task has ended, or 1,000 events are already stored for it and have not been received.
         """
         await self._operations.signal_task(self.id, event, data)
 
@@ -154,7 +154,9 @@ class Run:
         return encode(self.number, "run")
 
     async def result(self, timeout_s: float | None = None) -> Any:
-        """Wait for the run and return the `output` of its definition or, without one, the results of its last steps.
+        """Wait for the run and return its result.
+
+        The result is the `output` of its definition. If the definition has none, it is the results of the last steps.
 
         Raises:
             RunFailed: the run did not succeed; the error names the step and the cause.
@@ -179,7 +181,10 @@ class Run:
         return await self._operations.run_steps(self.id)
 
     async def signal(self, event: str = "", data: Any = None, *, step: str = "") -> int:
-        """Send an event to the step that waits for it, to the first step that will, or to the given `step`.
+        """Send an event to the step of this run that waits for it.
+
+        If no step is waiting for it yet, the event is stored for the first step that will. With `step`, the event goes
+        to the step with that id.
 
         Returns 1 if a step received the event. Returns 0 if the event was stored; it is kept durably until a step
         receives it or the run succeeds.
@@ -203,7 +208,9 @@ class Run:
         return str(await self._operations.resume(self.id))
 
     async def retry(self, *, from_step: str | None = None) -> str:
-        """Run the failed steps, or `from_step`, again, together with all steps that depend on them.
+        """Run the failed steps again, together with all steps that depend on them.
+
+        With `from_step`, that step and the steps that depend on it also run again.
 
         Other steps that succeeded keep their results.
 

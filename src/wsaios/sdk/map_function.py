@@ -21,26 +21,31 @@ from wsaios.sdk.working_dir import ledger_from
 def map(data: Any, /, **options: Any) -> Any:  # noqa: A001  # used as wsaios.map
     """Run each row through a model or a function, and return the rows with their results.
 
-    It blocks and shows its progress, in a script or in a notebook. Results are stored in a ledger as they arrive, so
-    after Ctrl-C, a crash or a stop, the same call resumes. ``from wsaios import *`` does not import this function.
+    The call blocks and shows its progress, in a script or in a notebook. Results are stored in a ledger as they arrive.
+    If Ctrl-C, a crash or `BatchStopped` interrupts it, repeat the same call to resume. ``from wsaios import *`` does
+    not import this function.
 
     Args:
         data: a pandas or Polars DataFrame, an Arrow table, a list of dicts, or the path of a file. It is not changed.
-        **options: those of ``wsaios batch run`` with underscores, such as `model`, `base_url`, `prompt`, `running`,
-            `max_cost`, `token_budget`, `ledger`, `fresh` and `quiet`. `handler` and `then` also take functions.
-            `schema` also takes a pydantic class, a dataclass or a dict. `params` and `map` take dicts, and `price` a
-            pair. `retry_failed` runs the failed rows of an earlier call again. `attach` names a column, or several, of
-            images or PDFs: paths, URLs or bytes.
+        **options: the options of ``wsaios batch run``, with underscores for dashes, such as `model`, `base_url`,
+            `prompt`, `running`, `max_cost`, `token_budget`, `ledger`, `fresh` and `quiet`. `handler` and `then` also
+            accept functions. `schema` also accepts a pydantic class, a dataclass or a dict. `params` and `map` are
+            dicts, and `price` is a pair of the input price and the output price. `retry_failed` runs the failed rows of
+            an earlier call again. `attach` names one or more columns that hold images or PDFs, as paths, URLs or bytes.
 
     Returns:
-        The same kind of object, or a list for a path, in the same order and with the same index. It also has the
-        columns ``result``, the schema's fields and ``error``; a name that is taken gets the prefix ``result_``. With
-        `dry_run`, nothing runs, and it returns the first prompts and an estimate.
+        The rows in the same kind of object as `data`, or in a list if `data` is a path. They keep their order and
+            index.
+        The columns ``result`` and ``error`` are added, and one for each field of the schema. If the data already has a
+            column with such a name, the new one gets the prefix ``result_``.
+        With `dry_run`, nothing runs, and the call returns the first prompts and an estimate.
 
     Raises:
-        BatchStopped: the batch reached a cap, or the provider is down or refuses the calls. It has the rows so far.
+        BatchStopped: the batch reached a cap, or the provider is down or refuses the calls. The error's `rows` has the
+            results so far.
         InvalidInput, UnknownHandler, UnknownModel: nothing has run.
-        LedgerOwned: a scheduler is running on the ledger; use its `map` or a client's, or give another `ledger`.
+        LedgerOwned: another scheduler is running on the ledger. Use `Scheduler.map` or `Client.map`, or pass another
+            `ledger`.
     """
     ledger = options.get("ledger")
     if isinstance(ledger, str | None) and is_service(url := ledger_url(ledger)):

@@ -40,8 +40,8 @@ class Operations(ABC):
 
     `Handle` in a signature means the `Task`, `Batch` or `Run` itself, in place of its id.
 
-    A client whose connection breaks sends the request again where that cannot repeat its effect. A write whose fate
-    stays unknown raises `Unacknowledged`.
+    If its connection breaks, a client sends the request again, provided that this cannot apply it twice. If the client
+    cannot find out whether a write took effect, it raises `Unacknowledged`.
     """
 
     @abstractmethod
@@ -68,9 +68,11 @@ class Operations(ABC):
 
         Args:
             name: the lock's name.
-            lease_s: how long the lock outlives a holder that has died. It is renewed while the block runs.
+            lease_s: how long it takes for the lock to be released if its holder dies. The lease is renewed
+                automatically while the block runs.
             timeout_s: how long to wait while another holder has it; 0 tries once, and None waits without a limit.
-            tenant: whose lock it is. Defaults to the tenant of a service's key, or else to ``"default"``.
+            tenant: the tenant that the lock belongs to. Defaults to the tenant of the client's API key, or else to
+                ``"default"``.
 
         Raises:
             TimeoutError: `timeout_s` passed.
@@ -120,7 +122,10 @@ class Operations(ABC):
         await self._send(requests.SignalTask(number_of(task_id), check_name("event", event), checked(data, "data")))
 
     async def state_history(self, key: str) -> list[StateChange]:
-        """Return up to 64 last values of a state key, newest first, as far as the ledger's retention keeps them."""
+        """Return the latest values of a state key, newest first.
+
+        There are at most 64, and values older than the ledger's retention period may have been deleted.
+        """
         parts_of(key)
         changes = await self._send(requests.StateHistory(key))
         return msgspec.json.decode(changes, type=list[StateChange])
@@ -140,9 +145,9 @@ class Operations(ABC):
         handler: str | None = None,
         newest_first: bool = False,
     ) -> list[Status]:
-        """List up to `limit` (1 to 1000) tasks in id order, or `newest_first`; no `states` means all.
+        """List up to `limit` (1 to 1000) tasks in id order, or in reverse order with `newest_first`.
 
-        For the next page, pass the last id as `after`. `tenant`, `batch` and `handler` narrow the list.
+        For the next page, pass the last id as `after`. `states`, `tenant`, `batch` and `handler` filter the list.
 
         Raises:
             InvalidInput: a state name is unknown.
@@ -214,7 +219,8 @@ class Operations(ABC):
     ) -> list[BatchView]:
         """List up to `limit` (1 to 1000) batches older than `before`, newest first.
 
-        `tenant`, `handler` and `states` (staging, sealed, aborted) narrow the list.
+        `tenant`, `handler` and `states` filter the list. The states are ``staging`` (being uploaded), ``sealed``
+        (completely uploaded, whether finished or not) and ``aborted`` (the upload was abandoned).
         """
         cursor = number_of(before, "batch") if before else 0
         return await self._send(requests.ListBatches(limit, cursor, tenant or "", handler or "", list(states)))
@@ -228,7 +234,7 @@ class Operations(ABC):
 
         `provider_batch` and `finish_within_s` can be changed too, and apply to the rows that are left.
 
-        A batch that a stop has paused stays paused until `resume`.
+        If the scheduler has paused the batch, for example at its `max_cost`, call `resume` afterwards to continue it.
 
         Raises:
             InvalidInput: an option is unknown, is invalid or could have no effect.
@@ -253,9 +259,12 @@ class Operations(ABC):
         return await self._send(requests.ActOn("cancel", scope_of(target), reason))
 
     async def pause(self, target: str, *, reason: str = "") -> str | int:
-        """Pause a task, even a running one, or start nothing more of a batch, a run, ``"lane:NAME"`` or ``"all"``.
+        """Pause a task, a batch, a run, ``"lane:NAME"`` or ``"all"``.
 
-        Returns the new state of a task or run; for other targets 1, or 0 for a batch that has finished.
+        Pausing a single running task interrupts it, and it runs again after `resume`. For the other targets, no more
+        tasks start, and running ones continue.
+
+        Returns the new state of a task or run. For other targets it returns 1, or 0 if the batch has already finished.
         """
         return await self._send(requests.ActOn("pause", scope_of(target), reason))
 
@@ -270,7 +279,8 @@ class Operations(ABC):
         succeed, or that were dropped from a full queue. Returns the new state of a task; for other targets, the number
         of tasks affected.
 
-        A durable function runs its failed step again or, with `from_step`, that step and all that started after it.
+        A durable function keeps its finished steps and runs the failed step again. With `from_step`, that step and all
+        steps that started after it run again.
 
         Raises:
             Unacknowledged: the connection broke before the answer; check the status before replaying again.
@@ -297,7 +307,8 @@ class Operations(ABC):
     async def limit(self, *limits: Limit) -> list[LimitView]:
         """Store these limits, and return all limits with their current usage.
 
-        Each replaces the limit on the same subject; one without any bound removes it.
+        Each one replaces the stored limit with the same `Limit.on`. To remove a limit, pass a `Limit` that has only
+        `on`.
 
         Raises:
             InvalidInput: a limit is invalid.
@@ -341,14 +352,16 @@ class Operations(ABC):
     ) -> Rollout:
         """Start the staged rollout of a new version of a published workflow; `rollout_status` shows its progress.
 
-        With `test`, the version first runs once with `input`. It then gets `share` percent of the new runs. It is
-        promoted if at most `max_error_rate` of the first `min_runs` fail. Otherwise, or if that is still open after
-        `timeout_s`, all runs return to the earlier version. The scheduler does this, also after a restart.
+        With `test`, the new version first runs once with `input`. It then gets `share` percent of the new runs. If at
+        most the fraction `max_error_rate` of its first `min_runs` runs fail, it gets all new runs. If more fail, or if
+        there is no decision after `timeout_s`, all new runs use the earlier version again. The scheduler carries out
+        these stages itself, and continues them after a restart.
 
         Raises:
             InvalidDefinition, InvalidInput, UnknownHandler: nothing changed.
             UnknownWorkflow: no earlier version is published.
-            NotPossible: another rollout is in progress, the route is split, or this version is already in use.
+            NotPossible: another rollout is in progress, new runs are already split between versions, or this version is
+                already in use.
         """
         values: Any = checked(input or {}, "input") if test else None
         options = RolloutOptions(share, min_runs, max_error_rate, timeout_s, values)
@@ -394,7 +407,7 @@ class Operations(ABC):
     ) -> list[RunView]:
         """List up to `limit` (1 to 1000) runs older than `before`, newest first; no `states` means all.
 
-        `tenant` and `workflow`, a name, narrow the list.
+        `tenant` and `workflow` filter the list. `workflow` is the name of a workflow.
         """
         cursor = number_of(before, "run") if before else 0
         return await self._send(requests.ListRuns(list(states), cursor, limit, tenant or "", workflow or ""))

@@ -39,7 +39,8 @@ class Triggers:
       ``"cancel_running"`` or ``"allow"``.
     - `rows`: submit a batch instead of one task with `arguments`.
     - `deadline_after_s`, `expires_after_s`: counted from the firing.
-    - The options of `Scheduler.submit`, except those that name a time or a task.
+    - The options of `Scheduler.submit`, except those that refer to a particular time or task, such as `run_at` and
+      `depends_on`.
     - `workflow`: run this published workflow instead of a handler, with `input`, `priority`, `tenant` and `callback`.
     """
 

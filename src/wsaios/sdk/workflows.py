@@ -52,7 +52,9 @@ class StepOptions(TypedDict, total=False):
 
 
 class Workflow:
-    """Builds a workflow definition step by step. It has the same version as a file with the same content.
+    """Builds a workflow definition step by step.
+
+    The version of a definition depends only on its content, so a file with the same content has the same version.
 
     Nothing is validated before `check`, which reports every flaw with the source line of its `step` call.
 

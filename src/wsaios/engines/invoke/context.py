@@ -139,7 +139,7 @@ class Context:
         self._mark()
 
     def used(self, **amounts: float) -> None:
-        """Report how much this call has used so far of units that limits count, such as ``used(tokens=812)``.
+        """Report this call's usage so far, such as ``used(tokens=812)``, for rate limits and cost accounting.
 
         Each amount is the total for all rows of the call and replaces the previous one. When the call finishes, the
         unused part of its reservation is returned to the limit, and any excess is charged. A call that reports nothing
@@ -177,11 +177,16 @@ class Context:
     async def step(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
 
     async def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        """Run a function in this call, a plain one in a thread, and return its result once that is durable.
+        """Run a function as the step `name`, and return its result once that is stored in the ledger.
 
-        When the handler starts again, the step with this name returns its stored result, or raises its stored exception
-        if the handler had caught that. A step that was running at a crash runs again; see `key`. The result is stored
-        as JSON, and is returned as the function's annotated type. A repeated name counts up: ``poll``, ``poll#2``.
+        A coroutine function is awaited in this call. A plain function runs in a thread.
+
+        When the handler runs again, after a retry or a restart, a finished step is not repeated. It returns its stored
+        result, or raises its stored exception if the handler had caught that exception. A step that was running during
+        a crash does run again; use `key` to make its side effects idempotent.
+
+        The result is stored as JSON, and is converted to the function's annotated return type. If a name is used more
+        than once, the later steps are numbered: ``poll``, ``poll#2``.
 
         Raises:
             InvalidInput: a step with this name is in progress, or the result is not JSON or is too large.
@@ -205,7 +210,8 @@ class Context:
         task ends first. Its arguments are deleted when it succeeds.
 
         Raises:
-            TaskFailed: the child did not succeed or, with the kind ``MaxCostReached``, was not started.
+            TaskFailed: the child did not succeed. The error's kind is ``MaxCostReached`` if the child was not started
+                because a `max_cost` had been reached.
         """
         return await self._steps().call(name, handler, arguments, result_type, options)
 
@@ -229,7 +235,10 @@ class Context:
         return await self._steps().call_many(name, handler, rows, result_type, options)
 
     async def sleep(self, name: str, seconds: float) -> None:
-        """Wait until `seconds` have passed since this step first began, across restarts."""
+        """Sleep for `seconds`, as the step `name`.
+
+        The time counts from when the step first began, so a retry or a restart does not begin the sleep again.
+        """
         await self._steps().sleep(name, seconds)
 
     async def wait_for(
@@ -237,8 +246,9 @@ class Context:
     ) -> Any:
         """Wait until `Task.signal` sends this task the event, and return its data, converted to `result_type`.
 
-        An event that came earlier counts. The step has the event's name. `show` is JSON of at most 16,000 bytes for the
-        person who is to send it.
+        An event that was sent before this call is received too. The wait is recorded as a step with the event's name.
+        `show` is a JSON value of at most 16,000 bytes that is displayed to the person who should send the event, such
+        as the text to approve.
 
         Raises:
             TimeoutError: the event did not come within `timeout_s` after this step first began.
@@ -246,9 +256,13 @@ class Context:
         return await self._steps().wait_for(event, timeout_s, show, result_type)
 
     def key(self, name: str) -> str:
-        """Return an idempotency key for the step `name` that is in progress, or else for the next one with that name.
+        """Return an idempotency key for the step `name`, to pass to an outside service.
 
-        It is the same in every attempt and after a replay, and differs for each task and each repetition of the name.
+        If a step with this name is in progress, the key is for that step. Otherwise it is for the next step with this
+        name.
+
+        The key is the same in every attempt and after a replay, and differs for each task and each repetition of the
+        name.
         """
         return self._steps().key(self._handler, name)
 
@@ -278,7 +292,7 @@ class Context:
 
     @property
     def at_most_once(self) -> bool:
-        """Whether the task may run at most once, so that the handler must not repeat a request either."""
+        """Whether the task's delivery is ``at_most_once``. If so, the handler must not retry requests itself."""
         return self._call.at_most_once
 
     @property
@@ -314,12 +328,18 @@ class Context:
 
     @property
     def traceparent(self) -> str | None:
-        """The W3C trace context of this attempt if it is traced; else the one given at submission, or None."""
+        """The W3C trace context of this attempt.
+
+        If the attempt is not traced, this is the context that was given at submission, or None.
+        """
         return self._attempts[0].traceparent
 
     @property
     def gpus(self) -> list[int]:
-        """The indices of the GPUs that this call holds on a worker of a remote lane, as in ``cuda:0``; else empty."""
+        """The indices of the GPUs that are assigned to this call, such as 0 for ``cuda:0``.
+
+        Only the workers of remote lanes assign GPUs. Elsewhere the list is empty.
+        """
         return list(self._attempts[0].gpus)
 
     @property

@@ -23,8 +23,10 @@ class ModelInput(msgspec.Struct, frozen=True):
         messages: A conversation in the OpenAI chat format. A plain prompt is one message with the role ``user``.
         params: Parameters such as ``temperature``, exactly as the user gave them.
         at_most_once: Whether a request that may have reached the model must not be sent again.
-        row: The position of its task in the handler's call. An input that is derived from this one keeps it.
-        schema: The JSON Schema that the answer must fit. The messages already ask for it, and the caller validates.
+        row: The index of this input's task among the rows of the handler's call. An input that is derived from this one
+            must keep the same value.
+        schema: The JSON Schema that the answer must match. The messages already ask for such an answer, and the
+            scheduler validates it, so a model need not use this field.
         request: The whole request, if the task gave one. Only the openai backend receives such inputs.
     """
 

@@ -58,8 +58,11 @@ class LifecycleMixin(ABC):
     async def run(self) -> None:
         """Start the scheduler, serve until SIGTERM, SIGINT or `stop`, then stop it.
 
-        A second SIGINT exits at once; no work is lost. If a start or a takeover is blocked, for example on a database
-        lock, shutdown waits for it at most `grace_s` plus one second, and after a signal at most two seconds.
+        A second SIGINT exits at once; no work is lost.
+
+        The scheduler may be asked to stop while it is still starting or taking over, for example because it waits for a
+        database lock. Shutdown then waits at most `grace_s` plus one second. After a signal, it waits at most two
+        seconds for a scheduler that has not acquired the ledger yet.
 
         Raises:
             Fenced, Exception: the scheduler had to stop by itself, for example because the ledger's lock file was

@@ -46,9 +46,11 @@ class Registration:
         - `costs`: the amounts that a task consumes from rate limits, by unit.
         - `running`: the maximum number of its tasks that run at a time.
         - `rates`: rate limits by unit, such as ``{"requests": "60/m"}``.
-        - `learn`: True or a `Learn`, to adapt the number of running tasks to refused calls.
-        - `preemptible`: True to give a call's slot to better-ranked work of a higher priority class. A coroutine is
-          suspended at its next `Context.checkpoint`; a process is terminated, and its task runs again.
+        - `learn`: True or a `Learn`, to adjust the number of running tasks automatically. The number falls when calls
+          are rate-limited, and rises while they succeed.
+        - `preemptible`: True to let a waiting task take the slot of a running call, if that task has a higher priority
+          class and comes first in the scheduling order. A coroutine is suspended at its next `Context.checkpoint`; a
+          process is terminated, and its task runs again.
         - `schema`: a JSON Schema for the arguments of tasks that arrive over the network. Defaults to one derived from
           the function's annotations.
 
@@ -81,19 +83,21 @@ class Registration:
     def add_model(self, name: str, backend: object = "openai", **options: Any) -> None:
         """Register a model as the handler ``model/NAME``. It is loaded for its first task, and unloaded by `stop`.
 
-        A task gives `prompt` or `messages`, and optionally `system`, `params` and `schema`; its result is the answer's
-        text, or with a schema its JSON. A task of an embedding model gives `text`, and its result is the vector. A task
-        that gives an OpenAI request as `url` and `body` gets the whole response.
+        The arguments of a task are `prompt` or `messages`, and optionally `system`, `params` and `schema`. Its result
+        is the text of the answer or, with a schema, the parsed JSON. For an embedding model, the argument is `text` and
+        the result is the vector. If the arguments are an OpenAI request, as `url` and `body`, the result is the whole
+        response.
 
         In a notebook or an interactive interpreter, this replaces a model that was added under the same name. Calls in
         progress finish on the earlier model.
 
         Args:
-            name: also the default for `model`, the name that the server or the Hugging Face Hub knows it by.
+            name: the model's name in this scheduler. It is also the default of the option `model`, which is the model's
+                name on the server or on the Hugging Face Hub.
             backend: ``"openai"`` for any OpenAI-compatible server, ``"transformers"`` for a model on this machine, or
-                your own model as a class, an instance or ``"MODULE:CLASS"``. That needs `generate` or `embed`, which
-                takes a list of `ModelInput` and returns a text, a vector or a `ModelOutput` for each. `load` and
-                `unload` are optional.
+                your own model as a class, an instance or ``"MODULE:CLASS"``. Your model needs a method `generate` or
+                `embed`, which takes a list of `ModelInput` and returns a text, a vector or a `ModelOutput` for each.
+                `load` and `unload` are optional.
             **options: the keys of a ``[models.NAME]`` table, such as `model`, `base_url`, `system`, `params`,
                 `running`, `price`, `batch_size`, `pool_size`, `preload`, and `options` for a class's constructor.
                 `schema` may also be a pydantic class or a dataclass; the result is still plain JSON.

@@ -91,12 +91,13 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
     Args:
         ledger: the ledger address. Defaults to WSAIOS_LEDGER, then to ``sqlite:///wsaios.db`` in the working directory.
         lanes: slot counts or `LaneSpec` values by lane name; a new name adds a lane.
-        limits: `Limit` values for lanes, handlers, tenants and keys; stored limits on other subjects stay. Or a
-            `Limits`, which bounds the work that waits for its commit.
+        limits: a list of `Limit` values, which limit the running work of lanes, handlers, tenants and keys. Stored
+            limits that the list does not mention stay in effect. Alternatively a `Limits` object, which limits the size
+            of arguments and the submitted work that is not yet written to the ledger.
         grace_s: how long `stop` waits for running tasks.
         policy: the scheduling policy, such as ``"deadline"``; None keeps the stored one.
         fair_share: fair share between tenants; None keeps the stored setting.
-        settings: all settings in one value; it excludes every argument but `ledger`, `config` and `standby`.
+        settings: all settings in one object. It can be combined only with `ledger`, `config` and `standby`.
         config: the configuration file. Defaults to ``wsaios.toml`` in the working directory, if any.
         standby: what `start` does if another scheduler owns the ledger: True goes on standby, and False raises
             `LedgerOwned`. Defaults to True on PostgreSQL and False on SQLite.
@@ -240,8 +241,11 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
 
         The shutdown completes even if the caller is cancelled, and a second call waits for the same shutdown. Called
         from one of this scheduler's handlers, `stop` starts the shutdown and returns; that handler is waited for like
-        any other. The same applies in an asyncio task that a handler created, unless the handler finishes within one
-        second (or half of `grace_s`, if less).
+        any other.
+
+        Called from an asyncio task that a handler created, `stop` starts the shutdown and gives that handler one second
+        to finish, or half of `grace_s` if that is less. If the handler finishes, `stop` waits for the shutdown.
+        Otherwise it returns, because the handler may be awaiting it.
 
         Raises:
             NotPossible: the scheduler's event loop is closed; the ledger is released when this process exits.
@@ -279,8 +283,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
     async def drain(self) -> None:
         """Start no new tasks, and wait until the running ones have finished; a later `stop` then interrupts nothing.
 
-        Submissions are still accepted. Handlers that await tasks which will no longer start are not waited for. A
-        drained standby never takes over.
+        Submissions are still accepted. The call does not wait for a handler that is awaiting a task which can no longer
+        start. A drained standby never takes over.
 
         Raises:
             NotPossible: the call would wait for itself. It came from one of this scheduler's handlers, or from an
@@ -438,9 +442,10 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         - `depends_on`: tasks that must succeed first.
         - `concurrency_key`, `concurrency_limit`: at most that many tasks with the same key run at a time.
         - `traceparent`: the W3C trace context to continue. Defaults to the current OpenTelemetry span.
-        - `then`: handlers that the result passes through, in order.
+        - `then`: further handlers to call in order, each with the result of the previous one.
         - `callback`: a URL that is notified when the task finishes.
-        - `max_cost`: for a durable function, the cost after which no more tasks below it start.
+        - `max_cost`: for a durable function, the most that it and all its descendants should cost. Once that is
+          reached, no more child tasks start.
 
         Raises:
             InvalidInput, UnknownLane, IdempotencyConflict: nothing was submitted.
@@ -482,19 +487,27 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             rows: the arguments of each task, as an iterable or async iterable of mappings.
             keep: True to never prune its rows.
             name: a label for display.
-            **options: as for `submit`; `callback` is notified once, when the batch finishes. Also `hold`
-                (True to wait out an outage of the provider; the default for models), `outage_timeout_s` (600), and
-                `on_stop` (``"fail"`` the remaining rows, which is the default, or ``"pause"`` the batch). `max_cost`
-                and `token_budget` pause the batch when it has used that much. With an
-                `idempotency_key`, submitting the same rows again returns the first batch. For a model, `prompt` is a
-                template that each row fills in, and `system`, `schema` and `params` apply to all rows. `then_prompt`
-                has a template for each model in `then`, which also sees the previous ``{result}``. `id_column` names
-                the column that identifies each row. With any of these, or `store_columns`, exports have all columns.
-                With `reuse`, a model's row takes the answer that another batch has for the same request.
-                `cheap_model` answers first; with probability `confidence`, at least `agreement` of the final answers
-                equal the model's.
-                `provider_batch` sends the rows through the provider's batch API, at half the price; those that it is
-                too slow for go online if the batch has to finish within `finish_within_s`.
+            **options: those of `submit`, and the following. `callback` is notified once, when the whole batch finishes.
+
+        - `idempotency_key`: submitting the same rows again with the same key returns the first batch.
+        - `hold`: True to make the rows wait during an outage of the provider, instead of failing. This is the default
+          for models. The batch stops if the outage lasts for `outage_timeout_s` (default 600).
+        - `on_stop`: what happens when the batch stops: ``"fail"`` (default) fails the remaining rows, and ``"pause"``
+          pauses the batch.
+        - `max_cost`, `token_budget`: pause the batch when it has used that much.
+        - `prompt`: for a model, a template that is filled in from each row. `system`, `schema` and `params` apply to
+          all rows.
+        - `then_prompt`: a template for each model in `then`. It can also use the previous stage's ``{result}``.
+        - `id_column`: the column that identifies each row.
+        - `store_columns`: store all columns of the rows, so that exports include them. The prompt options above and
+          `id_column` imply this.
+        - `reuse`: if another batch already has a model's answer to the same request, use it instead of calling the
+          model.
+        - `cheap_model`: a model that answers every row first. Its most confident answers are kept, and the main model
+          answers the rest. With probability `confidence`, at least the share `agreement` of the final answers equal
+          those that the main model would give.
+        - `provider_batch`: send the rows through the provider's batch API, at half the price. With `finish_within_s`,
+          rows that would not finish within that time are sent as ordinary requests instead.
 
         Raises:
             InvalidInput: names the invalid row (counted from 1).
@@ -510,9 +523,9 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
     async def map(self, data: Any, /, **options: Any) -> Any:
         """Run each row through a model or a function, and return the rows with their results; see `wsaios.map`.
 
-        `handler` and `model` may name what this scheduler has. Options that would change it, such as `running` or
-        `price`, are then refused. Any other function or model is added to the scheduler. Cancelling the call pauses
-        the batch, and the same call resumes it.
+        `handler` and `model` may name a handler or model that is registered with this scheduler. Options that would
+        change its settings, such as `running` or `price`, are then refused. Any other function or model is registered
+        first. Cancelling the call pauses the batch, and repeating the call resumes it.
 
         Raises:
             BatchStopped, InvalidInput, UnknownHandler, UnknownModel: see `wsaios.map`.
@@ -610,7 +623,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         """Publish the definitions in a folder, and publish each again when it changes, until `stop`.
 
         Returns the result for each file of the first scan. An invalid or deleted file is logged, and its last valid
-        version stays in use. Content that was already published is left as it is, with its route.
+        version stays in use. Content that was already published is not published again, so the routing of new runs
+        between versions does not change.
 
         Raises:
             InputError: there is no such folder.
@@ -620,7 +634,9 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
 
     @on_scheduler_loop
     async def watch_config(self) -> None:
-        """Apply changes of the configuration file, or of the cluster's key in etcd, until `stop`; also at SIGHUP.
+        """Reload the configuration whenever it changes, and on SIGHUP, until `stop`.
+
+        The source is the configuration file, or the cluster's key in etcd.
 
         Call it before `start`, so that no task runs with a configuration that has been replaced. An invalid change is
         logged, and the earlier configuration stays in force.

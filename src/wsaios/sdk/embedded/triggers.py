@@ -46,18 +46,21 @@ class TriggerDeclarations(ABC):
 
         Without `handler` or `workflow`, this is a decorator that also registers the function.
 
-        Times are wall-clock times in `tz`. When the clock moves forward, a skipped fixed time fires at the moment of
-        the change. When it moves back, a fixed time fires once, and schedules that recur within the hour continue.
+        Times are wall-clock times in `tz`. When daylight saving time moves the clock forward, a fixed time that is
+        skipped, such as 02:30, fires at the moment of the change. When the clock moves back, a fixed time that occurs
+        twice fires only once. Schedules that recur within the hour keep firing through the repeated hour.
 
         Options:
 
         - `name`: defaults to the name of the handler or workflow.
         - `overlap`: what to do while the work of the last firing is unfinished: ``"skip"`` (default), ``"queue"``,
           ``"cancel_running"`` or ``"allow"``.
-        - `catch_up`: which times to fire that passed while no scheduler was running: ``"one"`` (the last; default),
-          ``"none"``, or ``"all"`` up to `catch_up_limit` (default 100).
+        - `catch_up`: what to do about scheduled times that passed while no scheduler was running. ``"one"`` (default)
+          fires for the latest, ``"none"`` skips them, and ``"all"`` fires for up to `catch_up_limit` (default 100).
         - `rows`: submit a batch instead of one task with `arguments`.
-        - `deadline_after_s`, `expires_after_s`, and the options of `submit` that name neither a time nor a task.
+        - `deadline_after_s`, `expires_after_s`: the task's deadline and expiry, in seconds after the firing.
+        - The options of `submit`, except those that refer to a particular time or task, such as `run_at` and
+          `depends_on`.
         - `workflow`: run this published workflow instead of a handler, with `input`, `priority`, `tenant` and
           `callback`. Each firing uses the version that new runs get at that time. Nothing starts until the workflow is
           published.
@@ -117,8 +120,8 @@ class TriggerDeclarations(ABC):
         """Run a handler when the value of a state key changes. Options are as for `on_event`.
 
         `key` is an exact key, or ``prefix*`` to watch each key with that prefix. Several changes in one commit count as
-        one. Without `arguments` or `input`, the handler receives those of `key`, `old` and `new` that it accepts.
-        Expressions can use `change`.
+        one. Without `arguments` or `input`, the handler is passed `key`, `old` and `new`, as far as it has parameters
+        with these names. Expressions can use `change`.
         """
         return self._declare(declare.change(key, where), handler, arguments, options)
 

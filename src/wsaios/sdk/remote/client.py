@@ -62,18 +62,20 @@ class AsyncClient(Operations):
     Use it as ``async with AsyncClient("sqlite:///work.db") as client:``, or close it with `aclose`. Any number of
     asyncio tasks on one event loop can share a client; a forked process gets its own connection.
 
-    On SQLite, requests go to the running scheduler's socket. If no scheduler is running, reads query the ledger
-    directly, and writes own it for one commit. On PostgreSQL, requests go through the database.
+    On SQLite, requests go to the running scheduler's socket. If no scheduler is running, the client reads the ledger
+    directly, and to write, it becomes the ledger's owner for one commit. On PostgreSQL, requests go through the
+    database.
 
     Args:
-        ledger: the ledger address, as for `Scheduler`, or the ``http://`` or ``https://`` URL of `wsaios serve`. With
-            a list of such URLs, or ``etcd://HOST:PORT,HOST:PORT/NAME`` to discover them, the client fails over.
+        ledger: the ledger address, as for `Scheduler`, or the ``http://`` or ``https://`` URL of `wsaios serve`. Given
+            a list of such URLs, the client switches to another one when a server fails. With
+            ``etcd://HOST:PORT,HOST:PORT/NAME``, it gets that list from etcd.
         retry_s: how long a request waits for a scheduler that has gone away to come back.
         api_key: the key or JWT for a service. Default: ``WSAIOS_API_KEY``.
 
     Raises:
         InvalidInput: another process cannot reach a ledger at this address.
-        Unauthenticated: there is no key for a service.
+        Unauthenticated: the address is that of a server, and no API key was given.
     """
 
     def __init__(
@@ -367,7 +369,10 @@ class Client(Blocking[AsyncClient]):
             raise
 
     def map(self, data: Any, /, **options: Any) -> Any:
-        """Return the rows with their results; see `AsyncClient.map`. Ctrl-C counts as cancelling it."""
+        """Run each row through a model or a handler, and return the rows with their results.
+
+        See `AsyncClient.map`. Ctrl-C cancels the call, which pauses the batch.
+        """
         ended = threading.Event()
 
         async def call() -> Any:
@@ -407,7 +412,8 @@ class Client(Blocking[AsyncClient]):
     ) -> Iterator[HeldLock]:
         """Hold a lock during a ``with`` block; see `AsyncClient.lock`.
 
-        The block cannot be cancelled, so `LockLost` is raised at its end. Check `lock.held` in a long block.
+        Blocking code cannot be cancelled, so if the lock is lost, `LockLost` is raised only at the end of the block.
+        Check `lock.held` during a long block.
         """
         holder = LockHolder(self._inner.asked, name, lease_s, tenant)
         self._wait(holder.acquire(timeout_s))

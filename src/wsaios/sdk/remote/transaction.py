@@ -91,9 +91,10 @@ def submit_in(
     Raises:
         InvalidInput, IdempotencyConflict, LedgerTooNew: nothing was submitted, and the transaction can continue.
             InvalidInput is also raised if no transaction is open and the connection would commit at once.
-        LedgerUnavailable: the schema holds no ledger, or an unfinished copy; the transaction has then failed, as after
-            any driver error (those are raised unchanged). Also raised if the schema is older or was renamed, and no
-            scheduler of this version has started on it since; the transaction can then continue.
+        LedgerUnavailable: the schema holds no ledger, or an unfinished copy of one. The transaction has then failed and
+            must be rolled back, as after an error of the driver, which is raised unchanged. `LedgerUnavailable` is also
+            raised if the schema is from an older version or was renamed, and no scheduler of this version has started
+            on it since. In that case the transaction can continue.
     """
     submitting = _submit(connection, handler, arguments, schema, options)
     if _is_async(connection):

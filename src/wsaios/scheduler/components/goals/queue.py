@@ -64,14 +64,15 @@ class GoalQueue:
     ) -> str:
         """Add a goal and return its id. The same description and tenant always give the same id.
 
-        Adding an open goal again updates it and keeps its order of arrival, its measurements and a pause. Adding a
-        finished goal reopens it, behind the other goals of the same priority.
+        Adding an unfinished goal again updates it. It keeps its place among goals of the same priority and its
+        measurements, and stays paused if it was. Adding a finished goal reopens it, behind the other goals of the same
+        priority.
 
         Args:
             desc: The description of the goal.
             priority: Larger values go first.
-            cadence_s: The minimum number of seconds between two plans for the goal. None keeps the current value,
-                which is 1 s for a new goal.
+            cadence_s: The minimum number of seconds between the starts of two cycles of the goal. None keeps the
+                current value, which is 1 s for a new goal.
             tenant: The tenant that owns the goal and its actions.
             **options: Any of the following. If any is given, they replace all earlier options of the goal.
 
@@ -105,7 +106,8 @@ class GoalQueue:
     def finish(self, goal: str) -> None:
         """Abandon the goal with this id. Finishing it again has no effect.
 
-        If the queue has a sink and `load` has not been called yet, an unknown id is remembered, and `load` finishes it.
+        If the queue has a sink and `load` has not been called yet, the goal may be among the stored ones. An unknown id
+        then raises no error here, and `load` finishes that goal.
 
         Raises:
             UnknownGoal: no goal has this id.
@@ -173,8 +175,8 @@ class GoalQueue:
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
         """Load stored goals from (key, value) pairs.
 
-        The first call reapplies the goals added since construction on top of the stored ones and sends each to the sink
-        again, superseding the changes sent before. Later calls replace all goals with `facts`.
+        The first call keeps the goals that were added before it: it applies them on top of the stored ones, and sends
+        them to the sink again, in place of the changes sent earlier. Later calls replace all goals with `facts`.
 
         Raises:
             UnknownGoal: an earlier `finish` named an id that is not among the stored goals either.

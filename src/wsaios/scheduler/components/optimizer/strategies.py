@@ -64,8 +64,9 @@ class ParamOptimizer:
     with a metric has its own measurements, which `estimate` evaluates.
 
     Args:
-        size: How many former templates keep their outcomes, so that one that is added back need not be tried again.
-            Current templates always keep theirs. It is also the default population of the genetic algorithm.
+        size: For how many removed templates the outcomes are remembered, so that a template that is added back need not
+            be tried again. The outcomes of current templates are always kept. `size` is also the default population of
+            the genetic algorithm.
         sink: Receives every change.
     """
 
@@ -136,13 +137,19 @@ class ParamOptimizer:
         return [_copy(template) for _, template in self._templates or ()]
 
     def retry(self, feasible: Callable[[Template], bool]) -> Template | None:
-        """Return the feasible template with a failure whose latest outcome is the oldest, or None."""
+        """Return a template that has failed before and should get another try, or None.
+
+        Of the feasible templates with at least one failure, this is the one that was tried least recently.
+        """
         templates = dict(self._templates or ())
         failed = (templates[key] for key, each in self._measured.items() if each.fail and key in templates)
         return next(filter(feasible, map(_copy, failed)), None)
 
     def estimate(self, cycles: Sequence[Cycle], options: GoalOptions, baseline: float | None) -> list[Estimate]:
-        """Set the rewards of a goal's cycles, given oldest first, and return an estimate per setting, best first."""
+        """Compute the reward of each of a goal's cycles, and return an estimate for each setting, best first.
+
+        `cycles` must be ordered oldest first. The rewards are written into them.
+        """
         return fitness.score(cycles, options, baseline)
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:

@@ -185,7 +185,10 @@ class RelationStore:
         return hops_from(eid, partial(self._adjacent, ltype, direction), depth)
 
     def closure(self, eid: str, *, ltype: str | None = None, direction: str = "out") -> dict[str, int]:
-        """Return the transitive closure of an entity: its `neighbors` at any depth, by default along the links."""
+        """Return all entities that can be reached from `eid`, like `neighbors` without a limit on the depth.
+
+        By default, links are followed only in their own direction.
+        """
         return self.neighbors(eid, len(self._entities) + 1, ltype=ltype, direction=direction)
 
     def paths(
@@ -207,8 +210,9 @@ class RelationStore:
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
         """Load stored entities and links from (key, value) pairs.
 
-        The first call reapplies the entities and links added since construction on top of the stored ones and sends
-        each to the sink again, superseding the changes sent before. Later calls replace the whole graph with `facts`.
+        The first call keeps the entities and links that were added before it: it applies them on top of the stored
+        ones, and sends them to the sink again, in place of the changes sent earlier. Later calls replace the whole
+        graph with `facts`.
         """
         entities, links = ({}, {}) if self._loaded else (self._entities, self._links)
         self._loaded = True

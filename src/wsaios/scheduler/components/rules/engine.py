@@ -60,7 +60,7 @@ class RuleEngine:
         """Add a rule, or replace the one with this name.
 
         Args:
-            name: The name under which goals record that it fired.
+            name: The rule's name. A goal's cycles list the names of the rules that fired.
             when: A CEL condition over ``goal``, ``state``, ``relations`` and ``outcomes``.
             then: Any of ``propose``, ``forbid``, ``rank``, ``narrow`` and ``emit``.
 
@@ -106,7 +106,9 @@ class RuleEngine:
         *,
         fired_before: Iterable[str] = (),
     ) -> Verdict:
-        """Return the verdict of all rules on a goal, given its last outcomes, newest first.
+        """Evaluate the rules for a goal, and return what they propose, forbid, rank, narrow and emit.
+
+        `outcomes` are the goal's latest cycles, newest first.
 
         Only the rules that read something that changed since the last call for this goal's ``id`` are evaluated. A rule
         in `fired_before` does not emit its event again. The built-in rules fire only for a goal with a ``metric``.

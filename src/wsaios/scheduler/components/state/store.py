@@ -87,7 +87,7 @@ class StateStore:
 
         Raises:
             InvalidInput: the key is invalid, or `value` is not JSON; the message names the offending part.
-            VersionConflict: `expected_version` is given (0: the key must have no value), and the key has another.
+            VersionConflict: the key's version is not `expected_version`. Pass 0 to require that the key has no value.
         """
         edit = _edit(key, value)
         if expected_version is not None:
@@ -98,7 +98,7 @@ class StateStore:
         """Delete everything at or below `key`, and return whether there was anything.
 
         Raises:
-            VersionConflict: `expected_version` is given, and the key has another.
+            VersionConflict: the key's version is not `expected_version`.
         """
         existed = self.version(key) > 0
         self.update(delete=[key], expected_versions=None if expected_version is None else {key: expected_version})
@@ -113,7 +113,8 @@ class StateStore:
     ) -> dict[str, int]:
         """Set and delete several keys atomically, and return the versions that the keys of `values` have then.
 
-        `expected_versions` may also name keys that are only read.
+        Nothing changes unless each key in `expected_versions` has the given version. It may include keys that this call
+        does not write.
 
         Raises:
             InvalidInput: a key or value is invalid, or a key is at or below another one. Nothing is changed.
@@ -140,7 +141,11 @@ class StateStore:
         return self._tree.view(paths)
 
     def changes_since(self, mark: int | None) -> tuple[int, list[str] | None]:
-        """Return a new mark, and the keys written since an earlier one (None: any key may have changed)."""
+        """Return a marker for the current state, and the keys that were written since the marker `mark`.
+
+        Pass the returned marker to the next call. If `mark` is None or too old, the keys are None, which means that any
+        key may have changed.
+        """
         if mark is None or not 0 <= self._mark - mark <= len(self._recent):
             return self._mark, None
         return self._mark, list(islice(reversed(self._recent), self._mark - mark))
@@ -172,8 +177,8 @@ class StateStore:
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
         """Load stored facts from (key, value) pairs without notifying watchers.
 
-        The first call reapplies the values set since construction on top of the stored ones and sends each to the sink
-        again, superseding the changes sent before. Later calls replace the whole state with `facts`.
+        The first call keeps the values that were set before it: it applies them on top of the stored ones, and sends
+        them to the sink again, in place of the changes sent earlier. Later calls replace the whole state with `facts`.
         """
         pending = [] if self._loaded else self._tree.facts()
         self._loaded = True

@@ -120,7 +120,10 @@ class FileStore:
 
 
 def _still_written(file: FileObject, last_at: float) -> float:
-    """Return the time, unless so much of it has passed that another server may consider the file abandoned."""
+    """Return the current time.
+
+    Raises `NotPossible` if the upload has paused for so long since `last_at` that another server may delete the file.
+    """
     now = time.time()
     if now - last_at > ABANDONED_S / 2:
         raise NotPossible("store", file.id, "interrupted for too long", "upload it again")
