@@ -48,18 +48,21 @@ from wsaios.scheduler.core.workflows.runs import Runs
 
 _REFILL_QUERIES: Final = (ReadyAfter, DueAfter, ExpiringAfter)
 _REFILLED: Final = frozenset({"", "fill", "key", "limit", "stopped", "cap", SENDING, STARTING})
-"""The reasons for which a window can be parked and still load its next rows."""
+"""A window that is parked for one of these reasons, or is not parked, may still load more rows from the ledger."""
 _MAX_DUE_PER_STEP: Final = 4096
 _STOPPING: Final = ("owner", "stops")
-"""Key of the fact that the owner was asked to stop. If it is killed then, its running tasks are not to blame."""
+"""The key of the fact which records that the owner is shutting down.
+
+If the owner is killed during the shutdown, that does not count as a crash against the tasks that were running.
+"""
 
 
 class Core:
     """The scheduler's state machine. It is synchronous, does no I/O, and makes every state change.
 
     The driver repeats this sequence: get the effects of a step, write their commit, call `committed`, carry out the
-    other effects. It may call `take` while a commit is in flight, unless that commit's effects are `alone`; the
-    resulting decisions go into the next commit. If a commit fails or its result is unknown, the driver discards the
+    other effects. It may call `take` while a commit is being written, unless that commit's effects have `alone` set.
+    The resulting decisions go into the next commit. If a commit fails or its result is unknown, the driver discards the
     core and builds a new one from the ledger.
     """
 
@@ -181,8 +184,9 @@ class Core:
     def take(self, events: Sequence[ev.Event], now_us: int, answer: Committed | None = None) -> None:
         """Process events and add the resulting decisions to what the next `finish` returns.
 
-        Do not call this between effects that are `alone` and their answer, or the answer would be older than the
-        decisions made meanwhile. Pass the answers to effects that set `again` one per call, in commit order.
+        After effects that have `alone` set, do not call this until the ledger's answer to their commit has arrived. The
+        answer would otherwise be older than the decisions made meanwhile. For effects that have `again` set, pass the
+        answers one per call, in the order of their commits.
         """
         table = self.table
         table.begin(now_us)
@@ -298,12 +302,13 @@ class Core:
         reports: Iterable[Report] = (),
         unsent: Iterable[Work] = (),
     ) -> None:
-        """Take over the attempts that the engine is still running for a core that this owner discarded.
+        """Take over the attempts that the engine is still running, from a core that this owner has discarded.
 
         Args:
             old: The discarded core. Its last decisions never reached the engine.
             failed: Effects whose commit failed. They never reached the engine either.
-            reports: The reports in those commits. All but the reports of yields are delivered again as events.
+            reports: The engine reports that those commits contained. They are delivered again as events, except for
+                those which say that a call has yielded.
             unsent: Work that was committed but not sent to the engine.
         """
         if old.settled:
@@ -367,7 +372,7 @@ class Core:
         self.reordering.recover(opening.facts)
         self._reuse.recover(opening.facts)
         self._cascades.recover()
-        # A stored pause may never have reached the engine.
+        # The previous core may have stored a pause without recalling the prefetched attempts from the engine.
         table.effects.recalls |= bool(table.paused)
         self._control.recover()
         self.functions.recover(opening.facts)
@@ -389,7 +394,8 @@ class Core:
         if self._died and self._stopping:
             self._requeue_or_lose(task, "its owner was killed while shutting down")
         elif self._died and self.table.shards[task.shard].handler == WORKFLOW_HANDLER:
-            # It only waits for a child run, which may outlast any number of crashes.
+            # This task only waits for a child run. It cannot have caused the crash, so the crash does not count against
+            # it.
             self._requeue_or_lose(task, "its owner died while it ran", ran=False)
         elif self._died:
             # A crash with a group of suspects running cannot be attributed to any one of them.
@@ -486,7 +492,10 @@ class Core:
             table.close(task, State.EXPIRED, "not started by its expires_at")
 
     def _refill(self) -> None:
-        """Refill and trim the windows, so that memory holds the first tasks of each shard and timer and no more."""
+        """Refill and trim the windows.
+
+        Memory should hold only the next tasks to start, to become due and to expire.
+        """
         table, executor = self.table, self.executor
         touched = executor.touched()
         room = executor.room() if touched else 0

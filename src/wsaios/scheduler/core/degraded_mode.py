@@ -23,9 +23,12 @@ class _Stored(msgspec.Struct):
 
 
 class DegradedMode:
-    """Applies a `Degradation`. One fact holds it with what is needed to undo it, so a crash loses neither.
+    """Enters and leaves degraded mode, as a `Degradation` describes it.
 
-    It uses no pause that an operator can set, and it forgets a route as soon as someone else sets that route.
+    The degradation and the workflow routes to restore afterwards are stored in one fact, so both survive a crash.
+
+    It does not interfere with an operator's settings. Its holds are separate from the operator's pauses, and it does
+    not restore a route that someone else has changed in the meantime.
 
     Attributes:
         wanted: The degradation in force, or None.

@@ -1,1 +1,11 @@
-"""Batches in which a cheap model answers first, and a sample decides which of its answers are kept."""
+"""Cascades: batches in which a cheap model answers first, and an expensive model gets the remaining rows.
+
+A cascade has these phases:
+
+- ``starting``: all rows are *held*, which means that they are pending and may not call either model.
+- ``pilot``: both models answer a few rows, to estimate whether the cheap model will save money. If not, the next two
+  phases are skipped.
+- ``scoring``: the cheap model answers all other rows. The score of an answer is its log probability.
+- ``sampling``: the expensive model answers a random sample, to find the lowest score that is good enough.
+- ``decided``: rows with such a score keep the cheap answer, and the others go to the expensive model.
+"""

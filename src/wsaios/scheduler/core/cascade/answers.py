@@ -7,12 +7,18 @@ import msgspec
 
 NO_LOGPROBS: Final = "its answers have no logprobs"
 _MAX_ANSWER_BYTES: Final = 1 << 16
-"""Longer answers are not kept. They would be stored with each change of the row, and two models never give the same."""
+"""The size limit of a cheap answer that can be kept.
+
+The answer is written again with each change of its row, and two models are unlikely to agree on such a long one.
+"""
 _decode: Final = msgspec.json.Decoder().decode
 
 
 class Scored(NamedTuple):
-    """An answer as JSON, and its log probability. Without a `score` it cannot be kept, and `error` may say why."""
+    """A cheap model's answer as JSON, and its log probability as `score`.
+
+    If `score` is None, the answer cannot become the row's result, and `error` may say why.
+    """
 
     answer: str = ""
     score: float | None = None
@@ -32,7 +38,10 @@ def read_answer(result: bytes) -> Scored:
 
 
 def answers_agree(cheap: str, result: bytes, *, has_schema: bool) -> bool:
-    """Return whether a cheap answer equals a result: as JSON under a schema, or after trimming and case folding."""
+    """Return whether the cheap model's answer equals the expensive model's `result`.
+
+    Without a schema, texts are compared after trimming and case folding. Anything else is compared as JSON values.
+    """
     first, second = _decoded(cheap.encode()), _decoded(result)
     if _is_message(second) and not second.get("tool_calls"):
         second = second["content"]
@@ -54,7 +63,10 @@ def _is_message(value: Any) -> bool:
 
 
 def _score(logprobs: Any) -> float | None:
-    """Return the sum over all tokens, in the shape of the chat API or of the completions API."""
+    """Return the sum of the tokens' log probabilities, or None if they are missing or invalid.
+
+    `logprobs` may have the format of the chat API or of the completions API.
+    """
     try:
         values = logprobs.get("token_logprobs") or [each["logprob"] for each in logprobs["content"]]
         total = fsum(values)

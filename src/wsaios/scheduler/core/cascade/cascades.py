@@ -19,13 +19,13 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
 
 STARTING: Final = "cascade"
-"""Why a window is parked while its rows are being taken out of it and held."""
+"""The reason with which a window is parked while a new cascade puts its rows on hold."""
 _SEEDS: Final = 1 << 52
 _NO_ANSWER: Final = Answer()
 
 
 class _Run(msgspec.Struct):
-    """A procedure in progress. It waits for `condition`, or without one for the answer to a query."""
+    """A procedure in progress. It waits until `condition` is true or, if that is None, for the answer to a query."""
 
     batch: Batch
     steps: Steps
@@ -34,7 +34,10 @@ class _Run(msgspec.Struct):
 
 
 class Cascades:
-    """Holds the rows of a batch with a cheap model when the first is about to start, and then runs its `Procedure`.
+    """Runs the `Procedure` of each batch that has a cheap model.
+
+    When the first row of such a batch is about to start, all its rows are put on hold. The procedure then decides which
+    model each row goes to.
 
     `is_sweeping` says whether a cancel or a replay of many rows is in progress. No procedure runs meanwhile, since it
     would decide on only some of the rows.
@@ -54,7 +57,10 @@ class Cascades:
         self.rows.active.update(batch.id for batch in self._table.batches.values() if CASCADE in batch.meta)
 
     def holds(self, shard: Shard) -> bool:
-        """Return whether the ready rows of a batch's shard have yet to be held. If so, the next `run` does that."""
+        """Return whether a shard's rows must not start, because their cascade has yet to put them on hold.
+
+        If so, the shard is remembered, and the next `run` puts its ready rows on hold.
+        """
         batch = self._table.batches.get(shard.batch)
         if batch is None or DEFINITION not in batch.meta or not batch.meta[DEFINITION].get("cheap_model"):
             return False
@@ -65,14 +71,17 @@ class Cascades:
         return True
 
     def take_answer(self, batch: Batch, task: Task, row: CascadeRow) -> None:
-        """Hold a row with the answer that its cheap model gave in another batch, unless the pilot has begun."""
+        """Give a row the answer that the cheap model gave in another batch, and put the row on hold.
+
+        This does nothing once the pilot phase has begun.
+        """
         cascade = self._cascade_of(batch)
         if cascade.phase == "starting" and task.state == State.READY:
             cascade.asked += 1
             self.rows.hold(task, row)
 
     def run(self) -> None:
-        """Take each cascade as far as it can go now."""
+        """Advance each active cascade until it has to wait, and forget those that are complete."""
         rows = self.rows
         for number in sorted(rows.active):
             batch = self._table.batches.get(number)
@@ -86,7 +95,7 @@ class Cascades:
         rows.changed.clear()
 
     def _cascade_of(self, batch: Batch) -> Cascade:
-        """Return the cascade of a batch with a cheap model. A new one gets its seed."""
+        """Return the cascade of a batch with a cheap model, creating it with a random seed on first use."""
         cascade = cascade_of(batch.meta)
         if cascade is None:
             cascade = batch.meta[CASCADE] = Cascade(int(self._rng.random() * _SEEDS))
@@ -128,7 +137,7 @@ class Cascades:
                 table.executor.touch(window)
 
     def _open(self, batch: Batch, cascade: Cascade) -> None:
-        """Let the rows that become ready from now on start."""
+        """Enter the pilot phase and unpark the batch's windows, so that rows can start when they are released."""
         cascade.phase = "pilot"
         self._table.touch_batch(batch)
         self._starting.pop(batch.id, None)

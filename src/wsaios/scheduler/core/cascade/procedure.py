@@ -24,16 +24,16 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.planning.provider_batch_options import why_no_batch_api
 
 PROBE_ROWS: Final = 5
-"""The cheap model is refused if it fails this many first rows, or answers them without logprobs."""
+"""The cheap model is first tried on this many rows. If it fails all of them, or gives no logprobs, the batch stops."""
 _CHUNK_ROWS: Final = 1000
 _SAMPLED: Final = "it is in the sample that both models answer"
 Condition = Callable[[], bool]
 Steps = Generator[ById | Condition, Answer, None]
-"""Yields a query, which is sent back its answer, or a condition to wait for."""
+"""A generator that yields either a ledger query, and is then sent its answer, or a condition to wait for."""
 
 
 class Procedure:
-    """Takes one batch from the moment at which all its rows are held to the one at which none is."""
+    """Runs the phases of one batch's cascade. It begins with all rows on hold, and ends when all have been released."""
 
     def __init__(self, table: TaskTable, rows: CascadeRows, stops: Stops, batch: Batch, cascade: Cascade) -> None:
         self._table = table
@@ -67,7 +67,10 @@ class Procedure:
         yield lambda: self._cascade.held != held  # or else only paused rows are left
 
     def is_idle(self) -> bool:
-        """Return whether no row is at either model, or on its way there."""
+        """Return whether no row is queued for either model or running on it.
+
+        That is so when every row has finished, is on hold, or has moved to a later stage.
+        """
         batch = self._batch
         at_later_stages = sum(queue.rows for queue in queues(batch.meta))
         return sum(batch.ended.values()) + at_later_stages + self._cascade.held >= batch.rows
@@ -86,7 +89,7 @@ class Procedure:
         self._judge_pilot([row for row in found.values() if row.asked], len(keys) - len(pilot))
 
     def _refuse(self, probed: dict[int, CascadeRow]) -> Steps:
-        """Stop the batch. If it is resumed, the cheap model is asked for the same rows again."""
+        """Stop the batch because the cheap model failed on the first rows. A resume asks it for those rows again."""
 
         def forget(task: Task, row: CascadeRow) -> None:
             self._cascade.asked -= row.asked
@@ -135,7 +138,7 @@ class Procedure:
         order = sorted(range(len(ranked)), key=lambda rank: ranked[rank][2])
         # A sampled row without an expensive answer counts as a disagreement, which can only lower the savings.
         agrees = {rank: bool(known[number].agrees) for rank, (_, number, _) in enumerate(ranked) if number in known}
-        # A row without a cheap answer may get no answer at all, so it must not add to the errors that are allowed.
+        # Rows without a cheap answer do not count towards the allowed errors, because they may never get an answer.
         errors = allowed_errors(len(ranked) + self._batch.meta.get(REUSED, 0), definition.agreement)
         search = count_to_keep(order, agrees, errors, definition.confidence)
         while True:
@@ -151,7 +154,8 @@ class Procedure:
 
     def _distribute(self) -> Steps:
         cutoff, held, ids = self._cascade.cutoff, self._cascade.held, iter(self._all())
-        # Waiting for room would make one provider's batch after another.
+        # With a provider's batch API, do not wait for room in the next stage's queue. That would split the rows into
+        # many provider batches, which would run one after another.
         later = None if self._definition.provider_batch else next(iter(queues(self._batch.meta)), None)
 
         def give(task: Task, row: CascadeRow) -> None:

@@ -1,6 +1,7 @@
 """Move the rows of a cascade between its two models, and keep its counts.
 
-Between calls a row is held: it is pending in the queue of the expensive model, with the cheap answer in its body.
+Between its calls a row is held: it is pending in the shard of the expensive model, and its task body stores the cheap
+model's answer, if there is one.
 """
 
 from typing import Final
@@ -22,11 +23,12 @@ _ERROR_CHARS: Final = 500
 
 
 class CascadeRows:
-    """Changes single rows, each together with the counts of its batch.
+    """Changes the state of single rows, and updates the counts of their cascade to match.
 
     Attributes:
         active: The batches whose cascade may have something left to do.
-        changed: Those in which a row was replayed, so that what is known about their rows is out of date.
+        changed: The batches in which a row was replayed. Their procedures must start again, because what they have read
+            about the rows is out of date.
     """
 
     def __init__(self, table: TaskTable) -> None:
@@ -76,7 +78,10 @@ class CascadeRows:
             table.close(task, State.SUCCEEDED, reason, result=result)
 
     def succeeded(self, task: Task, result: bytes) -> bool:
-        """Take the result of a running row. Return True if it is the cheap model's, which does not finish the row."""
+        """Record the result of a running row.
+
+        Return True if the result is from the cheap model. The row is then put on hold again and does not finish.
+        """
         row, spend = task.body.cascade, task.body.spend or NOTHING
         assert row is not None
         if row.place == Place.CHEAP:
@@ -96,7 +101,11 @@ class CascadeRows:
         return False
 
     def closing(self, task: Task, state: State, failure: Failure | None) -> bool:
-        """Note that a row is about to finish. Return True if it must not, because only the cheap model has failed."""
+        """Update the counts for a row that is about to finish, and return False.
+
+        If it is the cheap model's call that failed, put the row on hold instead and return True. The row must then not
+        finish, because the expensive model can still answer it.
+        """
         row = task.body.cascade
         assert row is not None
         if row.place == Place.HELD:
@@ -109,19 +118,22 @@ class CascadeRows:
         return False
 
     def replayed(self, task: Task) -> None:
-        """Note that a finished row is unfinished again, in the place where it was."""
+        """Update the counts for a replayed row.
+
+        It continues at the model, or on hold, where it was when it finished.
+        """
         assert task.body.cascade is not None
         self._count_held(task, int(task.body.cascade.place == Place.HELD))
         self.changed.add(self._table.shards[task.shard].batch)
 
     def _take_back(self, task: Task, row: CascadeRow, found: Scored, what: str) -> None:
-        """Hold a row that the cheap model is done with."""
+        """Record the cheap model's answer or failure and its cost, and put the row on hold again."""
         table, body, (batch, cascade) = self._table, task.body, self._cascade(task)
         before, spend = table.shards[task.shard], body.spend or NOTHING
         cascade.asked += 1
         cascade.cheap_nanocost += spend.nanocost - row.nanocost
         cascade.cheap_unpriced |= spend.unpriced > 0
-        # The guarantee does not cover an answer that arrives after the decision.
+        # Discard an answer that arrives after the cutoff was chosen, because the agreement guarantee does not cover it.
         row.answer, row.score, row.error = Scored() if cascade.phase == "decided" else found
         row.place, row.asked, row.tokens, row.nanocost = Place.HELD, True, spend.tokens, spend.nanocost
         if spend.truncated:
@@ -144,7 +156,7 @@ class CascadeRows:
         self.active.add(batch.id)
 
     def _shard(self, task: Task, handler: str) -> Shard:
-        """Return the row's queue for one of the two models. Its lane and its concurrency key apply to both."""
+        """Return the shard in which a row waits for `handler`, one of the two models. It keeps its lane and key."""
         before = self._table.shards[task.shard]
         template = NewTask(handler, b"", lane=before.lane, tenant=before.tenant, priority=task.body.priority)
         template.concurrency_key = before.concurrency_key

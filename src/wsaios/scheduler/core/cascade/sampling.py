@@ -1,8 +1,9 @@
 """Decide from a random sample how many of the cheap model's most confident answers can be kept.
 
-The candidates are tried in ascending order, and the first that fails ends the search, so the chance of an error need
-not be divided among them (BARGAIN, arXiv 2509.02896). Each is tested by betting against it, which is valid for sampling
-without replacement and for any stopping rule (Waudby-Smith and Ramdas, arXiv 2010.09686).
+A candidate is a number of answers to keep. The candidates are tested in ascending order, and the first that fails ends
+the search. Each test can therefore use the full confidence level, without a correction for multiple tests (BARGAIN,
+arXiv 2509.02896). Each test is a sequential "test by betting", which is valid for sampling without replacement and for
+any stopping rule (Waudby-Smith and Ramdas, arXiv 2010.09686).
 """
 
 from collections.abc import Generator, Mapping, Sequence
@@ -14,11 +15,11 @@ from typing import Final
 _CANDIDATES: Final = 20
 _MAX_STAKE: Final = 0.75
 _MIN_DRAWS: Final = 30
-"""A candidate gets this many draws before its chances are judged."""
+"""A candidate's test draws this many rows before it estimates how many more it would need to pass."""
 _PATIENCE: Final = 3
-"""A candidate is given up if it is likely to need this many times more new draws than the rows that it would add."""
+"""A candidate is abandoned if its test is likely to need more than this many new draws per additional row kept."""
 _MIN_SAVING: Final = 0.05
-"""The share of the expensive model's cost that the pilot must promise to save."""
+"""The cascade continues only if the pilot predicts that it saves more than this share of the expensive model's cost."""
 
 
 def sample_key(seed: int, row: int) -> int:
@@ -41,8 +42,9 @@ def pays_off(
 ) -> bool:
     """Return whether the cheap model is likely to save more than it costs on the `remaining` rows.
 
-    `pilot` says, by falling score, whether the answers agreed; None for a row without a cheap answer. The estimate
-    allows one more error than the target does, since the sample is small. Only answers that agree count as savings.
+    `pilot` has one entry per row of the pilot, highest score first: whether the two answers agreed, or None if the row
+    has no cheap answer. `price_ratio` is the cheap model's cost divided by the expensive model's. The estimate allows
+    one more error than `agreement` does, since the sample is small. Only answers that agree count as savings.
     """
     errors_left, agreeing = ceil((1 - agreement) * len(pilot)) + 1, 0
     for agrees in pilot:
@@ -59,8 +61,9 @@ def count_to_keep(
 ) -> Generator[list[int], None, int]:
     """Return a number k such that, with this `confidence`, at most `errors` of the k most confident answers differ.
 
-    Rows are named by their rank, 0 for the most confident. Each list that is yielded has the rows that the caller must
-    add to `agrees` before it continues. The result does not depend on what `agrees` has at the start.
+    Rows are identified by their rank, 0 for the most confident. This is a generator: it yields lists of ranks, and the
+    caller must add those rows to `agrees` before it continues. Rows that are in `agrees` from the start are not asked
+    for, but do not change the result.
 
     Args:
         order: all ranks, in the random order.
@@ -89,7 +92,12 @@ def count_to_keep(
 
 
 class _Test:
-    """Bets against the hypothesis that more than `errors` of `rows` rows disagree. Winning enough refutes it."""
+    """A sequential test of the hypothesis that more than `errors` of `rows` rows disagree.
+
+    It is a test by betting. A notional wealth starts at 1, and part of it is staked on each drawn row agreeing. If the
+    hypothesis is true, the wealth is not expected to grow. So the hypothesis is rejected, and `passed` is set, when the
+    wealth reaches 1 / (1 − confidence).
+    """
 
     def __init__(self, rows: int, errors: int, confidence: float) -> None:
         self._rows = rows
@@ -100,12 +108,16 @@ class _Test:
         self.passed = False
 
     def add(self, *, agrees: bool) -> None:
-        """Settle the bet on the next draw. The stake depends only on earlier draws."""
+        """Update the test with one drawn row.
+
+        The stake depends only on earlier draws, as the test's validity requires.
+        """
         if self.passed:
             return
         limit, mean = self._limit(), self._mean()
         if 0 < limit < 1:
-            # Kelly's stake for a somewhat hopeful estimate, limited so that no draw loses everything.
+            # Use the Kelly stake for an optimistic estimate of the agreement, capped so that one disagreement cannot
+            # take the wealth to zero.
             hope = max(mean, (1 + limit) / 2)
             stake = min((hope - limit) / (limit * (1 - limit)), _MAX_STAKE / limit)
             self._log_wealth += log(1 + stake * (agrees - limit))

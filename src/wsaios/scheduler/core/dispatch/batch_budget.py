@@ -7,7 +7,10 @@ from wsaios.scheduler.components.executor.executor import Executor
 
 
 class BatchBudget:
-    """Admits rows to a micro-batch while their total cost is within what the limits granted: `rows` times the first."""
+    """Admits rows to a micro-batch as long as their total cost fits what the limits have granted.
+
+    The limits were checked for `rows` rows that each cost as much as the first, so that product is the budget.
+    """
 
     def __init__(self, executor: Executor, handler: str, first: Effective, rows: int) -> None:
         self._executor = executor

@@ -1,4 +1,4 @@
-"""Circuit breakers that hold a batch while its provider fails for all rows alike."""
+"""Circuit breakers, which make a batch wait while its provider fails every call, as in an outage."""
 
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -20,13 +20,16 @@ OPENING_FAILURES: Final = 3
 ACCOUNT_PROBES: Final = 3
 """Failed probes after which an account error stops the batch."""
 LAST_ROWS_WAIT_US: Final = 15_000_000
-"""How long the last rows of a batch wait for an outage to end before they are taken to be its cause."""
+"""How long a batch in which only failing rows remain waits, before it attributes the failures to those rows."""
 LAST_ROWS: Final = 3
-"""How many of those may have begun to fail after the last success. More than that indicates a real outage."""
+"""The rows are blamed only if at most this many first failed after the last success. More suggest a real outage."""
 _PROBE_DELAYS_US: Final = (1, 250_000, 500_000, 1_000_000, 2_000_000, 4_000_000, 5_000_000)
 """The wait before each probe; the last one repeats."""
 _RECENT_US: Final = 65_000_000
-"""A batch stops at its timeout only if a call has failed this recently, since other work may keep probes waiting."""
+"""A batch stops at its outage timeout only if one of its calls has failed within this time.
+
+Other work can delay its probes, and without a recent failure the outage may already be over.
+"""
 
 
 class ProviderFault(NamedTuple):
@@ -55,7 +58,7 @@ class _Breaker(msgspec.Struct):
         shard: The queue of one handler of a batch.
         fault: The latest failure.
         failed_us: When that was.
-        rows: The rows that the provider failed and has not answered since.
+        rows: By task id, the rows whose latest call failed because of the provider.
         failures: The number of consecutive failures.
         since_us: When those began, or when the last success was, if that is later.
         opened_us: When the breaker opened; 0 while it is closed. Calls that start later are probes.
@@ -92,13 +95,17 @@ class _Breaker(msgspec.Struct):
 
 
 class Breakers:
-    """One circuit breaker for each handler of each batch whose definition says to hold.
+    """Keeps one circuit breaker for each handler of each batch that has the `hold` option.
 
-    A row that meets an outage or an account error keeps its attempt and moves to the back of the queue, so probes try
-    other rows. While a breaker is open, one row runs at a time. When only failed rows remain and the provider has
-    served other rows meanwhile, those rows are blamed: their failures count from then on, so the batch can end.
+    A call that fails with an outage or an account error does not use up an attempt. Its row moves to the back of the
+    queue, so that other rows are tried next. While a breaker is open, only one row runs at a time, as a probe.
 
-    An overload opens no breaker, since each row waits by itself, but one that lasts for the timeout stops the batch.
+    Some rows fail in this way because of their own content. So when only failing rows remain, and the provider has
+    answered other rows in the meantime, those rows are *blamed*: their failures use up attempts, and the batch can end.
+
+    An overload does not open a breaker, because each row already waits before its retry. But an overload that lasts for
+    the outage timeout stops the batch. Breakers are not stored in the ledger, so a new core has to detect an outage
+    again. Only the stop of a batch is stored.
 
     Only a stop is stored. A new core finds an outage again.
 
@@ -116,7 +123,7 @@ class Breakers:
         self.again_us: int | None = None
 
     def watches(self, task: Task) -> bool:
-        """Return whether a task belongs to a batch that holds for the provider of the task's handler."""
+        """Return whether a task is a row of a batch whose `hold` option applies to the task's handler."""
         shard = self._table.shards[task.shard]
         batch = self._table.batches.get(shard.batch)
         return batch is not None and definition_of(batch.meta).holds(shard.handler)
@@ -126,7 +133,11 @@ class Breakers:
         return next((each.fault for each in self.active.values() if each.probes and each.shard.batch == batch), None)
 
     def failed(self, task: Task, fault: ProviderFault, *, alone: bool) -> bool:
-        """Record that the provider failed a running task. Return False if it is blamed or is not protected."""
+        """Record that a running task's call failed because of the provider.
+
+        Return True if the failure should not use up an attempt. Return False if the row is blamed, or if its batch does
+        not have the `hold` option.
+        """
         if not self.watches(task):
             return False
         shard = self._table.shards[task.shard]
@@ -207,7 +218,8 @@ class Breakers:
         if over(batch) or self._stops.stopped(batch) or not definition.holds(breaker.shard.handler):
             return False
         if self._paused(breaker.shard):
-            # No probe can show that the outage is over, so the time must not count.
+            # A paused batch sends no probes. Drop the breaker, so that the pause does not count towards the outage
+            # timeout.
             return False
         timeout_us = wait_us(definition.outage_timeout_s)
         overloaded = breaker.overloads >= OPENING_FAILURES
@@ -224,7 +236,8 @@ class Breakers:
         only_failed_rows = self._only_failed_rows_remain(batch)
         if breaker.fault.cause == Cause.ACCOUNT:
             all_tried = only_failed_rows and all(row.alone for row in breaker.rows.values())
-            # Calls that began before the credit ran out may still succeed, so only later calls clear the account.
+            # Calls that began before the credit ran out may still succeed. So only the success of a call that began
+            # after the failures shows that the account works.
             if all_tried and _rows_are_at_fault(batch, breaker, breaker.success_began_us, 1):
                 self._blame(breaker)
             elif (all_tried or breaker.rejected) and not self._running(breaker.shard.id):
@@ -246,7 +259,7 @@ class Breakers:
 
     def _only_failed_rows_remain(self, batch: Batch) -> bool:
         failed = sum(len(breaker.rows) for breaker in self.active.values() if breaker.shard.batch == batch.id)
-        # The rows that a cascade holds wait for the failed ones.
+        # Do not count the rows that a cascade has on hold, because they wait until the failed rows finish.
         held = 0 if (cascade := cascade_of(batch.meta)) is None else cascade.held
         return failed >= batch.rows - sum(batch.ended.values()) - held
 
@@ -269,7 +282,11 @@ class Breakers:
 
 
 def _rows_are_at_fault(batch: Batch, breaker: _Breaker, served_us: int, most: int) -> bool:
-    """Return whether any row has succeeded, and all but `most` failed rows first failed before `served_us`."""
+    """Return whether the failures seem to be caused by the rows themselves, and not by the provider.
+
+    That is so if some row of the batch has been answered, and at most `most` of the failing rows first failed at or
+    after `served_us`, when the provider was last known to work.
+    """
     cascade = cascade_of(batch.meta)
     if not (batch.ended.get(State.SUCCEEDED) or (cascade is not None and cascade.asked)):
         return False

@@ -12,14 +12,14 @@ from wsaios.kernel.task import MODEL
 from wsaios.kernel.usage import Cap, Spend
 
 FIRST_CALLS: Final = 2
-"""How many rows of a handler run at once before any has shown what it uses. Each that has allows as many more."""
+"""How many rows of a handler may run at once while their usage is unknown. Each measured row allows this many more."""
 _RECENT_ROWS: Final = 50
 _KNOWN_ROWS: Final = 1000
 """After this many rows of a handler, only the cap limits how many run at once."""
 
 
 class _Estimate(msgspec.Struct):
-    """What a row of one handler uses: a moving average over the last of the `rows` that were measured."""
+    """The expected usage of one row of a handler, as a moving average. `rows` counts the rows measured so far."""
 
     rows: int = 0
     tokens: float = 0.0
@@ -29,14 +29,14 @@ class _Estimate(msgspec.Struct):
 class CapAccount:
     """The usage of a batch, or of a tenant in one period.
 
-    A running row reserves what recent rows of its handler have used. A row may start while spent plus reserved is below
-    the cap, so with rows of equal size the cap is exceeded by less than one row.
+    Each running row reserves the average usage of its handler's recent rows. A row may start while spent plus reserved
+    is below the cap, so with rows of equal size the cap is exceeded by less than one row.
 
     Attributes:
         spent: None until the ledger's totals have been loaded.
         metered: The handlers that are known to report usage.
-        uncounted: Why the cap cannot bind, once that is known.
-        silent_rows: How many rows have succeeded without reporting the amount that the cap is about; None once any
+        uncounted: Set once it is known that the cap cannot be enforced. It is the reason for stopping the batch.
+        silent_rows: How many rows have succeeded without reporting the unit that is capped, tokens or cost. None once a
             row has reported it.
         until_us: The end of the period; None if there is none.
     """
@@ -54,9 +54,11 @@ class CapAccount:
         return handler.startswith(MODEL) or handler in self.metered
 
     def add(self, handler: str, spend: Spend, *, whole: bool = True) -> None:
-        """Add what one row has used. While the totals are being loaded, they are going to include it.
+        """Add what one row has used to `spent`, and update the estimate for its handler.
 
-        A row that got no `whole` answer says nothing about what the next row is going to use.
+        While `spent` is being loaded, it is left alone, because the ledger's totals will include this row.
+
+        `whole` is False if the row got no complete answer. Its usage is then not typical, and the estimate ignores it.
         """
         if self.spent is not None:
             self.spent += spend
@@ -87,5 +89,9 @@ class CapAccount:
         return max(rows, 0)
 
     def rows_surely_allowed(self, cap: Cap, handler: str, attempts: int) -> int:
-        """Return a lower bound of `rows_allowed` that needs only the number of running attempts of all work."""
+        """Return a lower bound of `rows_allowed` that is cheaper to compute.
+
+        `attempts` is the number of running attempts in the whole scheduler. It is assumed that each handler under this
+        cap has that many running.
+        """
         return self.rows_allowed(cap, handler, dict.fromkeys((handler, *self._estimates), attempts))

@@ -33,11 +33,11 @@ from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 RESERVED: Final = "cap"
-"""Why a window is parked while running calls have reserved what its cap leaves."""
+"""The reason with which a window is parked while running calls have reserved the remainder of its cap."""
 USED_UP: Final = "quota"
-"""Why a window is parked until its tenant's next period."""
+"""The reason with which a window is parked when its tenant's quota is used up for the current period."""
 SILENT_ROWS: Final = 10
-"""A batch stops if its first rows, this many, all succeed without reporting what its cap is about."""
+"""A batch with a cap stops if this many rows succeed before any has reported the capped unit, tokens or cost."""
 _MAX_SUBTOTALS: Final = 1_000_000
 _AFTER_DIGITS: Final = ":"
 _decode: Final = msgspec.json.Decoder(Subtotal).decode
@@ -46,15 +46,18 @@ Owner = int | str
 
 
 class Caps:
-    """Limits what starts to what the caps leave. A batch that reaches its cap stops; a tenant's work waits.
+    """Lets rows start only while their caps have room.
 
-    A quota holds models and the handlers that have reported usage. It does not hold online calls, whose callers are
-    waiting and are refused at submission instead.
+    A batch that reaches its own cap stops. The work of a tenant that reaches its quota waits.
+
+    A quota applies to models, and to other handlers once they have reported usage. It does not delay online calls,
+    because their callers are waiting. Those are refused at submission instead.
 
     Attributes:
         quotas: By tenant, or by ``*`` for each tenant that is not listed. None exempts a tenant.
         accounts: The usage under each cap that has been checked.
-        reserved: Returns the most that an owner's rows at providers' batch APIs may use; None if it has none.
+        reserved: A function that returns the most that the open provider batches of a batch or tenant may still use, or
+            None if there are none.
     """
 
     def __init__(self, table: TaskTable, stops: Stops) -> None:
@@ -67,7 +70,7 @@ class Caps:
         self.reserved: Callable[[Owner], Spend | None] = lambda _: None
 
     def set_quotas(self, quotas: Mapping[str, Cap | None]) -> None:
-        """Apply other quotas from now on."""
+        """Replace the tenants' quotas. If they have changed, the tenants' usage is loaded again."""
         if quotas != self.quotas:
             self.quotas = quotas
             self._forget_tenants()
@@ -97,7 +100,10 @@ class Caps:
         return most
 
     def left(self, shard: Shard) -> list[Cap] | None:
-        """Return what each cap of a batch's shard leaves for a provider's batch; None while totals are being loaded."""
+        """Return the remainder of each cap that applies to a shard, for sizing a provider batch.
+
+        Return None while the usage so far is being loaded, or if a cap cannot be enforced.
+        """
         caps = [(owner, cap) for owner in (shard.tenant, shard.batch) if (cap := self._cap(owner)) is not None]
         accounts = [self._account(owner, cap) for owner, cap in caps]
         left = []
@@ -108,7 +114,10 @@ class Caps:
         return left
 
     def record(self, shard: Shard, spend: Spend, *, whole: bool) -> None:
-        """Count what a row has used. An answer from a cache says nothing about the next row, and does not count."""
+        """Add a row's usage to the accounts of its tenant and its batch.
+
+        An answer from a cache is ignored, because it says nothing about what the next row will use.
+        """
         if not spend.calls:
             return
         for owner in (shard.tenant, shard.batch):
@@ -119,7 +128,11 @@ class Caps:
             self.accounts[shard.batch].uncounted = UNCOUNTED
 
     def record_success(self, report: Ended) -> None:
-        """Note that a row has succeeded. If it reported no usage, and none is expected, more rows may run at once."""
+        """Record that a row has succeeded.
+
+        A row that reported no usage is measured as having used nothing, which lets more rows run at once. The exception
+        is a row that `_count_silent` counts, because it should have reported usage.
+        """
         reservation = self._table.executor.slots.reservation((report.task, report.fence))
         if reservation is None:
             return
@@ -155,7 +168,10 @@ class Caps:
         return f"the quota of tenant {tenant!r} on {unit} is used up; it waits for a higher quota, or until {until}"
 
     def _count_silent(self, shard: Shard) -> bool:
-        """Count a successful row if its batch has yet to report what its cap is about. Return whether it counted."""
+        """Count a successful row towards `SILENT_ROWS`, if no row of its batch has reported the capped unit yet.
+
+        Return whether the row was counted.
+        """
         account = self.accounts.get(shard.batch)
         if account is None or account.spent is None or account.silent_rows is None:
             return False
@@ -165,7 +181,7 @@ class Caps:
         reporters = [name for name in handlers_of(batch) if name not in specs or specs[name].reports_usage]
         missing = _missing_unit(cap, account.spent)
         if missing is None or any(name.startswith(MODEL) for name in reporters):
-            # A row that ends after the silent ones still prevents the stop.
+            # If a row reports usage after the batch was marked to stop for lack of reports, cancel that stop.
             account.uncounted = None if account.silent_rows else account.uncounted
             account.silent_rows = None
             return False
@@ -183,7 +199,10 @@ class Caps:
         return None if batch is None else definition_of(batch.meta).cap
 
     def _account(self, owner: Owner, cap: Cap) -> CapAccount:
-        """Return an account. A new one asks the ledger for its totals, which then include this commit."""
+        """Return the account of a batch or tenant, creating it if necessary.
+
+        A new account queries the ledger for the usage so far. The answer includes the current commit.
+        """
         if owner in self.accounts:
             return self.accounts[owner]
         table, first_day, until_us = self._table, 0, None
@@ -214,7 +233,7 @@ class Caps:
         return Counter(shard.handler for shard in shards if owner in (shard.tenant, shard.batch))
 
     def _check_batch(self, number: int, account: CapAccount) -> None:
-        """Stop a batch at its cap, but only after its running calls, which are paid for, have ended."""
+        """Stop a batch that has reached its cap. Its running calls finish first, since they are paid for anyway."""
         batch, cap, spent = self._table.batches.get(number), self._cap(number), account.spent
         if batch is None or cap is None:
             del self.accounts[number]
@@ -242,7 +261,7 @@ UNCOUNTED: Final = Stop("uncounted", "the model reports no token counts or has n
 
 
 def _missing_unit(cap: Cap, spent: Spend) -> str | None:
-    """Return a unit of `Context.used` that the cap is about and that no row has reported. A report of 0 is one."""
+    """Return a capped unit (cost or tokens) that no row has reported, or None. Reporting 0 counts as a report."""
     if cap.nanocost is not None and spent.unpriced >= spent.calls:
         return COST
     if cap.tokens is not None and not spent.tokens and (spent.nanocost or not spent.calls):

@@ -24,7 +24,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 
 _STARTED: Final = Flag.STARTED
 SEARCHING: Final = "reuse"
-"""Why a window is parked while answers to its rows are being looked for."""
+"""The reason with which a window is parked while other batches are searched for answers that its rows can reuse."""
 GAVE_WAY: Final = "gave its slot to work of a higher class"
 """History reason of a preempted task. Preemptions are counted by it: do not reword."""
 MAX_PREEMPTIONS: Final = 3
@@ -33,7 +33,7 @@ UNLIMITED: Final = "a task declares a resource or cost that no limit covers; che
 
 _UNITS: Final = 4096
 _MAX_CHECKS: Final = 8
-"""Maximum number of full limit checks per step on startable tasks of other priority classes."""
+"""How often per step `_park_blocked_class` may run the full limit check on a task that seems able to start."""
 
 
 class Cycle:
@@ -43,10 +43,12 @@ class Cycle:
     and limits are checked before rows are chosen. `Slots.leave` releases whatever is reserved here.
 
     Attributes:
-        awaits_answers: Whether the rows of a batch's shard wait for a search for answers to reuse.
+        awaits_answers: A function that returns whether a shard's rows must wait, either for a search for answers to
+            reuse or for their cascade to begin.
         bulk_held: Why degraded mode holds tasks of the bulk class; empty if it does not.
         first: The quarantined task that all other tasks wait for, or 0.
-        promised: By concurrency key, the attempts being preempted and the shard that gets their capacity.
+        promised: By concurrency key, the attempts that are being preempted, and the id of the shard that may use the
+            key when they have ended.
         emptied: Scope keys of lanes that still hold tasks which a sweep is about to cancel.
         stalled: Scope keys of lanes whose next task may be in the ledger, behind tasks being cancelled.
     """
@@ -103,7 +105,8 @@ class Cycle:
         for lane in dict.fromkeys((*first, *self._open())) if first else self._open():
             self._fill(lane)
         while self._arbiter.moved or self._freed or (self._limiters.any and self._displace()):
-            # A task that started or was parked may have been ahead of others under a limit that still has capacity.
+            # A task that has now started or been parked may have blocked later tasks under a limit that still has
+            # capacity. Try their lanes again.
             for lane in dict.fromkeys((*self._lanes_freed(), *(self._woken() if self._arbiter.moved else ()))):
                 self._fill(lane)
         if self._waits and executor.suspended:
@@ -180,7 +183,7 @@ class Cycle:
             self._freed[window.lane] = min(place, self._freed.get(window.lane, place))
 
     def _lanes_freed(self) -> list[str]:
-        """Return the lanes with a task that may now fit under its concurrency key, ordered by that task's sort key."""
+        """Return the lanes in which a concurrency key has become free for a waiting task, earliest such task first."""
         if not (self.promised or self._freed):
             return []
         for key, (refs, number) in list(self.promised.items()):
@@ -275,13 +278,19 @@ class Cycle:
         return not self._executor.options(task, shard.handler).at_most_once
 
     def _best(self, lane: str) -> ShardWindow | None:
-        """Return the window whose head starts next, after resuming the suspended calls that outrank it."""
+        """Return the window whose first task starts next.
+
+        Suspended calls that rank before that task are resumed first.
+        """
         if self._executor.suspended:
             self._resume_suspended(lane)
         return self._executor.choose(lane)
 
     def _resume_suspended(self, lane: str, *, unconditionally: bool = False) -> None:
-        """Resume suspended calls while slots are free and they outrank all waiting tasks, or regardless of those."""
+        """Resume a lane's suspended calls while it has free slots.
+
+        A call is resumed only if it ranks before all waiting tasks, unless `unconditionally` is set.
+        """
         executor = self._executor
         best = executor.suspended.best if unconditionally else executor.yields.returns
         while executor.slots.free(lane) and (rest := best(lane)) is not None:
@@ -310,8 +319,8 @@ class Cycle:
     def _mark_preemptible(self, lane: str, tasks: list[Task], options: Effective) -> None:
         """Register a newly started call of a preemptible handler as a candidate for preemption.
 
-        Preempting a process kills the call, so it is exempt if it may run at most once, has been preempted too often,
-        or holds more than one row.
+        Preempting a call in a process lane kills it. Such a call is therefore not registered if it may run at most
+        once, has been preempted too often, or has more than one row.
         """
         head = tasks[0]
         if self._executor.kinds[lane] != "async":
@@ -446,7 +455,10 @@ class Cycle:
         return True
 
     def _goes_to_provider(self, window: ShardWindow) -> bool:
-        """Return whether a batch API has taken the window's rows, and narrow the room to those that go online."""
+        """Return whether the window's rows go to a provider's batch API, so that none of them starts in a slot.
+
+        Also lower `_stage_room` to the number of rows that may be sent as ordinary calls.
+        """
         rows = self.provider_rows.online_rows(window)
         self._stage_room = min(self._stage_room, rows)
         return not rows
@@ -460,18 +472,27 @@ class Cycle:
         return self.allows(shard, spec.lane) and not self.stops.stopped(self._table.batches[batch])
 
     def _provider_holds(self, shard: Shard) -> bool:
-        """Return whether the provider's failures let no row start, and narrow the room to what they do allow."""
+        """Return whether failures of the provider block the shard.
+
+        Also lower `_stage_room` to the rows that may start.
+        """
         self._stage_room = 0 if self.first_rows.holds(shard) else self.breakers.rows_allowed(shard.id, self._stage_room)
         return not self._stage_room
 
     def _cap_holds(self, window: ShardWindow) -> bool:
-        """Return whether a cap on tokens or cost has parked the window, and narrow the room to what the caps allow."""
+        """Return whether a cap has parked the window.
+
+        Also lower `_stage_room` to the number of rows that the caps allow.
+        """
         if self.caps.applies(window.shard):
             self._stage_room = self.caps.rows_allowed(window, self._stage_room)
         return not self._stage_room
 
     def _park_blocked_class(self, lane: str) -> bool:
-        """Park the first window of a priority class if it cannot start. Return whether the lane must choose again."""
+        """Look at the first window of each other priority class in the lane, and park one that cannot start.
+
+        Return True if one was found, in which case the caller must choose the lane's next window again.
+        """
         for number in self._executor.lanes[lane].others():
             window = self._executor.windows[number]
             head = window.head()
@@ -562,10 +583,12 @@ class Cycle:
         self._keyed.setdefault(window.shard.concurrency_key, []).append(window.shard.id)
 
     def _earlier_task_waits(self, key: str, head: Task) -> bool:
-        """Return whether an earlier task waits for this key. With a lower limit, it would starve if overtaken.
+        """Return whether a task that ranks before `head` is waiting for this concurrency key.
 
-        That task waits either for a running call or for a process preempted on its behalf. The end of either wakes both
-        windows.
+        That task may have a lower `concurrency_limit`. If later tasks could overtake it, it might never start.
+
+        It waits either for a running call, or for a process that was preempted on its behalf. When that ends, the
+        windows of both tasks are unparked.
         """
         windows, (_, first) = self._executor.windows, self.promised.get(key, ((), 0))
         for number in (*self._keyed.get(key, ()), first):

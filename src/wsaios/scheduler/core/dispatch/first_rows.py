@@ -1,4 +1,4 @@
-"""Stop a model's batch whose first rows are all refused alike, or all paid for and unusable."""
+"""Stop a batch if its model refuses all the first rows with the same error, or gives only unusable answers."""
 
 import re
 from typing import Final
@@ -15,11 +15,14 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 
 FIRST_ROWS: Final = 50
 _VARYING: Final = re.compile(r"\w*\d\w*")
-"""Counts and request ids, in which the messages of equal errors differ."""
+"""Matches words with digits, such as counts and request ids. They are masked before error messages are compared."""
 
 
 class _Series(msgspec.Struct):
-    """The rows that a model has failed in one way. `likeness` is what their errors have in common."""
+    """A count of the rows that failed with the same error.
+
+    `likeness` is that error's message with its numbers masked. It is empty for unusable answers.
+    """
 
     stop: Stop
     likeness: str
@@ -29,8 +32,9 @@ class _Series(msgspec.Struct):
 class FirstRows:
     """Counts the failed rows of each model of a batch, until a row succeeds or fails in another way.
 
-    Failures tend to arrive before answers. So after `FIRST_ROWS` of them no more rows start, and the batch stops only
-    if the calls that are still running fail too. The counts are not stored, and start again after a stop.
+    A failure usually arrives sooner than an answer, so the first results can be misleading. After `FIRST_ROWS` failures
+    no more rows start, but the batch stops only if the calls that are still running fail too. The counts are not
+    stored, and start from zero after a stop.
 
     Attributes:
         series: By batch and handler, the failures so far.
@@ -43,7 +47,10 @@ class FirstRows:
         self.series: dict[tuple[int, str], _Series] = {}
 
     def ended(self, task: Task, report: Ended, failure: Failure) -> None:
-        """Record an unsuccessful attempt, after it has been applied. It counts only if it has failed a batch's row."""
+        """Record an unsuccessful attempt. Call this after its outcome has been applied to the task.
+
+        The attempt counts only if the task is a row of a batch and has now failed permanently.
+        """
         shard = self._table.shards[task.shard]
         if task.state != State.FAILED or not shard.batch:
             return
@@ -63,18 +70,18 @@ class FirstRows:
                 self.clear(shard)
 
     def clear(self, shard: Shard) -> None:
-        """Record that not all rows of the shard's model fail alike."""
+        """Stop counting for the shard's batch and model, because a row succeeded or failed differently."""
         key = shard.batch, shard.handler
         if shard.batch and key not in self._cleared and shard.handler.startswith(MODEL):
             self._cleared = {each for each in self._cleared if each[0] in self._table.batches} | {key}
 
     def holds(self, shard: Shard) -> bool:
-        """Return whether the shard's rows have to wait for the running calls."""
+        """Return whether so many rows have failed that no more may start until the running calls have ended."""
         series = self.series.get((shard.batch, shard.handler))
         return series is not None and series.rows >= FIRST_ROWS
 
     def run(self) -> None:
-        """Stop the batches whose first rows have all failed, and forget those that have shown otherwise."""
+        """Stop the batches whose first rows have all failed, and drop the counts that are no longer needed."""
         for key, series in list(self.series.items()):
             batch = self._table.batches.get(key[0])
             if batch is None or key in self._cleared or batch.ended.get(State.SUCCEEDED) or self._stops.stopped(batch):
@@ -89,7 +96,7 @@ class FirstRows:
 
 
 def _was_answered(report: Ended) -> bool:
-    """Return whether a failed attempt paid for an answer, and not only for requests that got none."""
+    """Return whether a failed attempt received an answer from the model, and so was billed for it."""
     spend = report.spend
     if spend is None or not spend.calls:
         return False

@@ -1,4 +1,7 @@
-"""Decide when a batch with a time limit has to stop waiting for its provider, and send its rows online."""
+"""Decide when a batch with `finish_within_s` must stop waiting for its provider's batch API.
+
+Its remaining rows are then sent *online*, that is, as ordinary requests at the full price.
+"""
 
 from math import ceil
 from typing import Final
@@ -16,19 +19,24 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 MARGIN: Final = 1.5
 """The factor by which sending the rows online may take longer than estimated."""
 CANCELLING_US: Final = 900_000_000
-"""The time that a cancellation gets, but at most a quarter of the limit. OpenAI states up to ten minutes."""
+"""The time allowed for the provider to cancel its batches. OpenAI states that this takes up to ten minutes.
+
+At most a quarter of the batch's time limit is set aside for it.
+"""
 _ASSUMED_CALL_US: Final = 30_000_000
 _ROWS_PER_PROBE: Final = 200
 _MAX_PROBES: Final = 8
 
 
 class Pace(msgspec.Struct):
-    """What a batch remembers across owners.
+    """Measurements and decisions about sending a batch's rows online. They are stored with the batch.
 
     Attributes:
         call_us: By handler, how long an online call took.
-        row_us: By handler, the time per row that its rate limits allowed, which a server announces only in answers.
-        online_for_s: The time limit because of which the rows go online; None while they do not.
+        row_us: By handler, the time per row that its rate limits allow. It is stored because a server announces its
+            rate limits only in its responses.
+        online_for_s: The value of `finish_within_s` at which the batch switched to online calls; None if it has not
+            switched.
         no_api: The later handlers whose servers have no batch API.
     """
 
@@ -39,26 +47,32 @@ class Pace(msgspec.Struct):
 
 
 def pace_of(batch: Batch) -> Pace:
-    """Return a copy of what a batch remembers."""
+    """Return a copy of the `Pace` that is stored with a batch."""
     return msgspec.convert(batch.meta.get(PACE, {}), Pace)
 
 
 def store_pace(table: TaskTable, batch: Batch, pace: Pace) -> None:
-    """Store what a batch remembers, if that has changed."""
+    """Store a batch's `Pace`, if it has changed."""
     if pace != pace_of(batch):
         batch.meta[PACE] = msgspec.to_builtins(pace)
         table.touch_batch(batch)
 
 
 def probe_rows(batch: Batch) -> int:
-    """Return how many rows to send online to measure a call. They add at most 0.25 % of the online bill."""
+    """Return how many rows to send online at the start, to measure how long a call takes.
+
+    They are at most 0.5 % of the rows, so they add at most 0.25 % of what the whole batch would cost online.
+    """
     return min(batch.rows // _ROWS_PER_PROBE, _MAX_PROBES)
 
 
 def switch_us(table: TaskTable, batch: Batch, limit_s: float, rows: int, row_tokens: float) -> int:
-    """Return when to cancel, so that `rows` of `row_tokens` each can still be sent online within the limit.
+    """Return the latest time at which to cancel the provider's batches and still finish within `limit_s`.
 
-    A call that has not been measured is assumed to take 30 s, but that assumption never takes more than half the time.
+    That leaves time to send `rows` rows of `row_tokens` tokens each online.
+
+    A model call that has not been measured is assumed to take 30 s. This assumption alone never moves the switch into
+    the first half of the time limit.
     """
     pace, limit_us = pace_of(batch), round(limit_s * 1e6)
     known_us = assumed_us = 0.0
@@ -78,7 +92,10 @@ def switch_us(table: TaskTable, batch: Batch, limit_s: float, rows: int, row_tok
 def _measure(
     table: TaskTable, batch: Batch, pace: Pace, handler: str, rows: int, row_tokens: float
 ) -> tuple[int, float]:
-    """Update `pace`. Return how many calls of the handler would follow one another, and the time that rates need."""
+    """Update the handler's measurements in `pace`, and estimate what it takes to send `rows` rows online.
+
+    Return the number of consecutive rounds of concurrent calls, and the time in µs that the rate limits require.
+    """
     executor = table.executor
     spec = executor.handlers.get(handler)
     if spec is None or spec.lane not in executor.lanes:

@@ -1,4 +1,8 @@
-"""Priority inheritance: a suspended call takes the sort key of an earlier task that needs what the call holds."""
+"""Priority inheritance for suspended calls.
+
+If a waiting task needs a limit or a concurrency key that a suspended call holds, and the task ranks before the call,
+the call takes the task's sort key.
+"""
 
 from wsaios.kernel.task import Shard, Task
 from wsaios.scheduler.components.executor.reservation import Reservation

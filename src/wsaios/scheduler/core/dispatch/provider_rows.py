@@ -1,4 +1,8 @@
-"""Dispatch the rows of batches that use a provider's batch API. Their attempts take no slot, and outlive the owner."""
+"""Dispatch the rows of batches that use a provider's batch API.
+
+These rows run in a special lane, the provider lane, which groups them into *jobs*: one job is one batch at the
+provider. Their attempts take no slot, and keep running when the scheduler restarts.
+"""
 
 from collections.abc import Iterable
 from typing import Any, Final
@@ -23,9 +27,9 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.planning.provider_batch_options import why_no_batch_api
 
 SENDING: Final = "provider batch"
-"""Why a window is parked whose rows go to a batch API."""
+"""The reason with which a window is parked while its rows go to a provider's batch API."""
 _FIRST_ROWS: Final = 16
-"""How many rows are dispatched before the lane asks for more. It asks for fewer if they are large."""
+"""How many rows are dispatched at first. After that the provider lane says how many it wants, based on their size."""
 _ASSUMED_OUTPUT_TOKENS: Final = 500
 
 
@@ -35,11 +39,13 @@ def at_provider(task: Task) -> bool:
 
 
 class ProviderRows:
-    """Decides whether rows go to the batch API or online, and dispatches the former as fast as the lane takes them.
+    """Decides whether rows go to the batch API or are sent as ordinary calls.
+
+    Rows for the batch API are dispatched whenever the provider lane asks for more.
 
     Attributes:
         jobs: The open jobs, by token.
-        inherited_jobs: The tokens of those that an earlier core has opened.
+        inherited_jobs: The tokens of the open jobs that an earlier core created.
         used: Whether `run` has anything to do.
         again_us: When `run` has to be called again, if no event arrives.
     """
@@ -72,7 +78,7 @@ class ProviderRows:
         return Spend(tokens=sum(j.reserved_tokens for j in jobs), nanocost=sum(j.reserved_nanocost for j in jobs))
 
     def is_live(self, ref: Ref) -> bool:
-        """Return whether an attempt in the lane still holds its task's fence."""
+        """Return whether this is still the task's current attempt, and is in the provider lane."""
         task = self._table.tasks.get(ref[0])
         return task is not None and task.fence == ref[1] and at_provider(task)
 
@@ -89,7 +95,8 @@ class ProviderRows:
         if _is_late(batch, definition_of(batch.meta)) or handler in pace_of(batch).no_api:
             return False
         if (cascade := cascade_of(batch.meta)) is not None and cascade.phase not in {"scoring", "decided"}:
-            # Each few rows of the sample decide about the next, which would take dozens of jobs, one after another.
+            # The sample is drawn a few rows at a time, and each draw depends on the previous answers. Through the batch
+            # API that would take dozens of jobs, one after another.
             return False
         return handler == batch.handler or not why_no_batch_api(handler, self._table.executor.handlers.get(handler))
 
@@ -119,7 +126,7 @@ class ProviderRows:
         return 0
 
     def want(self, wanted: WantRows) -> bool:
-        """Let more rows be dispatched, and return whether any are ready."""
+        """Record how many more rows the provider lane wants for a batch's handler, and return whether any are ready."""
         self._wanted[wanted.batch, wanted.handler] = wanted.rows
         return self.has_ready(wanted.batch, wanted.handler)
 
@@ -132,7 +139,8 @@ class ProviderRows:
     def run(self, only: int) -> None:
         """Switch the batches that are short of time to online calls, and let the parked windows be examined again.
 
-        A batch that may not run, because it is paused or the process runs `only` another one, keeps its jobs.
+        A batch is not switched while it is paused, or while the process is restricted to another batch, whose id is
+        `only`. Its jobs continue at the provider.
         """
         table, self.again_us = self._table, None
         self._watched &= table.batches.keys()
@@ -185,7 +193,7 @@ class ProviderRows:
         pace = pace_of(batch)
         pace.online_for_s = definition.finish_within_s
         store_pace(table, batch, pace)
-        # The lane then finds out which jobs it has to cancel.
+        # A recall makes the provider lane check which of its jobs it has to cancel.
         table.effects.recalls = True
         table.warn("to finish in time, a batch sends its remaining rows online", batch=encode(batch.id, "batch"))
 

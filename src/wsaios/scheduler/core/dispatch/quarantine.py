@@ -12,7 +12,10 @@ from wsaios.scheduler.components.executor.values import SUSPENDED, Ref
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 TRIAL_US: Final = 30_000_000
-"""How long a suspect runs with nothing else starting. One that runs this long without a crash is cleared."""
+"""The trial period: how long a suspect runs while no other task starts.
+
+If there is no crash, it stops being a suspect.
+"""
 
 
 def pause_oversized(table: TaskTable, task: Task, reason: str) -> None:
@@ -26,9 +29,9 @@ class Quarantine:
     """Runs suspects, starting nothing else, until each has finished or has run for `TRIAL_US`.
 
     The first suspect runs alone. While the process survives, each group is twice as large as the last. A crash during a
-    group counts against none of its members, and the next process starts again with one. This finds the culprit
-    quickly, and clears a thousand harmless tasks in ten groups. A task that has crashed the owner while running alone
-    always runs alone afterwards.
+    group counts against none of its members, and the next process starts again with one. This quickly finds the task
+    that causes the crashes, and needs only ten groups for a thousand harmless tasks. A task that has crashed the owner
+    while running alone always runs alone afterwards.
     """
 
     def __init__(
@@ -132,7 +135,9 @@ class Quarantine:
         return self._wake_at(now_us + TRIAL_US - reservation.ran(now_us, None))
 
     def alone_us(self, task: Task) -> int | None:
-        """Return until when a task that crashed the owner while alone is held back, or None.
+        """Return the earliest start of a task that has crashed the owner while running alone.
+
+        Return None for any other task, or if that time has passed.
 
         The process must first survive a trial period without the task, because the program itself may be the cause.
         """
@@ -166,7 +171,10 @@ class Quarantine:
         return bool(reason)
 
     def _fits(self, task: Task, lane: str, young: list[Reservation]) -> bool:
-        """Return whether slots and limits would let the task start once the `young` calls have finished."""
+        """Return whether slots and limits would let the task start once the `young` calls have ended.
+
+        Those are the running calls that started less than a trial period ago.
+        """
         shard, slots, now_us = self._shard(task), self._executor.slots, self._table.now_us
         options, key = self._executor.options(task, shard.handler), shard.concurrency_key
         if not slots.free(lane) + sum(reservation.lane == lane for reservation in young):

@@ -102,7 +102,7 @@ class Reordering:
                 if reservation is not None and reservation.turn is not None and reservation.turn.key == was:
                     # The call started during the scan, with its old sort key.
                     table.executor.yields.renew(ref, key)
-        # A window that yielded to an earlier task under the same concurrency key may now be first.
+        # A window that was waiting behind an earlier task with the same concurrency key may now rank first.
         for window in list(table.executor.windows.values()):
             if window.parked == "key":
                 table.executor.unpark(window)

@@ -37,7 +37,7 @@ class ShardCleanup:
         self._windows = max(_WINDOWS, 2 * len(executor.windows))
 
     def _drop_shards(self) -> None:
-        """Evict shards with nothing in memory. A ledger answer that refers to one brings it back."""
+        """Evict the shards that no task, window or batch in memory uses. They are loaded again with their tasks."""
         table = self._table
         needed = {task.shard for task in table.tasks.values()}
         needed.update(table.executor.windows)

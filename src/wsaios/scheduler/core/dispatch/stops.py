@@ -13,14 +13,16 @@ from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.state.working_set import over
 
 STOPPED: Final = "BatchStopped"
-"""The failure kind of the rows that a stop has failed."""
+"""The failure kind of the rows that fail without a call because their batch has stopped."""
 
 
 class Stops:
-    """Stops batches. Resuming a batch removes its stop, and so does replaying a row of one that is not paused.
+    """Stops batches, for example at a cap or after a long outage.
+
+    Resuming a batch ends its stop. If the stop did not pause the batch, replaying one of its rows ends it too.
 
     Attributes:
-        failing: By batch, the failure that its remaining rows get in place of a call.
+        failing: For each stopped batch whose remaining rows are being failed, the failure that they get.
     """
 
     def __init__(self, table: TaskTable) -> None:
@@ -52,7 +54,10 @@ class Stops:
         return STOP in batch.meta and (batch.id in self.failing or self._paused(batch))
 
     def run(self) -> None:
-        """Fail the ready rows in memory of the batches that are failing. Their windows then load the next ones."""
+        """Fail the ready rows of the batches in `failing`.
+
+        Only rows in memory are failed. Their windows then load the next rows, which a later call fails.
+        """
         table = self._table
         for window in list(table.executor.windows.values()):
             # A window without its handler or lane has to stay parked until that is registered.
