@@ -163,7 +163,7 @@ class GoalLoop:
     def _update_state(self, tracked: TrackedGoal) -> None:
         goal = tracked.goal
         state, reason = tracked.state(self._table.now_us)
-        # A measurement in the middle of a cycle may not last.
+        # Do not mark a goal as reached during a cycle, because the metric may move back before the cycle ends.
         if state != goal.state and not (state == "reached" and goal.id in self._plans.of):
             self._goals.mark(goal.id, state, reason)
             tracked.goal = self._goals.find(goal.id) or goal
@@ -219,7 +219,7 @@ class GoalLoop:
             known = {**plan.inputs, "usage": usage, "params": cycle.params}
             inputs = {name: known.get(name) for name in tracked.metric.inputs}
             value, error = tracked.metric.read(inputs)
-            # Until the next cycle could start, waiting for a late change costs nothing.
+            # If the metric has not changed yet, wait for `settle_s`, or until the next cycle is due if that is later.
             until_us = max(
                 plan.begun_us + tracked.interval_us, plan.ended_us + int(tracked.goal.options.settle_s * 1e6)
             )
@@ -262,7 +262,7 @@ class GoalLoop:
         elif key in self._plans.of:
             if not tracked.cycles or not tracked.cycles[-1].error:
                 self._goals.mark(key, "active", tracked.mistakes)
-            # This sets the timer of its timeout.
+            # Review the goal again, which sets the timer for the new plan's timeout.
             self._to_review[key] = None
 
     def _set_timer(self, tracked: TrackedGoal, *times_us: int | None) -> None:
@@ -277,7 +277,7 @@ class GoalLoop:
             )
 
     def _has_room(self, lane: str, admitted: Collection[str]) -> bool:
-        """Return whether the goals that were admitted to a lane leave a slot for another."""
+        """Return whether a lane has a slot for one more goal, besides the goals in `admitted`."""
         table, slots = self._table, self._table.executor.slots
         if lane not in table.executor.lanes or len(admitted) < slots.slots(lane):
             return True
@@ -288,5 +288,5 @@ class GoalLoop:
         if slots.slots(lane) - slots.free(lane) > running:
             # A task that is queued behind other work must not hold back goals of a higher priority than that work.
             ready = [task for task in ready if task.body.accepted_us == table.now_us]
-        # A goal without a plan waits for its sampler.
+        # An admitted goal without a plan is waiting for its sampler, and will need a slot too.
         return len(admitted) - len(plans) + running + len(ready) < slots.slots(lane)

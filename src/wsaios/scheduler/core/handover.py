@@ -35,7 +35,10 @@ class Handover:
         self._adopted: list[tuple[str, list[Ref]]] = []
 
     def adopt(self, lane: str, calls: Sequence[list[Ref]]) -> None:
-        """Before the first step, keep these calls of running tasks, which the workers of a remote lane hold."""
+        """Take over calls that the workers of a remote lane are still running. Call this before the first step.
+
+        Each item of `calls` lists the attempts of one call.
+        """
         self._adopted += [(lane, refs) for refs in calls]
         self.alive.update(ref for refs in calls for ref in refs)
 

@@ -1,4 +1,7 @@
-"""How many children may start under the `max_cost` of a task above them."""
+"""Enforce a durable function's `max_cost`, by limiting how many of its descendants may start.
+
+The task that has the `max_cost` is called the root. Costs are in billionths of the currency.
+"""
 
 from math import ceil
 
@@ -26,7 +29,7 @@ def own_cost(body: Body) -> int:
 
 
 def left(root: Task) -> int:
-    """Return what has not been spent by the task itself or below it, in billionths."""
+    """Return the part of a task's `max_cost` that it and its descendants have not spent, in billionths."""
     budget = budget_of(root)
     assert budget is not None
     return budget.most - budget.spent - own_cost(root.body)
@@ -35,7 +38,8 @@ def left(root: Task) -> int:
 def room(root: Task, budget: Budget) -> int:
     """Return how many more children may start now.
 
-    As in a batch with a cap, a running child reserves the average cost so far, and only a few run before that is known.
+    Each running child reserves the average cost of the finished ones, as rows do in a batch with a cap. Only a few
+    children run at once until that average is known. None may start while a child batch has reserved the budget.
     """
     if budget.reserved:
         return 0
@@ -46,6 +50,6 @@ def room(root: Task, budget: Budget) -> int:
 
 
 def reached(root: Task, budget: Budget) -> StepError:
-    """Return the error of a child that may not start."""
+    """Return the error for a child that is not started because the `max_cost` has been reached."""
     spent, most = format_cost((budget.most - left(root)) / BILLION), budget.most / BILLION
     return StepError(MAX_COST_REACHED, f"{encode(root.id)} has cost {spent}, which reaches its max_cost of {most:g}")

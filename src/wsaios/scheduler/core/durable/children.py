@@ -25,9 +25,11 @@ _REPLAYABLE: Final = (State.FAILED, State.LOST, State.CANCELLED)
 
 
 class Children:
-    """Starts children in the commit that records their steps, as far as a `max_cost` above them allows.
+    """Starts child tasks and batches, each in the commit that records its step.
 
-    A batch may spend all that is left of a budget, so it runs while no other child does.
+    If the parent or one of its ancestors has a `max_cost`, a request may be held until the budget has room.
+
+    A child batch reserves the whole remaining budget, so it runs only while no other child under that budget does.
     """
 
     def __init__(
@@ -47,7 +49,10 @@ class Children:
         self._held: dict[int, list[WatchStep]] = {}
 
     def hold(self, request: WatchStep, root: Task) -> bool:
-        """Hold a request until running children show what they cost, if it has to wait for that."""
+        """Hold a request if the budget of `root` has no room for it yet, and return whether it was held.
+
+        `release` tries it again when running children have finished and their cost is known.
+        """
         budget = budgets.budget_of(root)
         assert budget is not None
         alone = not (budget.running or budget.reserved)
@@ -57,7 +62,10 @@ class Children:
         return True
 
     def release(self, root: Task) -> None:
-        """Try again as many held requests as may start, or all of them if no end of a child is going to follow."""
+        """Try again as many held requests as the budget has room for.
+
+        If no child is running, try all of them, because no later event would release them.
+        """
         held, budget = self._held.pop(root.id, []), budgets.budget_of(root)
         if budget is not None and (budget.running or budget.reserved):
             count = budgets.room(root, budget)
@@ -72,7 +80,7 @@ class Children:
         return [request for request in self._held.get(budgets.root_of(task), ()) if request.task == task.id]
 
     def dismiss_for(self, task: Task) -> None:
-        """Tell the held requests of a task that their attempt is over."""
+        """Drop the held requests of one task. Each gets the reply None, which means that its attempt is over."""
         root = budgets.root_of(task)
         others = [request for request in self._held.get(root, ()) if request.task != task.id]
         self._held[root] = self.held_for(task)
@@ -81,13 +89,16 @@ class Children:
             self._held[root] = others
 
     def dismiss(self, root: int) -> None:
-        """Tell the requests held under the budget of a task that has ended that their attempts are over."""
+        """Drop all requests that are held under the budget of `root`, because that task has ended.
+
+        Each gets the reply None, which means that its attempt is over.
+        """
         for request in self._held.pop(root, ()):
             self.discard_upload(request)
             self._table.reply(request.token)
 
     def discard_upload(self, request: WatchStep) -> None:
-        """Discard the open batch of a request that turns out not to need it."""
+        """Discard the batch that a ``call_many`` request has uploaded, because it is not going to be used."""
         if request.batch and (batch := self._batches.staging(None, "abort", request.batch)) is not None:
             self._batches.discard(batch)
         request.batch = 0
@@ -95,10 +106,11 @@ class Children:
     def start_task(
         self, request: WatchStep, key: str, step: StepRecord, root: Task | None, ended: list[Outcome]
     ) -> None:
-        """Accept the task of a ``call``, whose lane has been checked, or replay the one in `ended`.
+        """Start the child task of a ``call``. Its lane must have been checked already.
 
-        A replayed task keeps its id, and so its steps and its idempotency keys. One without steps is replaced if the
-        function now calls it with other arguments.
+        `ended` has the outcome of the child that this step started earlier, if any. If that child failed, was lost or
+        was cancelled, it is replayed, so it keeps its id, its steps and its idempotency keys. A new task is submitted
+        instead if the child has no steps and the function now calls it with other arguments.
         """
         new, table = request.child, self._table
         assert new is not None
@@ -145,7 +157,7 @@ class Children:
         batch = self._table.batches.setdefault(batch.id, batch)
         self._table.visited.append(batch.id)
         if finished(batch) and not any(batch.ended.get(each) for each in _REPLAYABLE):
-            # No row changes, so this alone ends the step.
+            # There is nothing to replay. Writing the finished batch again makes `Functions.settle` end the step.
             self._table.touch_batch(batch)
         else:
             self._control.act(Act(None, "replay", Scope("batch", batch.id)))

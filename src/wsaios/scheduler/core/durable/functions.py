@@ -40,7 +40,11 @@ from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.control import TaskControl, may_replay
 
 SUSPEND_AFTER_S: Final = 2.0
-"""How long a call waits for a child in memory, if that takes neither a slot nor time of a timeout."""
+"""How long a call waits in memory for a child before it is suspended.
+
+This applies only if waiting costs nothing: the call releases its slot and has no timeout. Other calls that can be
+suspended are suspended at once.
+"""
 _PAGE_STEPS: Final = 200
 _PAGE_BYTES: Final = 2 << 20
 _BUDGET_CHECK_US: Final = 1_000_000
@@ -50,7 +54,8 @@ _NAMED: Final = 3
 class Functions:
     """Handles the events of durable functions.
 
-    A suspended function is a pending task. Like any such task, it is in memory only if it is among the next due.
+    A suspended function is a pending task. Like other pending tasks, it stays in memory only if its due time is among
+    the nearest ones.
 
     Attributes:
         handlers: The method for each event.
@@ -82,7 +87,10 @@ class Functions:
         self._notices.recover(facts)
 
     def run(self) -> bool:
-        """Pass on the ends of tasks, and look at the steps that are due. Return whether there were any ends."""
+        """Process the durable functions and children that have finished, and recheck the steps whose time has come.
+
+        Return whether any had finished.
+        """
         closed = self._table.effects.closed
         ends = [each for each in closed[self._seen :] if each.outcome.body.durable is not None]
         self._seen = len(closed)
@@ -94,9 +102,13 @@ class Functions:
         return bool(ends)
 
     def settle(self) -> None:
-        """Complete the commit under construction."""
+        """Process the tasks and child batches that finished late in this step.
+
+        Call this before the commit is closed.
+        """
         if len(self._table.effects.closed) > self._seen and self.run():
-            # The dispatch cycle is over, so it takes another step to start a parent that this has woken.
+            # This may have woken a parent, but the dispatch cycle has already run. An empty query forces another step,
+            # in which the parent can start.
             self._table.ask(self._store.tasks(()), lambda _: None)
         for batch in self._table.touched_batches():
             if parent_of(batch.meta) is not None:
@@ -107,7 +119,7 @@ class Functions:
         self._store.committed()
 
     def add_usage(self, ref: tuple[int, int], spend: Spend) -> None:
-        """Add the usage of an attempt that has lost its fence to its task, if that was because of a suspension."""
+        """Add an obsolete attempt's usage to its task, if the attempt ended because the function was suspended."""
         if ref in self._suspended:
             self._notices.add_usage(ref[0], spend)
 
@@ -213,7 +225,7 @@ class Functions:
         table.move(task, State.PENDING, durable.waiting, fence=True)
         times = [each.wake_us for each in waiting if each.wake_us is not None]
         if held and not any(each.requests[0].wait.kind.startswith("call") for each in watchers.values()):
-            # The children that hold the budget are not its own, so their ends do not wake it.
+            # The budget is held by the children of other tasks, and their ends do not wake this one. So poll.
             times.append(table.now_us + _BUDGET_CHECK_US)
         task.due_us = min(times, default=None)
         table.executor.due.add(task)
@@ -227,7 +239,10 @@ class Functions:
         self._table.ask(query, partial(self._key_loaded, event))
 
     def _key_loaded(self, event: ev.KeepSubtask, answer: Answer) -> None:
-        """Let a key last for ever. Its record has the row that pruning restores when the parent is gone."""
+        """Keep a subtask's idempotency key from expiring while its parent exists.
+
+        The key's row with its usual expiry is saved in a record. Pruning restores that row when it deletes the parent.
+        """
         table = self._table
         for row in answer.keys:
             usual = msgspec.structs.replace(row, until_us=table.now_us + int(IDEMPOTENCY_WINDOW_S * 1e6))

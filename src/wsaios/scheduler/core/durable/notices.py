@@ -1,4 +1,4 @@
-"""What the end of a task or batch means for its parent and for its children."""
+"""When a task or batch ends, update its parent and the budget above it, and cancel its unfinished children."""
 
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -44,13 +44,13 @@ _decode_subtotal: Final = msgspec.json.Decoder(Subtotal).decode
 
 
 class Notice(msgspec.Struct, omit_defaults=True):
-    """Work that needs a task or batch which may not be in memory.
+    """An update to apply to the task or batch with the id `number`, which may first have to be loaded from the ledger.
 
     Attributes:
-        kind: ``child``: add `spend` to the parent `number`, and wake it if it waits for the step `name`.
-            ``usage``: add `spend` to the task `number`, which used it before it was suspended.
-            ``budget``: charge `cost` to the budget of `number`, which gets `running` and `reserved` back.
-            ``batch``: the batch `number` has finished. ``ended``: cancel what the task `number` has left behind.
+        kind: What to do. ``child``: add `spend` to the parent task, and wake it if it waits for the step `name`.
+            ``usage``: add `spend`, which the task used before it was suspended. ``budget``: charge `cost` to the task's
+            budget, and subtract `running` and `reserved` from what the budget has in use. ``batch``: end the step of a
+            child batch that has finished. ``ended``: cancel the children and waits of a finished task.
     """
 
     kind: Literal["child", "usage", "budget", "batch", "ended"]
@@ -63,7 +63,9 @@ class Notice(msgspec.Struct, omit_defaults=True):
 
 
 class Notices:
-    """Passes ends on. A notice that cannot be applied at once is stored as a fact until it is, so it survives a crash.
+    """Creates and applies a `Notice` for each consequence of a finished task or batch.
+
+    A notice that cannot be applied at once is stored as a fact until it has been applied, so it survives a crash.
 
     Attributes:
         budget_changed: Called with a task whose budget may have room again.
@@ -95,7 +97,11 @@ class Notices:
             self._child_ended(closed, durable)
 
     def batch_changed(self, batch: Batch) -> None:
-        """Handle the end of a ``call_many``. If a stop has paused its batch, cancel the rows that remain."""
+        """Handle a change of the child batch of a ``call_many``.
+
+        If the batch has finished, end its step. If a stop has paused it, cancel its remaining rows, so that it
+        finishes.
+        """
         stop = stop_of(batch.meta)
         if finished(batch):
             self._stopping.discard(batch.id)
@@ -219,7 +225,8 @@ class Notices:
             body.spend = (body.spend or NOTHING) + (notice.spend or NOTHING)
         elif notice.kind == "child":
             if notice.spend is not None:
-                # The parent's own result is not a model's answer.
+                # Do not pass `truncated` on. It describes a task's own result, and the parent's result is not the
+                # child's answer.
                 added = msgspec.structs.replace(notice.spend, truncated=0)
                 body.spend = (body.spend or NOTHING) + added
                 durable.delegated += added.nanocost
@@ -295,7 +302,7 @@ class Notices:
 
 
 def _since(total: Spend, before: Spend) -> Spend:
-    """Return the usage in `total` that `before` does not have."""
+    """Return `total` minus `before`, field by field."""
     amounts: dict[str, Any] = {
         name: value for name, value in msgspec.structs.asdict(total).items() if isinstance(value, int)
     }

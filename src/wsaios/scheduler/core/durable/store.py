@@ -1,4 +1,4 @@
-"""The records of durable functions, as the ledger has them together with the commit under construction."""
+"""Access to the records of durable functions, including writes that are not committed yet."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
@@ -14,10 +14,10 @@ _ALL: Final = 10_000_000
 
 
 class Store:
-    """Reads and writes records.
+    """Reads and writes the records of durable functions.
 
-    An answer shows the ledger as of the previous commit. Other answers are applied in the same step, so whatever they
-    have written is laid over it.
+    The answer to a query shows the ledger as of the previous commit. Records may have been written since, while other
+    answers were processed. The methods that read records from an answer therefore apply those writes on top.
     """
 
     def __init__(self, table: TaskTable) -> None:
@@ -25,16 +25,19 @@ class Store:
         self._written: dict[tuple[str, int], dict[str, bytes | None]] = {}
 
     def committed(self) -> None:
-        """Note that the commit under construction is complete, so that later answers include it."""
+        """Forget the uncommitted writes. The commit is complete, so the answers to later queries include them."""
         self._written.clear()
 
     def running(self, number: int, fence: int) -> Task | None:
-        """Return a task if this attempt holds its fence."""
+        """Return the task if it is running and `fence` is that of its current attempt. Otherwise return None."""
         task = self._table.tasks.get(number)
         return task if task is not None and task.state == State.RUNNING and task.fence == fence else None
 
     def enrol(self, task: Task) -> Durable:
-        """Return the durable part of a task, and note that it has records, which pruning has to find."""
+        """Return a task's `Durable` state, creating it if necessary.
+
+        On first use, also register the task as one that has records, so that pruning deletes them with it.
+        """
         durable = task.body.durable = task.body.durable or Durable()
         if not durable.recorded:
             durable.recorded = True
@@ -67,7 +70,7 @@ class Store:
         return ById(tuple(sorted(set(numbers) - {0})))
 
     def live(self, answer: Answer, number: int) -> Task | None:
-        """Return an unfinished task that is in memory or in an answer."""
+        """Return the unfinished task with this id, from memory or else from the answer, or None."""
         self._table.adopt(task for task in answer.tasks if task.id == number)
         return self._table.tasks.get(number)
 
@@ -80,13 +83,13 @@ class Store:
         return RecordsBetween(collection, prefix, end_of(prefix), limit, descending=False, now_us=0)
 
     def step_in(self, answer: Answer, task: int, key: str) -> StepRecord | None:
-        """Return the step that `one` asked for."""
+        """Return the step from the answer to a `one` query, or None. An uncommitted write takes precedence."""
         stored = answer.records[0].value if answer.records else None
         value = self._written.get((STEPS, task), {}).get(key, stored)
         return None if value is None else decode_step(value)
 
     def records_in(self, answer: Answer, collection: str, task: int, prefix: str) -> list[tuple[str, bytes]]:
-        """Return the records that `under` asked for, ordered by key."""
+        """Return the records from the answer to an `under` query, ordered by key, with uncommitted writes applied."""
         found: dict[str, bytes | None] = {record.key: record.value for record in answer.records}
         found.update(each for each in self._written.get((collection, task), {}).items() if each[0].startswith(prefix))
         return [(key, value) for key, value in sorted(found.items()) if value is not None]

@@ -37,7 +37,10 @@ _SIGNAL: Final = msgspec.msgpack.Decoder(tuple[int, bytes])
 
 
 class Waits:
-    """Answers `WatchStep`. Whenever a step may have ended, its request is handled again from the start."""
+    """Handles `WatchStep` requests, with which a running function starts a step and waits for it to end.
+
+    Whenever the step may have ended, its request is processed again from the beginning.
+    """
 
     def __init__(
         self, table: TaskTable, store: Store, watchers: Watchers, children: Children, wake: Callable[[Task, str], None]
@@ -50,7 +53,10 @@ class Waits:
         self._signals = 0
 
     def watch(self, request: WatchStep, child: int = 0) -> None:
-        """Load what the step depends on, including the `child` that it has started before."""
+        """Query the ledger for the step and for what it depends on. `_loaded` continues with the answers.
+
+        `child` is the id of the task or batch that the step started in an earlier attempt, if that is needed too.
+        """
         task, store, wait = self._holder(request), self._store, request.wait
         if task is None:
             return
@@ -64,7 +70,10 @@ class Waits:
         store.ask(queries, partial(self._loaded, request, key))
 
     def unwatch(self, request: UnwatchStep) -> None:
-        """Stop waiting for a step, after the answer to any query with which `watch` has begun."""
+        """Stop waiting for a step.
+
+        This first sends an empty query, so that a `watch` that is still waiting for the ledger is processed before it.
+        """
         self._store.ask([self._store.tasks(())], partial(self._unwatch, request))
 
     def _unwatch(self, request: UnwatchStep, _: Answer) -> None:
@@ -76,7 +85,7 @@ class Waits:
         self._table.reply(request.token, value=True)
 
     def signal(self, event: DeliverSignal) -> None:
-        """Keep an event for its task."""
+        """Store an event for a task, and wake the task if it is waiting for that event."""
         sent = IdempotencyOf(((CLIENT, event.client_token),) if event.again else (), self._table.now_us)
         self._store.ask([self._store.tasks([event.task]), sent], partial(self._deliver, event))
 
@@ -121,7 +130,10 @@ class Waits:
             self._table.reply(request.token, step)
 
     def _begins_to_wait(self, task: Task, tasks: Answer) -> None:
-        """Note that a task waits. It then reserves none of a budget, which its own children may need."""
+        """Record that a task has begun to wait.
+
+        It no longer counts as a running child in its root's budget, because its own children may need that room.
+        """
         durable = self._store.enrol(task)
         durable.has_waited = True
         self._table.touch(task)
@@ -135,7 +147,10 @@ class Waits:
     def _start(
         self, request: WatchStep, task: Task, key: str, before: StepRecord | None, tasks: Answer, more: Answer | None
     ) -> StepRecord | None:
-        """Start a step and return its record, or return None if the request has been answered or put off."""
+        """Start a step and return its record.
+
+        Return None if the request has already been answered, or has to wait for a budget or for another query.
+        """
         wait, now_us = request.wait, self._table.now_us
         step = StepRecord(wait.name, wait.kind, started_us=now_us, show=wait.show)
         if wait.kind in {"sleep", "wait_for"}:
@@ -188,7 +203,10 @@ class Waits:
         return step.state != "waiting"
 
     def _take_signal(self, task: Task, event: str, step: StepRecord, answer: Answer) -> bool:
-        """Give a step the oldest event of its name, unless that came after the timeout."""
+        """Complete a step with the oldest stored event of this name, and return whether there was one.
+
+        An event that arrived after the step's timeout does not count.
+        """
         for key, value in self._store.records_in(answer, SIGNALS, task.id, _signal_prefix(task.id, event))[:1]:
             at_us, data = _SIGNAL.decode(value)
             if step.wake_us is None or at_us <= step.wake_us:
@@ -200,7 +218,10 @@ class Waits:
         return False
 
     def _list_wait(self, task: Task, name: str, waiting: tuple[str, StepRecord] | None) -> None:
-        """Add an event and its step to the list of what people can answer, or remove the step from it."""
+        """Add a step to the stored list of waits for events, from which approvals are shown.
+
+        `waiting` is the event's name and the step. If it is None, remove the step from the list.
+        """
         shard, value = self._table.shards[task.shard], None
         if waiting is not None:
             event, step = waiting

@@ -58,7 +58,7 @@ class Watchers:
             self._table.reply(request.token, step)
 
     def dismiss(self, task: int) -> None:
-        """Tell all requests of a task that their attempt is over."""
+        """Drop all requests of a task. Each gets the reply None, which means that its attempt is over."""
         for watcher in self._by_task.pop(task, {}).values():
             for request in watcher.requests:
                 self._table.reply(request.token)

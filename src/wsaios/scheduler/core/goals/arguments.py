@@ -15,8 +15,9 @@ _BOUND: Final = "bindings"
 class Binder:
     """Finds a value for each required argument of an action.
 
-    With `state`, an argument that nothing else provides gets its last successful value. All tenants share the state, so
-    this is only for the optimizer's templates, which the scheduler's own program sets.
+    If `state` is given, an argument that has no other source gets the value that it had in the action's last successful
+    call. The state is shared by all tenants. So it is given only for the optimizer's templates, which are set by the
+    scheduler's own program and not by a tenant.
     """
 
     def __init__(self, state: States | None) -> None:
@@ -27,7 +28,10 @@ class Binder:
         return [name for name in spec.required if name not in params and self._last(spec.name, name) is MISSING]
 
     def lacking(self, spec: HandlerSpec, params: Collection[str], *, first: bool) -> list[str]:
-        """Return the required arguments that make a strategy infeasible."""
+        """Return the required arguments that cannot get a value, and so make a strategy infeasible.
+
+        `first` says that the action is the first of its strategy, and so has no previous result to take values from.
+        """
         unbound = self.unbound(spec, params)
         return unbound if first or (self._state is not None and len(unbound) > 1) else []
 

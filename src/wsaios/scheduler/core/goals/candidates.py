@@ -33,7 +33,10 @@ class Candidates:
         self.notes = [*self.mistakes]
 
     def add(self, strategy: Strategy, *, own: bool) -> None:
-        """Check a strategy. Unless it is the goal's `own`, parameters that no action takes are allowed."""
+        """Add a strategy to `feasible` if it passes the checks. Otherwise note why it does not.
+
+        `own` is True for one of the goal's own strategies. Only then is a parameter that no action takes a mistake.
+        """
         if any(each.key == strategy.key for each in self.feasible):
             return
         if mistake := self._mistake(strategy, own=own):
@@ -44,12 +47,15 @@ class Candidates:
             self._narrow(strategy)
 
     def reject(self, mistake: str) -> None:
-        """Note a mistake."""
+        """Record that a strategy was left out for a reason that the user must correct."""
         self.notes.append(mistake)
         self.mistakes.append(mistake)
 
     def add_templates(self, templates: Sequence[Mapping[str, Any]], *, searched: bool) -> dict[str, Mapping[str, Any]]:
-        """Check the optimizer's templates and return them by key. Unless `searched`, every parameter is a constant."""
+        """Check the optimizer's templates as strategies, and return them by strategy key.
+
+        If `searched` is False, each parameter is taken as a constant, even one that looks like a range of values.
+        """
         found: dict[str, Mapping[str, Any]] = {}
         for number, template in enumerate(templates, start=1):
             params = template["params"] if isinstance(template.get("params"), dict) else {}

@@ -14,7 +14,7 @@ from wsaios.scheduler.core.goals.tracked import TrackedGoal
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _RETRY_EVERY: Final = 10
-"""A goal without a metric gives every tenth cycle to a template that has failed."""
+"""In every tenth cycle, a goal without a metric tries a template again that has failed before."""
 _EVIDENCE: Final = 3
 _EVIDENCE_CYCLES: Final = 5
 _MAX_NOTES: Final = 20
@@ -35,7 +35,10 @@ class Decisions:
         self._emit = emit
 
     def searches(self, tracked: TrackedGoal) -> bool:
-        """Return whether a goal learns from its own cycles. The others share the outcomes of the templates."""
+        """Return whether a goal searches for the best setting, using the results of its own cycles.
+
+        Otherwise it picks one of the optimizer's templates, by outcomes that all such goals share.
+        """
         options = tracked.goal.options
         return bool(options.metric or options.strategies) or any(
             map(has_ranges, self._components.optimizer.templates())
@@ -146,7 +149,10 @@ class Decisions:
         )
 
     def _announce(self, tracked: TrackedGoal, candidates: Candidates) -> None:
-        """Emit the events of the rules that have begun to fire, and store in the same commit that they did."""
+        """Emit the events of the rules that fire now and did not fire at the last decision.
+
+        The list of firing rules is stored in the same commit, so that no event is emitted twice.
+        """
         verdict = candidates.verdict
         for event in verdict.events:
             self._emit(Emit(None, event.name, event.payload, tenant=tracked.goal.tenant))

@@ -38,7 +38,7 @@ class GoalPlan(msgspec.Struct):
         task: The id of the task that the plan waits for, or 0.
         bound: The arguments of that task that are not parameters.
         run: The id of the workflow run that the plan waits for, or 0.
-        own: The goal has its own strategies, so earlier arguments are neither reused nor stored.
+        own: Whether the goal has its own strategies. If so, arguments are not remembered from one cycle to the next.
         ended_us: When its work ended, or 0. After that it may still wait for the metric.
         inputs: The variables `result` and `results`, if the metric reads them.
     """
@@ -222,7 +222,7 @@ def _keep(plan: GoalPlan, name: str, result: object) -> None:
 
 
 def _charge(cycle: Cycle, outcome: Outcome) -> None:
-    """Add a task's run time, tokens and cost to its cycle. Time in the queue is not the strategy's doing."""
+    """Add a task's run time, tokens and cost to its cycle. Time spent in the queue does not count."""
     body = outcome.body
     cycle.seconds += sum(end[1] - start[1] for start, end in pairwise(body.history) if start[0] == State.RUNNING) / 1e6
     if body.spend is not None:

@@ -12,8 +12,8 @@ _MIN_CHARGE_S: Final = 0.001
 class Shares:
     """Divides each lane's time between goals in proportion to `share_of`, so that none starves.
 
-    The goal that has used the least time per share goes next. A goal that was idle gains no credit. This is start-time
-    fair queueing (Goyal, Vin and Cheng, 1996).
+    The goal that has used the least time per share goes next. A goal cannot save up time by being idle. This is
+    start-time fair queueing (Goyal, Vin and Cheng, 1996).
     """
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class Shares:
                 yield goal.id
 
     def hold(self, goal: str, lane: str) -> None:
-        """Note the lane of a cycle in progress, which is known only once its strategy is chosen."""
+        """Record which lane a goal's current cycle occupies. That is known only once its strategy has been chosen."""
         self.release(goal)
         self._holders.setdefault(lane, {})[goal] = None
 

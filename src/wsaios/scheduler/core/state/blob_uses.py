@@ -10,7 +10,10 @@ from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL, Shard
 
 
 def record_blob_uses(commit: Commit, shards: Mapping[int, Shard]) -> None:
-    """Complete a commit: note the references in its arguments, and move its large model results to blobs."""
+    """Add to a commit the records of which blobs its tasks' arguments refer to.
+
+    Also move each model result that exceeds the payload limit into a blob, and leave a reference in its place.
+    """
     mark = blobs.MARK
     if referring := [each for each in commit.payloads if mark in each.data]:
         shard_of = {task.id: task.shard for task in commit.accepted}

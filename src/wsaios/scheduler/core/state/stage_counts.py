@@ -24,7 +24,10 @@ class StageCounts:
         return queue_after(batch.meta, shard.handler) if batch is not None and THEN in batch.meta else None
 
     def more_come(self, shard: Shard) -> bool:
-        """Return whether more rows can reach this shard now; False if the previous stage waits for it to drain."""
+        """Return whether more rows can arrive in this shard without any leaving it first.
+
+        This is False if the previous stage is blocked because this stage's queue is too full.
+        """
         batch = self._working_set.batches.get(shard.batch)
         queue = queue_of(batch.meta, shard.handler) if batch is not None and THEN in batch.meta else None
         if batch is None or queue is None or queue.coming:

@@ -1,4 +1,4 @@
-"""Task state changes: each is checked against the transition table, recorded in the history and fenced."""
+"""Task state changes. Each is checked against the table of allowed transitions and recorded in the task's history."""
 
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -33,16 +33,16 @@ _TRANSIENT: Final = Flag.TRANSIENT
 
 
 class CascadeHooks(Protocol):
-    """Follows the tasks whose body has a `cascade`."""
+    """The callbacks through which `CascadeRows` learns about the rows of batches that have a cheap model."""
 
     def succeeded(self, task: Task, result: bytes) -> bool:
-        """Take the result of a running row, and return True if nothing else must be done with it."""
+        """Record the result of a running row. Return True if it is the cheap model's, so the row does not finish."""
 
     def closing(self, task: Task, state: State, failure: Failure | None) -> bool:
-        """Note that a row is about to finish, and return True if it must not."""
+        """Record that a row is about to finish. Return True if it was put on hold instead, and must not finish."""
 
     def replayed(self, task: Task) -> None:
-        """Note that a finished row is unfinished again."""
+        """Record that a finished row has been replayed."""
 
 
 class TaskTable(WorkingSet):
@@ -53,7 +53,7 @@ class TaskTable(WorkingSet):
 
     key_freed: Callable[[Key], None]
     quotas: TenantQuotas | None = None
-    """Set by a server, for the work that runs, triggers and events create."""
+    """The tenants' quotas on the work that runs, triggers and events create. None unless a server has set them."""
     cascade_rows: CascadeHooks
 
     def __init__(self, executor: Executor, opening: RecoveryState) -> None:
@@ -161,7 +161,8 @@ class TaskTable(WorkingSet):
         self.tasks[task.id] = self._dirty[task.id] = advanced
         self.notes.pop(task.id, None)
         if shard.batch and definition_of(self.batches[shard.batch].meta).renders:
-            # Only the ledger has the row, so it appends the result, and the next attempt fetches both.
+            # The next stage needs the input row too, and only the ledger has it. So the ledger appends the result to
+            # the stored payload, and the next attempt fetches the whole payload.
             payload = Payload(task.id, Codec.RAW, RESULT_SEPARATOR + result)
         else:
             payload = self._new_payloads[task.id] = Payload(task.id, Codec.JSON, b"[" + result + b"]")
@@ -190,7 +191,7 @@ class TaskTable(WorkingSet):
         )
         if task.expires_us is not None:
             self.executor.expiring.leave(task)
-        # As in `pass_on`, whatever still refers to the old record must take it for finished.
+        # As in `pass_on`, mark the old record as finished, so that windows and timers that still refer to it skip it.
         task.state = State.SUCCEEDED
         self.tasks[task.id] = self._dirty[task.id] = moved
         self.executor.expiring.add(moved)
@@ -264,7 +265,11 @@ class TaskTable(WorkingSet):
             self._count(shard, state, ran=was == _RUNNING)
 
     def _erase(self, task: Task, result: bytes) -> bytes:
-        """Erase the arguments of an online call, and return the result to keep: at most its number of chunks."""
+        """Erase the arguments of an online call, and return what to store as its result.
+
+        A streamed call's result is its number of chunks, and is stored as it is. Any other result is replaced by
+        ``null``, and is kept in a record that expires soon.
+        """
         self.commit.erased.append(Payload(task.id, Codec.JSON, b"{}"))
         if not result or result.isdigit():
             return result
@@ -295,7 +300,10 @@ class TaskTable(WorkingSet):
         return False
 
     def served(self, ref: Ref) -> list[Task]:
-        """Return the tasks that an attempt's call, or its micro-batch, still runs for. Empty if it is obsolete."""
+        """Return the tasks for which an attempt's call is still the current attempt.
+
+        There can be several if the call is a micro-batch. The list is empty if the whole call is obsolete.
+        """
         reservation, found = self.executor.slots.reservation(ref), []
         for number, fence in (ref,) if reservation is None else reservation.refs:
             task = self.tasks.get(number)
@@ -322,7 +330,7 @@ class TaskTable(WorkingSet):
         """Turn a failed, lost or cancelled task back into an unfinished one, recording the failure in its history.
 
         The task becomes ready, or pending if it was cancelled before a start time that is still in the future.
-        Dependents that its failure has not reached yet wait for it again.
+        Dependents that have not yet been cancelled because of its failure continue to wait for it.
         """
         body, failure = outcome.body, outcome.failure
         what = str(failure) if failure else ""

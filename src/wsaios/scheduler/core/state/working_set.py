@@ -43,7 +43,9 @@ class WorkingSet:
         visited: Batches loaded for the current step. Finished ones leave memory when the step ends.
         callbacks_due: Finished tasks, batches and runs whose callback has not been submitted yet.
         requeued_steps: Tasks of workflow runs that are waiting again or have moved to their next handler.
-        evicted: For each commit with unprocessed answers, oldest first, the ids of the tasks that left memory between
+        evicted: One set for each commit whose answers have not been processed yet, oldest first. It has the ids of the
+            tasks that left memory between that commit and the next one in this list. A commit's answers may be out of
+            date for the tasks in its own set and in all later sets.
         that commit and the next such one. A commit's answers do not reflect its own set or any later set.
     """
 
@@ -235,7 +237,10 @@ class WorkingSet:
                 self.executor.drop(window)
 
     def _settle_seal(self, task: Task) -> None:
-        """Add the seal to a staged row's history. Sealing writes only the batch record, not each row."""
+        """Add the change from pending to ready to the history of a row that was loaded after its batch was sealed.
+
+        Sealing writes only the batch's record, so the stored row does not have that entry.
+        """
         history = task.body.history
         number = self.shards[task.shard].batch
         if number and task.state == _READY and history[-1][0] == _PENDING:

@@ -292,7 +292,7 @@ def _refused(
     new: NewTask, known: IdempotencyRow | None, live: dict[int, Task], finished: dict[int, State]
 ) -> Exception | None:
     if known is not None:
-        # Skip the dependency check: they existed at the first submission and may have been pruned since.
+        # Do not check the dependencies again. They existed at the first submission, and may have been pruned since.
         return IdempotencyConflict(new.idempotency_key, encode(known.task)) if known.digest != new.digest else None
     for parent in new.depends_on:
         if parent not in live and parent not in finished:

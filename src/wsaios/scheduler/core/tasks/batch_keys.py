@@ -24,7 +24,7 @@ class BatchKeys:
         self._table = table
         self._batches = batches
         self._open = 0
-        # The keys given out since the oldest open lookup began, which the ledger's answers may not show.
+        # The keys that were assigned while any lookup was in progress. The ledger's answers may not include them yet.
         self._given: dict[Pair, Batch] = {}
 
     def find(self, event: FindKeyedBatch) -> None:
@@ -32,7 +32,10 @@ class BatchKeys:
         self._look_up((BATCH + event.tenant, event.key), partial(self._table.reply, event.token))
 
     def seal(self, event: SealKeyedBatch) -> None:
-        """Seal a batch under its key. If another batch has the key by now, discard this one and reply with that."""
+        """Seal a batch and assign the key to it.
+
+        If another batch has got the key in the meantime, discard this batch and reply with the other one.
+        """
         pair = BATCH + event.tenant, event.key
         self._look_up(pair, partial(self._seal, event, pair))
 
@@ -44,7 +47,8 @@ class BatchKeys:
             self._batches.seal(SealBatch(None, batch.id))
             batch.meta[DIGEST] = event.digest
             found = self._given[pair] = batch
-            # The ledger replaces an unexpired key only if it has no digest, and this one may outlive its batch.
+            # Store the key without a digest. Its batch may be pruned before the key expires, and the ledger lets a new
+            # batch replace an unexpired key only if that has no digest.
             table.commit.keys.append(IdempotencyRow(*pair, batch.id, "", table.now_us + event.window_us))
         else:
             self._batches.discard(batch)

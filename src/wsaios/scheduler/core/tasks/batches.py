@@ -118,7 +118,7 @@ class Batches:
         self._change(event.token, event.batch, change)
 
     def release(self, event: ReleaseBatch) -> None:
-        """Let a kept batch be pruned."""
+        """Clear a batch's `keep` flag, so that it can be pruned."""
 
         def change(batch: Batch) -> None:
             batch.keep = False

@@ -2,8 +2,8 @@
 
 Details of the design in docs/adr/0019:
 
-- Bulk replays and cancels proceed 1,000 tasks at a time and resume after a crash. Where they conflict, the later one
-  wins; tasks since addressed by id are skipped.
+- Bulk replays and cancels, called sweeps, proceed 1,000 tasks at a time and resume after a crash. Where two conflict,
+  the later one wins. A sweep skips a task that was cancelled or replayed by its id after the sweep began.
 - A bulk cancel first ends the tasks in memory and starts nothing meanwhile, so freed slots do not go to tasks about to
   be cancelled.
 """
@@ -114,8 +114,9 @@ class TaskControl:
     def cancel_ahead(self) -> tuple[frozenset[str], frozenset[str]]:
         """Cancel the in-memory tasks that a sweep in progress would reach later, so that they do not run meanwhile.
 
-        Returns two sets of scope keys of lanes in which nothing may start yet: lanes with more such tasks than one step
-        can cancel, and lanes with an empty window that is not refilled until its cancel completes.
+        Return two sets of lanes, as scope keys. In the first are the lanes that have more such tasks than one step can
+        cancel, and so must not start anything yet. In the second are the lanes with an empty window that will not be
+        refilled until the cancel completes.
         """
         if not (self._sweeps or self._changed or self._emptied):
             return _NO_LANES
@@ -222,7 +223,7 @@ class TaskControl:
             self._table.reply(event.token, 0)
 
     def _missing(self, outcomes: list[Outcome]) -> bool:
-        """Query the batches of these outcomes that are not in memory, and return whether there were any."""
+        """Load those batches of these outcomes that are not in memory. Return True if the caller must wait for any."""
         shards, batches = self._table.shards, self._table.batches
         numbers = {shards[outcome.shard].batch for outcome in outcomes if outcome.shard in shards} - {0}
         missing = [number for number in numbers if number not in batches]
@@ -380,7 +381,11 @@ class TaskControl:
         self._next(sweep)
 
     def _overrule(self, verb: str, scope: Scope) -> None:
-        """Remove `scope` from opposing sweeps in progress, and end those that it covers completely."""
+        """Let a new cancel override the replays in progress, or a new replay the cancels.
+
+        Such a sweep ends if `scope` is everything, or equals its own. If the two may overlap in part, the sweep skips
+        `scope` from now on.
+        """
         if verb == "replay" and scope.kind != "batch":
             # Such a replay does not restore cancelled tasks, so it does not conflict with a cancel.
             return
@@ -465,7 +470,7 @@ class TaskControl:
 
 
 def may_replay(outcome: Outcome) -> bool:
-    """Return whether a request to replay this one task is granted."""
+    """Return whether a finished task can be replayed by its id."""
     belongs = outcome.body.step is not None or _parent_of(outcome)
     return outcome.state in _REPLAYABLE and not (belongs or _has_unmet_dependencies(outcome))
 

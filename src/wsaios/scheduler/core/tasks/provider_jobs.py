@@ -1,4 +1,4 @@
-"""Store the jobs at providers' batch APIs, reserve for them under the caps, and apply their results."""
+"""Store the jobs (batches at a provider's batch API), reserve their cost under the caps, and apply their results."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -38,10 +38,10 @@ _NO_LIMIT: Final = Stop("provider_batch", f"{NEEDS_ANSWER_LIMIT}; set the parame
 
 
 class ProviderJobs:
-    """Carries out what the lane of provider batches asks for.
+    """Handles the requests of the provider lane, which sends rows to providers' batch APIs and collects the results.
 
     Attributes:
-        adopts: Whether an earlier core has left anything in the lane that this one has to follow.
+        adopts: Whether an earlier core left open jobs, or rows at a provider, which this core must continue to track.
     """
 
     def __init__(

@@ -69,7 +69,10 @@ _MAX_DOUBLINGS: Final = 4
 _LONGEST_SHARED_WAIT_S: Final = 120.0
 _SELF_CANCELLED: Final = Failure("Cancelled", "the attempt cancelled itself")
 GIVEN_BACK: Final = "given back before it began"
-"""Stored in histories and compared there, like `_INTERRUPTED`: do not reword."""
+"""The history reason of an attempt that the engine returned unstarted.
+
+Like `_INTERRUPTED`, it is compared with stored histories: do not reword.
+"""
 _NO_FAILURE: Final = Failure("Unknown", "the engine gave no reason")
 
 
@@ -82,7 +85,7 @@ class SharedJitter:
         self._drawn = 0.0
 
     def of(self, reservation: Reservation | None) -> None:
-        """Select the call that held this reservation, drawing a new number if it differs from the previous call."""
+        """Switch to the call with this reservation. A new number is drawn unless it is the same call as before."""
         if reservation is None or reservation is not self._reservation:
             self._reservation, self._drawn = reservation, self._rng.random()
 
@@ -168,10 +171,11 @@ class Reports:
             limiters.record_outcome((report.task, report.fence), 0, now_us)
 
     def _shared_wait_s(self, report: Ended) -> float:
-        """Return how long the other tasks wait when this one is told to.
+        """Return how long all tasks under the same limit should wait, when this one was told to retry later.
 
-        A provider may tell a request that exceeds its token quota to wait for a day, while it serves all others.
-        If a long wait does concern the whole account, each row is refused once and then waits by itself.
+        A very long wait from a model is not shared. A provider may tell one request that exceeds its token quota to
+        wait for a day, while it serves all others. If the wait does apply to the whole account, each row is refused
+        once and then waits on its own.
         """
         task = self._table.tasks.get(report.task)
         of_model = task is not None and self._table.shards[task.shard].handler.startswith(MODEL)
@@ -261,9 +265,9 @@ class Reports:
         self._first_rows.ended(task, report, failure)
 
     def _excuse(self, task: Task, report: Ended, failure: Failure) -> bool:
-        """Pass an unsuccessful outcome to the circuit breakers, and return whether the task keeps its attempt.
+        """Report a failed call to the circuit breakers. Return True if the failure should not use up an attempt.
 
-        If so, the task moves to the back of the queue.
+        In that case the task also moves to the back of the queue.
         """
         if task.body.flags & Flag.TRANSIENT:
             # A caller who is waiting needs the error at once; an open circuit would hold the next call.
@@ -280,7 +284,11 @@ class Reports:
         return True
 
     def _outage_wait_s(self, task: Task, report: Ended, options: Effective) -> float | None:
-        """Return the wait of a durable function's model call that has met an outage; None if the usual rules apply."""
+        """Return how long to wait before retrying a durable function's model call after an outage or an overload.
+
+        Such a retry does not use up an attempt. Return None for any other failure, or once the task is older than
+        `CALL_OUTAGE_S`; the usual retry rules then apply.
+        """
         durable, table = task.body.durable, self._table
         if durable is None or not durable.parent or options.at_most_once or report.cause not in _PASSING:
             return None
@@ -293,7 +301,10 @@ class Reports:
         return refused_wait_s(report.retry_after_s, task.fence, self._jitter)
 
     def _move_to_back(self, task: Task) -> None:
-        """Give a task that is not ready the sort key of a new task, and in any case a later one than it had."""
+        """Move a task to the back of the queue. It must not be ready at the time.
+
+        It gets the sort key of a task that is submitted now, or its old key plus one if that is later.
+        """
         table = self._table
         new = table.executor.place(table.shards[task.shard], replace(task.body, accepted_us=table.now_us), table.now_us)
         task.key = max(new, task.key + 1)
@@ -432,7 +443,7 @@ class Reports:
             self._table.commit.saved.append(Payload(task.id, 0, report.saved))
 
     def _store_log(self, report: ProgressReport, log: AttemptLog) -> None:
-        """Store an attempt's lines, even if it has lost its fence: they show how far it got before it was stopped."""
+        """Store an attempt's log lines. Those of an obsolete attempt are kept too, since they show how far it got."""
         task = self._table.tasks.get(report.task)
         if task is None or not (task.body.flags & Flag.TRANSIENT or task.fence - report.fence >= KEPT_ATTEMPTS):
             self._table.commit.records.extend(storing(report.task, report.fence, log))

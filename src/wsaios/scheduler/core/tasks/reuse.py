@@ -1,4 +1,4 @@
-"""Hold a batch that reuses answers until they have been found, and give them to its rows without a call."""
+"""Let the rows of a batch reuse answers from other batches. The batch waits until the search for them has ended."""
 
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -23,9 +23,11 @@ _MAX_HISTORY: Final = 1000
 
 
 class Reuse:
-    """Requests one search for each batch that reuses answers, and records which model a handler is at which time.
+    """Requests a search for each batch that has the `reuse` option, and gives the answers to its rows.
 
-    That a batch has been searched for is not stored, so each new core searches again for the rows that are left.
+    It also keeps a history of each handler's model fingerprint, which shows the model that gave an earlier answer.
+
+    The ledger does not record that a search has been done, so each new core searches again for the remaining rows.
     """
 
     def __init__(
@@ -46,7 +48,7 @@ class Reuse:
         self._cleared: set[int] = set()
 
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
-        """Load the handlers' histories, and add the models that they are now."""
+        """Load the handlers' histories of model fingerprints, and add the current fingerprints."""
         self._history = {key: list(value) for component, key, value in facts if component == MODEL_HISTORY}
         for spec in self._table.executor.handlers.values():
             self.registered(spec)
@@ -91,7 +93,10 @@ class Reuse:
         self._table.ask(ById(tuple(each.task for each in event.answers)), partial(self._loaded, event))
 
     def end(self, event: EndSearch) -> None:
-        """Let the remaining rows start. If the search has failed, stop the batch so that it does not pay again."""
+        """End a search, and let the rows for which it found no answer start.
+
+        If the search failed, stop the batch instead, so that it does not pay for answers that may already exist.
+        """
         table, number = self._table, event.search.batch
         if self._searches.get(number) == event.search:
             del self._searches[number]
@@ -120,7 +125,10 @@ class Reuse:
         table.reply(event.token)
 
     def _give(self, batch: Batch, task: Task, found: FoundAnswer) -> None:
-        """Finish a row's first stages with an answer. The history shows that as an attempt which took no time."""
+        """Give a row a reused answer, which completes its first `found.stages` stages.
+
+        The row's history shows this as an attempt that took no time.
+        """
         table, body, reason = self._table, task.body, f"reused the answer of {encode(found.source)}"
         if task.state != State.READY:
             table.move(task, State.READY)

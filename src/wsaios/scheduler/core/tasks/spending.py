@@ -28,7 +28,7 @@ class Spending:
     core has to read a total before it adds to it.
 
     Attributes:
-        watched: What the batch that the process is restricted to has used in this process.
+        watched: What the batch that was passed to `watch` has used in this process.
         obsolete: Called with the usage of an attempt that has lost its fence.
     """
 
@@ -43,11 +43,14 @@ class Spending:
         self.obsolete: Callable[[tuple[int, int], Spend], None] = lambda _ref, _spend: None
 
     def watch(self, batch: int) -> None:
-        """Sum up the usage of this batch."""
+        """Add up this batch's usage in `watched` from now on."""
         self._batch = batch
 
     def record(self, report: Ended, spend: Spend) -> None:
-        """Record what an attempt used. Call this before its outcome is applied, which makes a repeated report stale."""
+        """Record what an attempt used. Call this before its outcome is applied.
+
+        Applying the outcome makes the attempt obsolete, so a report that is delivered twice is counted only once.
+        """
         table = self._table
         task, reservation = table.tasks.get(report.task), table.executor.slots.reservation((report.task, report.fence))
         if task is not None and task.state == State.RUNNING and task.fence == report.fence:
@@ -64,7 +67,7 @@ class Spending:
         self._book(shard, reservation, report, spend)
 
     def record_obsolete(self, shard: Shard, report: Ended, spend: Spend) -> None:
-        """Record what an attempt without a reservation has used, whose task was cancelled or paused."""
+        """Record the usage of a row at a provider's batch API whose task was cancelled or paused. It has no slot."""
         self._book(
             shard, None, report, msgspec.structs.replace(self._priced(shard.handler, report, spend), truncated=0)
         )
@@ -110,11 +113,15 @@ class Spending:
         return f"{prefix}{self._table.now_us:x}.{self._table.epoch}.{self._opened}"
 
     def _enforce(self, shard: Shard, reservation: Reservation | None, spend: Spend, *, whole: bool) -> None:
-        """Charge a model's tokens to the rate limits, as `Context.used` does for other handlers, and the caps."""
+        """Charge usage to the caps and, for a model, to the rate limits.
+
+        Other handlers charge their rate limits themselves, through `Context.used`.
+        """
         model = shard.handler.startswith(MODEL)
         uncounted = model and spend.calls > 0 and not spend.tokens
         if model and not uncounted and reservation is not None:
-            # The rows of a call share its requests: none if they were cached, several if one was asked for again.
+            # The rows of a micro-batch share its requests, so take the maximum and not the sum. The number is 0 if all
+            # answers were cached, and above 1 if a request was repeated.
             before = reservation.spent or {}
             requests = max(before.get(REQUESTS, 0), spend.calls * MILLION)
             reservation.spent = {TOKENS: before.get(TOKENS, 0) + spend.tokens * MILLION, REQUESTS: requests}

@@ -21,7 +21,7 @@ from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRe
 EMITTED: Final = "\0event"
 """Reserved tenant of the idempotency keys of emitted events. Their `task` field holds the event id."""
 MAX_FILTER_STEPS: Final = 10_000_000
-"""The cost of the filters of a tenant's triggers for one event: about half a second."""
+"""The most that a tenant's trigger filters may cost for one event, in expression cost units: about half a second."""
 _UNDELIVERED: Final = "event"
 """Fact component for events accepted by an owner that cannot fire triggers. The next owner that can delivers them."""
 
@@ -55,8 +55,9 @@ class PendingEvent:
 class Events:
     """Accepts emitted events and delivers them in arrival order.
 
-    An event has no row of its own: the commit that acknowledges it holds its consequences. `listeners` receive each
-    event in the same step as the triggers. While any listener is not ready, events wait and are not acknowledged.
+    An event is normally not stored. Instead, the commit that acknowledges it contains all the work that it starts.
+    `listeners` receive each event in the same step as the triggers. While any listener is not ready, events wait and
+    are not acknowledged.
     """
 
     def __init__(self, table: TaskTable, registry: TriggerRegistry, firing: Firing, *, fires: bool) -> None:
@@ -95,7 +96,7 @@ class Events:
             self._deliver(pending)
 
     def settle(self) -> None:
-        """Forget the tokens of delivered events. From this commit on, their idempotency rows answer resends."""
+        """Forget the client tokens of delivered events. From this commit on, a resend is recognized from the ledger."""
         for token in self._delivered_tokens:
             self._named.pop(token, None)
         self._delivered_tokens.clear()

@@ -33,7 +33,7 @@ class PlanCache:
         catalog.listeners.append(self._published)
 
     def want(self, names: Iterable[str]) -> None:
-        """Cache the routed versions of exactly these workflows, fetching the missing ones."""
+        """Cache the versions that new runs of these workflows can get. Fetch the missing ones, and drop all others."""
         self._names = frozenset(names)
         wanted = {version for name in self._names for version in self._catalog.shares(name)}
         self._compiled_workflows = {

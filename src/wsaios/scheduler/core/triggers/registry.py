@@ -198,7 +198,8 @@ class TriggerRegistry:
     def _renew(self, before: RegisteredTrigger, trigger: RegisteredTrigger) -> None:
         """Adjust a trigger's state after its `when` has changed.
 
-        Past times are caught up only if a firing was already due. A trigger that changes kind ignores earlier events.
+        The new schedule fires for past times only if a firing was already due under the old one. A trigger that changes
+        its kind, such as from cron to event, ignores the events that were emitted before the change.
         """
         when, status, now_us = trigger.spec.when, trigger.status, self._table.now_us
         if when == before.spec.when:

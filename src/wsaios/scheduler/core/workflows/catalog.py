@@ -18,7 +18,8 @@ ALL: Final = 100
 class Catalog:
     """Publishes workflow versions and sets their routes.
 
-    Its only state is facts, so a temporary owner can change it too. `listeners` get each name that changes.
+    All its state is stored as facts, so a client that owns the ledger for one commit can change it too. Each function
+    in `listeners` is called with the name of a workflow that has changed.
     """
 
     def __init__(self, table: TaskTable, facts: Sequence[tuple[str, str, Any]]) -> None:

@@ -38,9 +38,9 @@ _CHUNK: Final = 100
 _FILTER_COST: Final = 500
 """Fixed cost of evaluating a filter, excluding its expression and inputs, in expression cost units."""
 MAX_FILTER_STEPS: Final = 200_000_000
-"""The cost of all filters for one event of a tenant: about 10 s, spread over many core steps."""
+"""The most that all filters may cost for one event of a tenant: about 10 s, spread over many core steps."""
 MAX_COPIED_BYTES: Final = 64 << 20
-"""The size of a tenant's event times the number of its recipients, each of which stores a copy."""
+"""The limit on the size of a tenant's event times the number of its recipients, each of which stores a copy."""
 _FREE_BYTES: Final = 256
 """An event up to this size is delivered even if the tenant's stored bytes are used up, so that runs can finish."""
 StepRef = tuple[int, int]
@@ -112,7 +112,10 @@ class EventWaits:
         return self._times[0][0] if self._times else None
 
     def run(self) -> None:
-        """Fail the steps whose wait has timed out, except those that may match a timely event still being processed."""
+        """Fail the steps whose wait has timed out.
+
+        A timeout is postponed while an event that may have arrived in time is still being matched.
+        """
         table, deferred = self._table, self._deferred
         self._deferred = []
         for each in deferred:
@@ -196,7 +199,9 @@ class EventWaits:
             self._buffer(event, self._live_runs[event.run], refs)
 
     def admit(self, recipients: list[StepRef] | None, data: str, tenant: str) -> None:
-        """Count the copies of an event for its recipients, which are None if the search for them was given up.
+        """Check that an event may be delivered, and charge one copy per recipient to the tenant's quota.
+
+        `recipients` is None if the search for them was abandoned because the filters took too long.
 
         Raises:
             InvalidInput, QuotaExceeded: The event must not be delivered to any of them.
@@ -255,7 +260,7 @@ class EventWaits:
         return recipients
 
     def settle(self) -> None:
-        """Forget the cached replies to signals. From this commit on, their idempotency rows answer resends."""
+        """Forget the cached replies to signals. From this commit on, a resend is recognized from the ledger."""
         self._replies.clear()
 
     def _chosen(

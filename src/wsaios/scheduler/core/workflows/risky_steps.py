@@ -10,11 +10,14 @@ from wsaios.scheduler.core.workflows.live_run import LiveRun
 from wsaios.scheduler.core.workflows.steps import Steps
 
 HELD: Final = "held by degraded mode"
-"""The start of a held task's reason. It is stored, and tells such a task from one paused by hand: do not reword."""
+"""The prefix of the pause reason of a task that degraded mode holds.
+
+Stored reasons are compared with it, to distinguish these tasks from those that a user paused: do not reword.
+"""
 
 
 def update_risky_tasks(steps: Steps, control: TaskControl, live_run: LiveRun) -> None:
-    """Bring the waiting tasks of a run's risky steps in line with `steps.risky_held`."""
+    """Pause the waiting tasks of a run's risky steps if `steps.risky_held` is set, and resume them if it is not."""
     tasks = live_run.live_tasks()
     if tasks and any(step.risky for step in live_run.plan.steps):
         steps.each_task(tasks, partial(_update, steps, control, live_run))

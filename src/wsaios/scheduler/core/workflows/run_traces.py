@@ -8,7 +8,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 
 _COLLECTION: Final = "run_traces"
 _KEPT_US: Final = 7 * 86_400_000_000
-"""How long after its end a retry of a run still joins its trace."""
+"""How long the trace context of a finished run is kept, so that a retry of the run continues the same trace."""
 
 
 class RunTraces:
@@ -33,7 +33,7 @@ class RunTraces:
         self._table.ask(RecordsByKey(_COLLECTION, (str(run),), self._table.now_us), found)
 
     def end(self, run: int) -> None:
-        """Hand the context of a finished run to the recorders, and let its record expire."""
+        """Add the trace context of a finished run to the effects, for the trace exporter, and let its record expire."""
         table, traceparent = self._table, self.by_run.pop(run, None)
         if traceparent is not None:
             table.effects.run_traces[run] = traceparent

@@ -255,7 +255,11 @@ class Runs:
             self._steps.rows = {}
 
     def _start_child(self, event: StartRun, answer: Answer) -> None:
-        """Start the child run of a step's task, unless it exists. A task that has ended could no longer cancel it."""
+        """Start the child run of a ``workflow`` step, unless it already exists.
+
+        The step's task must still be running. The child is cancelled when that task ends, so a child that started later
+        would never be cancelled.
+        """
         number = event.run.child_of
         task = self._table.tasks.get(number)
         if answer.runs or self.is_unfinished(number):
