@@ -6,8 +6,11 @@ from typing import Protocol
 class TenantQuotas(Protocol):
     """The room in each tenant's quotas on waiting tasks and stored bytes. No method waits or does I/O."""
 
-    def has_room(self, tenant: str) -> bool:
-        """Return whether one more task may wait."""
+    def has_room(self, tenant: str, tasks: int = 1, runs: int = 0) -> bool:
+        """Return whether this many more tasks and runs fit. It is False until the tenant's use has been measured.
+
+        An amount above the whole quota counts as the whole quota, so that nothing waits for room that cannot come.
+        """
 
     def take(self, tenant: str, tasks: int, size_bytes: int, runs: int = 0) -> None:
         """Count work that is about to be created.

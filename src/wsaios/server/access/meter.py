@@ -1,6 +1,7 @@
 """The estimate of how much of one quota a tenant uses, and the room that is reserved in it."""
 
 import asyncio
+import math
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
@@ -13,6 +14,8 @@ TASKS: Final = "tasks"
 BYTES: Final = "bytes"
 RUNS: Final = "runs"
 _MAX_AGE_S: Final = 1.0
+_KNOWN_S: Final = 120.0
+"""How long the scheduler relies on a measurement. Other servers may have accepted work since."""
 _MAX_QUERY_SHARE: Final = 0.1
 """The share of the time that one meter may spend on queries, which scan a table."""
 
@@ -35,7 +38,7 @@ class Meter:
         self._most = most
         self._measure = measure
         self._measured, self._retry_after_s = 0.0, 1.0
-        self._stale_s = self._next_s = 0.0
+        self._stale_s = self._next_s = -math.inf
         self._lock = asyncio.Lock()
 
     async def reserve(self, amount: int) -> None:
@@ -59,6 +62,14 @@ class Meter:
         if is_old or (self.wanted and now_s >= self._next_s):
             async with self._lock:
                 await self._refresh()
+
+    def has_room(self, amount: int) -> bool:
+        """Return whether the use is known and leaves room for `amount`. If not, `keep_fresh` measures again."""
+        is_known = time.monotonic() < self._stale_s + _KNOWN_S
+        if is_known and not (amount and self.exceeds(min(amount, int(self._most)))):
+            return True
+        self.wanted = True
+        return False
 
     def exceeds(self, amount: int) -> bool:
         """Return whether the current estimate leaves no room for `amount`."""

@@ -94,13 +94,13 @@ class Quotas:
             if unit not in {TASKS, RUNS}:
                 await meter.reserve(0)
 
-    def has_room(self, tenant: str) -> bool:
-        """Return whether one more task may wait. It never waits for a measurement."""
-        meter = self._meters_of(tenant).get(TASKS)
-        if meter is None or not meter.exceeds(1):
-            return True
-        meter.wanted = True
-        return False
+    def has_room(self, tenant: str, tasks: int = 1, runs: int = 0) -> bool:
+        """Return whether the tenant's use is known, and this many more tasks and runs fit. It never waits."""
+        meters = self._meters_of(tenant)
+        amounts = {TASKS: tasks, BYTES: 0, RUNS: runs} if runs else {TASKS: tasks, BYTES: 0}
+        # Ask every meter, so that all of them are measured in the same round.
+        answers = [meters[unit].has_room(amount) for unit, amount in amounts.items() if unit in meters]
+        return all(answers)
 
     def take(self, tenant: str, tasks: int, size_bytes: int, runs: int = 0) -> None:
         """Count work that the scheduler is about to create by itself, or raise `QuotaExceeded`. It never waits."""
@@ -121,7 +121,7 @@ class Quotas:
                     if unit in meters:
                         with suppress(WsaiosError):  # the owner may be changing; the next round tries again
                             await meters[unit].keep_fresh(max_age_s)
-            await asyncio.sleep(_REFRESH_S if any(self._meters.values()) else 1.0)
+            await asyncio.sleep(_REFRESH_S if self._quotas else 1.0)
 
     async def stored_bytes(self, tenant: str) -> int:
         """Measure the bytes that count towards a tenant's quota. This scans its tasks."""

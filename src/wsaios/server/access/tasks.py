@@ -227,5 +227,15 @@ async def act(caller: Caller, request: requests.ActOn) -> Any:
         # A name takes the place of the number in the key under which a pause is stored.
         raise InvalidInput("scope", f"a {scope.kind} is given by its number only")
     if request.verb == "replay":
-        return await caller.quotas.charge(caller.identity.tenant, 1, 0, caller.forward, request)
+        tasks = await _rows_to_replay(caller, scope.number) if scope.kind == "batch" else 1
+        return await caller.quotas.charge(caller.identity.tenant, tasks, 0, caller.forward, request)
     return await caller.forward(request)
+
+
+async def _rows_to_replay(caller: Caller, batch: int) -> int:
+    """Return the room in `waiting` that a replay needs. A batch that is larger than the quota needs all of it."""
+    most = caller.quotas.of(caller.identity.tenant).waiting
+    if most is None or caller.is_global:
+        return 1
+    ended: dict[str, int] = (await caller.status("batch", batch)).ended
+    return min(most, sum(ended.values()) - ended.get(State.SUCCEEDED.word, 0))

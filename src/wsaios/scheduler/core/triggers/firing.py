@@ -10,14 +10,14 @@ from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import Act, Scope
 from wsaios.kernel.ports.ledger import Answer, ById
-from wsaios.kernel.trigger import EmittedEvent, Occurrence, PendingFiring
+from wsaios.kernel.trigger import EmittedEvent, Occurrence, PendingFiring, StartWorkflow
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import finished
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.triggers.launch import Launcher
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
-from wsaios.scheduler.core.workflows.run_quotas import RETRY_US
+from wsaios.scheduler.core.workflows.run_quotas import RETRY_US, NoRoom
 
 MAX_QUEUED_FIRINGS: Final = 1000
 MAX_QUEUED_BYTES: Final = 64 << 20
@@ -43,6 +43,8 @@ class Firing:
         self._last_position = 0
         self._spent: Counter[str] = Counter()
         self._postponed: dict[str, None] = {}
+        self._tasks_needed: dict[str, int] = {}
+        """The rows of each trigger's next firing, if they have been found not to fit into its tenant's quota yet."""
         self.retry_us: int | None = None
         """When `resume` has something to do."""
 
@@ -87,10 +89,9 @@ class Firing:
             or (overlap == "queue" and status.live)
             or not self._launcher.ready(trigger.compiled.ready)
             or self._postpones(trigger)
+            or not self._start(trigger, moment)
         ):
             self._wait(trigger, moment)
-        else:
-            self._start(trigger, moment)
 
     def resume(self) -> bool:
         """Begin a new budget for each tenant, and try the postponed firings if they are due. Return if any started."""
@@ -107,11 +108,15 @@ class Firing:
         if not owner:
             return False
         tenant = trigger.spec.start.options.get("tenant") or owner
-        if self._spent[owner] < STEP_BUDGET and (quotas is None or quotas.has_room(tenant)):
+        tasks, runs = self._tasks_needed.get(trigger.spec.name, 1), int(isinstance(trigger.spec.start, StartWorkflow))
+        if self._spent[owner] < STEP_BUDGET and (quotas is None or quotas.has_room(tenant, tasks, runs)):
             return False
+        self._postpone(trigger)
+        return True
+
+    def _postpone(self, trigger: RegisteredTrigger) -> None:
         self._postponed[trigger.spec.name] = None
         self.retry_us = self.retry_us or self._table.now_us + RETRY_US
-        return True
 
     def check_room(self, triggers: list[RegisteredTrigger], event: EmittedEvent) -> None:
         """Reject an event if the queue of pending firings is full for one of the triggers, or for their tenant.
@@ -132,6 +137,7 @@ class Firing:
     def forget(self, trigger: RegisteredTrigger) -> None:
         """Stop tracking a removed trigger. The work that it started continues."""
         name = trigger.spec.name
+        self._tasks_needed.pop(name, None)
         for tracked in (self._tasks, self._batches, self._runs):
             for number in [number for number, trigger_name in tracked.items() if trigger_name == name]:
                 del tracked[number]
@@ -161,8 +167,8 @@ class Firing:
     def next(self, trigger: RegisteredTrigger) -> bool:
         """Start the trigger's queued firings, oldest first, while nothing blocks them. Return whether any started."""
         before = len(trigger.waiting)
-        while trigger.waiting and self._free(trigger):
-            self._start(trigger, self._registry.pop(trigger).moment)
+        while trigger.waiting and self._free(trigger) and self._start(trigger, trigger.waiting[0].moment):
+            self._registry.pop(trigger)
         return len(trigger.waiting) < before
 
     def _free(self, trigger: RegisteredTrigger) -> bool:
@@ -190,13 +196,26 @@ class Firing:
         self._last_position += 1
         self._registry.push(trigger, PendingFiring(trigger.spec.name, self._last_position, moment))
 
-    def _start(self, trigger: RegisteredTrigger, moment: Occurrence) -> None:
+    def _start(self, trigger: RegisteredTrigger, moment: Occurrence) -> bool:
+        """Start the target of one firing. Return False if it must wait for room in its tenant's quota."""
         assert trigger.compiled is not None
+        name, budget = trigger.spec.name, self._registry.budget(trigger)
+        try:
+            started, fault = self._launcher.start(trigger.compiled.ready, moment, name, budget)
+        except NoRoom as lack:
+            self._tasks_needed[name] = lack.tasks
+            self._postpone(trigger)
+            return False
+        finally:
+            if budget is not None:
+                self._spent[trigger.spec.owner] += _FIRING_STEPS + budget.spent
+        self._tasks_needed.pop(name, None)
+        self._record(trigger, moment, started, fault)
+        return True
+
+    def _record(self, trigger: RegisteredTrigger, moment: Occurrence, started: str, fault: str) -> None:
+        """Update the trigger's status after a firing, and track the work that it started."""
         status = trigger.status
-        budget = self._registry.budget(trigger)
-        started, fault = self._launcher.start(trigger.compiled.ready, moment, trigger.spec.name, budget)
-        if budget is not None:
-            self._spent[trigger.spec.owner] += _FIRING_STEPS + budget.spent
         if not started:
             status.skipped, status.fault = status.skipped + 1, fault
             self._registry.touch(trigger)

@@ -23,6 +23,7 @@ from wsaios.scheduler.core.tasks.admission import Admission, make
 from wsaios.scheduler.core.tasks.admission import start as begin
 from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.triggers.plans import PlanCache
+from wsaios.scheduler.core.workflows.run_quotas import NoRoom
 from wsaios.scheduler.core.workflows.runs import Runs
 from wsaios.scheduler.planning.callbacks import move_callback_to_batch
 from wsaios.scheduler.planning.triggers.targets import PreparedTarget, call_of, check_run, rows_of, run_of
@@ -52,6 +53,9 @@ class Launcher:
 
         No caller is waiting for an error, so an invalid submission is stored as a failed task or run that gives the
         reason. The id is empty if there is nothing to start. With a `budget`, the tenant's quotas apply too.
+
+        Raises:
+            NoRoom: the batch will fit once fewer of the tenant's tasks wait. Nothing was started.
         """
         if isinstance(ready.start, StartWorkflow):
             return self._run(ready, ready.start, moment, name, budget)
@@ -99,8 +103,13 @@ class Launcher:
     def _count(self, budget: Budget | None, tenant: str, tasks: int, size_bytes: int, runs: int = 0) -> None:
         if budget is not None:
             budget.add(tasks * _VALUES_PER_TASK, size_bytes)
-            if self._table.quotas is not None:
-                self._table.quotas.take(tenant, tasks, size_bytes, runs)
+            try:
+                if self._table.quotas is not None:
+                    self._table.quotas.take(tenant, tasks, size_bytes, runs)
+            except QuotaExceeded as error:
+                if error.quota == "waiting" and 0 < tasks <= error.most:
+                    raise NoRoom(tasks) from error
+                raise
 
     def _batch(self, template: NewTask, rows: list[bytes], moment: Occurrence, name: str) -> str:
         meta = move_callback_to_batch(template, {"name": name})

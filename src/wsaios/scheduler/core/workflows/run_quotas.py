@@ -16,7 +16,11 @@ ReadyStep = tuple[LiveRun, int, dict[int, bytes] | None]
 
 
 class NoRoom(Exception):
-    """The tenant has as many waiting tasks as it may have. This is handled inside the core."""
+    """The tenant has no room for this many more waiting tasks. This is handled inside the core."""
+
+    def __init__(self, tasks: int = 1) -> None:
+        super().__init__(tasks)
+        self.tasks = tasks
 
 
 class RunQuotas:
@@ -40,6 +44,8 @@ class RunQuotas:
         """
         quotas = self._table.quotas
         if quotas is not None and self.applies_to(run):
+            if tasks and not quotas.has_room(run.tenant, tasks):
+                raise NoRoom
             try:
                 quotas.take(run.tenant, tasks, size_bytes)
             except QuotaExceeded as error:

@@ -31,7 +31,7 @@ _MAX_PER_STEP: Final = 4096
 """Maximum number of workflow steps and items started per core step. Expensive expressions lower the number."""
 _BYTES_PER_UNIT: Final = 8
 """Bytes of results and arguments that count as one expression cost unit."""
-_TASK_UNITS: Final = 1000
+_TASK_UNITS: Final = 4000
 """The cost units of creating a tenant's task, so that a large `foreach` delays other tenants only briefly."""
 _CHUNK: Final = 1000
 _SHORTEST_US: Final = 1000

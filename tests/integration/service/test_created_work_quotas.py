@@ -1,0 +1,77 @@
+"""Quotas hold after a restart and for replays, and a firing that must wait for room is not lost."""
+
+import asyncio
+
+import pytest
+
+from tests.integration.access.service import until
+from tests.integration.service.helpers import ok
+from tests.integration.service.test_bounds import ADMIN, declare, run, serving, trigger, waiting
+
+
+@pytest.fixture(autouse=True)
+def _own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("WSAIOS_API_KEY", ADMIN)
+
+
+async def test_a_restart_gives_a_foreach_no_new_room(tmp_path):
+    async with serving(tmp_path, "waiting = 10") as (server, http):
+        await server.scheduler.pause("all")
+        run_id = await run(http, [{"id": "s", "handler": "echo", "foreach": "input.all"}], all=[0] * 25)
+
+        async def is_full():
+            return await waiting(http) >= 10
+
+        await until(is_full)
+    async with serving(tmp_path, "waiting = 10") as (server, http):
+        await asyncio.sleep(0.2)
+        assert await waiting(http) == 10
+        await server.scheduler.resume("all")
+        assert ok(await http.get(f"/runs/{run_id}?wait=60"))["state"] == "succeeded"
+
+
+@pytest.mark.parametrize(
+    "start,tasks",
+    [
+        ({"start": "batch", "handler": "echo", "rows": "${event.data.rows}"}, 8),
+        ({"start": "workflow", "workflow": "w", "input": {}}, 4),
+    ],
+)
+async def test_a_firing_waits_until_its_whole_batch_or_its_run_fits(tmp_path, start, tasks):
+    async with serving(tmp_path, "waiting = 3") as (server, http):
+        await server.scheduler.pause("all")
+        steps = [{"id": "s", "handler": "echo"}]
+        if start["start"] == "workflow":
+            steps.insert(0, {"id": "approval", "wait_for": {"event": "approved"}})
+            steps[1]["depends_on"] = ["approval"]
+        assert (await http.post("/workflows", json={"name": "w", "steps": steps})).is_success
+        await declare(http, start)
+        for _ in range(4):
+            assert (await http.post("/events", json={"name": "go", "data": {"rows": [{}, {}]}})).is_success
+        assert await waiting(http) <= 3
+        await server.scheduler.resume("all")
+
+        async def all_done():
+            await http.post("/signals", json={"event": "approved"})
+            assert not (await trigger(http))["fault"]
+            return ok(await http.get("/overview"))["ended"] == {"succeeded": tasks}
+
+        await until(all_done)
+
+
+async def test_a_replay_needs_room_for_all_of_its_rows(tmp_path):
+    async with serving(tmp_path, "waiting = 10") as (server, http):
+        await server.scheduler.pause("all")
+        batches = []
+
+        async def accepted(path, body=None):
+            answer = await http.post(path, json=body)
+            return answer.is_success and answer.json()
+
+        for _ in range(2):
+            batches.append((await until(lambda: accepted("/batches", {"handler": "echo", "rows": [{}] * 8})))["id"])
+            ok(await http.post(f"/batches/{batches[-1]}/cancel"))
+        assert await until(lambda: accepted(f"/batches/{batches[0]}/replay")) == {"count": 8}
+        assert (await http.post(f"/batches/{batches[1]}/replay")).status_code == 429
+        assert await waiting(http) == 8
