@@ -55,6 +55,23 @@ def test_map_refuses_before_anything_runs(openai, tmp_path, options, message):
     assert not openai.steps
 
 
+async def test_requests_to_the_responses_api_are_refused_before_anything_runs(openai, tmp_path):
+    request = {"url": "/v1/responses", "body": {"model": "chat", "input": "hello"}}
+    async with Scheduler(LEDGER) as scheduler:
+        with pytest.raises(InvalidInput, match="does not apply to requests to /v1/responses"):
+            await scheduler.submit_many(HANDLER, [*rows_of(1), request], provider_batch=True)
+    assert not openai.steps
+
+
+@pytest.mark.slow
+def test_command_refuses_a_file_of_requests_to_the_responses_api(openai, tmp_path):
+    line = {"custom_id": "a", "method": "POST", "url": "/v1/responses", "body": {"model": "chat", "input": "hello"}}
+    (tmp_path / "in.jsonl").write_text(json.dumps(line) + "\n")
+    done = subprocess.run([*COMMAND, "--provider-batch"], capture_output=True, text=True, check=False)
+    assert "--provider-batch: does not apply to requests to /v1/responses" in done.stderr
+    assert not (tmp_path / "out.jsonl").exists()
+
+
 @pytest.mark.slow
 async def test_both_models_of_a_cascade_use_the_batch_api(openai):
     openai.script, rows = two_models.answer, 400

@@ -35,6 +35,12 @@ def why_no_batch_api(handler: str, spec: HandlerSpec | None) -> str:
     return ""
 
 
+def check_url(field: str, url: object) -> None:
+    """Raise `InvalidInput` if a whole request with this URL cannot go into a provider's batch."""
+    if url == "/v1/responses":
+        raise InvalidInput(field, f"does not apply to requests to {url}; use chat completions, or send them online")
+
+
 def check_provider_batch(
     definition: BatchDefinition, options: Mapping[str, Any], handler: str, spec: HandlerSpec | None
 ) -> None:

@@ -13,6 +13,7 @@ from wsaios.scheduler.planning.batch_options import Specs, new_definition, split
 from wsaios.scheduler.planning.calls import stages_of
 from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.model_inputs import model_input
+from wsaios.scheduler.planning.provider_batch_options import check_url
 from wsaios.scheduler.planning.rendering import ARGUMENTS, render_row, stage_columns
 from wsaios.scheduler.planning.template import value_of
 
@@ -36,6 +37,8 @@ class RowCheck:
         definition = self._definition
         arguments = self._rendered(row) if definition.renders else row
         self._chain.check_answer(arguments)
+        if definition.provider_batch:
+            check_url("provider_batch", arguments.get("url"))
         for placeholder in self._placeholders:
             value_of(placeholder, row, "then_prompt")
         if definition.id_column is not None:

@@ -256,7 +256,7 @@ class SubmitService:
         kept = with_definition(move_callback_to_batch(template, kept), own, template, self._spec)
         batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)
         definition, check = definition_of(kept), None
-        if (definition.renders or template.then) and not checked:
+        if (definition.renders or template.then or definition.provider_batch) and not checked:
             handlers = [template.handler, *(stage.handler for stage in template.then)]
             check = RowCheck(definition, handlers, self._spec, self._limits.bytes_for(template.handler))
         if definition.renders:

@@ -30,6 +30,7 @@ from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
 from wsaios.scheduler.planning.calls import check_integer, check_name, seconds, stages_of
 from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.limits import of_handler, rate_of
+from wsaios.scheduler.planning.provider_batch_options import check_url
 from wsaios.scheduler.service.batch_results import FIELDS
 from wsaios.sdk.batch.attachments import RUNNING_WITH_ATTACHMENTS, Attachments
 from wsaios.sdk.batch.budget import Budget
@@ -447,6 +448,8 @@ def _check_spending(request: BatchRequest, registry: Registry, prompts: Prompts 
     spec = registry.specs[request.callee]
     params: Any = None if prompts is None or prompts.template is None else prompts.shared.get("params", {})
     request.provider.check(spec, params, capped=any(request.budget.caps().values()), overflow=request.overflow)
+    if request.provider.provider_batch and prompts is not None and prompts.lines is not None:
+        check_url("--provider-batch", prompts.lines.url)
 
 
 def _prompts(request: BatchRequest, models: Models, folder: Path, lines: RequestLines | None) -> Prompts | None:
