@@ -13,6 +13,7 @@ from tests.integration.provider_batches.helpers import (
     finished,
     once,
     outcome,
+    rows_of,
     run,
     submit,
     until,
@@ -20,7 +21,7 @@ from tests.integration.provider_batches.helpers import (
 )
 from tests.servers.batch_apis import DROP, Job
 from wsaios import AsyncClient, Scheduler
-from wsaios.inference.provider_batches import job
+from wsaios.inference.provider_batches import job, openai_api
 from wsaios.inference.provider_batches.job import LISTING_DELAY_S
 
 
@@ -132,6 +133,24 @@ async def test_queue_quota_is_learned_from_refusals(provider):
     _, usage, results = await run(30)
     assert_paid_once(provider, results, usage)
     assert not provider.online
+
+
+async def test_file_that_is_not_known_at_once_is_waited_for(openai, monkeypatch):
+    monkeypatch.setattr(openai_api, "FILE_WAITS_S", (0.0, 0.0))
+    unknown = error(400, "Cannot find file file-1, or the project does not have access to it.")
+    openai.before = lambda step: unknown if step == "create" and "upload" in openai.steps[-3:] else None
+    _, usage, results = await run()
+    assert_paid_once(openai, results, usage)
+
+
+@pytest.mark.parametrize("reply", [error(413, "Request Entity Too Large"), error(400, "File is too large.")])
+async def test_file_that_is_too_large_is_split_and_a_row_that_never_fits_fails(openai, monkeypatch, reply):
+    upload = openai._upload  # noqa: SLF001
+    monkeypatch.setattr(openai, "_upload", lambda call, data: reply if len(data) > 1500 else upload(call, data))
+    async with asyncio.timeout(30):
+        _, _, (large, *others) = await run([{"prompt": "long " * 400}, *rows_of(12)])
+    assert "too large" in str(large.error).lower()
+    assert_paid_once(openai, others)
 
 
 async def test_invalid_line_fails_only_its_row(openai):

@@ -10,12 +10,14 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.engines.invoke.outcomes import raised
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.provider_batches.api import CANCELLING, BatchApi, Status, line_of
 from wsaios.inference.provider_batches.host import BACKOFF, FIRST_POLL_S, LAST_POLL_S, Failures, Host
+from wsaios.inference.provider_batches.queue_quota import is_too_large
 from wsaios.inference.provider_batches.results import JobResults
-from wsaios.inference.provider_batches.rows import Line, SentRows, sent_rows
+from wsaios.inference.provider_batches.rows import Line, SentRows, attempt_of, sent_rows
 from wsaios.inference.serving.meter import safe_name
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ids import encode
@@ -113,9 +115,15 @@ class RunningJob:
                 await JobResults(self._host, api, self.job, self.sent, status).commit(self._commit)
             else:
                 self._confirm()
-                await self._commit(self.job.rows, [Returned(*row.ref) for row in self.sent.rows])
+                await self._commit(self.job.rows, self._unsent())
         await self._delete(api)
         await self._close()
+
+    def _unsent(self) -> list[Report]:
+        """Return the reports for a batch that does not exist. A row that is too large by itself can never be sent."""
+        if self.job.rows == 1 and isinstance(self._error, ApiError) and is_too_large(self._error):
+            return [*raised([attempt_of(self.sent.rows[0].ref)], self._error)]
+        return [Returned(*row.ref) for row in self.sent.rows]
 
     async def _create(self, api: BatchApi, lines: list[Line]) -> Status | None:
         """Request the creation. Afterwards the job has an id, is unconfirmed, or certainly does not exist."""

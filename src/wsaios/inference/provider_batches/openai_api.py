@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL
+from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.server import Server
 from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, error_of
 from wsaios.inference.provider_batches.http import BatchHttp
@@ -23,6 +24,9 @@ _ENDED: Final = frozenset({"completed", "failed", "expired", "cancelled", "cance
 _NOT_RUN: Final = frozenset({"batch_expired", "batch_cancelled", "batch_canceled"})
 _DEPLOYMENT: Final = re.compile(r"/openai/deployments/[^/?]+")
 _FILE_CHECKS: Final = 300
+_UNKNOWN_FILE: Final = re.compile(r"cannot find file|no such file", re.IGNORECASE)
+FILE_WAITS_S: Final = (1.0, 2.0, 4.0, 8.0, 16.0)
+"""The waits for a file that has just been uploaded to become known to the batch API."""
 
 
 class Dialect(NamedTuple):
@@ -75,10 +79,19 @@ class OpenAiBatches:
         return (str(file["id"]),)
 
     async def create(self, job: Job, path: str, lines: Sequence[bytes]) -> Status:  # noqa: ARG002  # in the file
-        """Create the batch."""
+        """Create the batch. The request is repeated only if it was refused because the file is not known yet."""
         body = {"input_file_id": job.files[0], "endpoint": self._dialect.prefix + path, **self._dialect.fields}
         body["metadata"] = {_TOKEN_KEY: job.token}
-        return self._status(await self._http.send(self.server, "/batches", msgspec.json.encode(body)))
+        data = msgspec.json.encode(body)
+        for wait_s in FILE_WAITS_S:
+            try:
+                return self._status(await self._http.send(self.server, "/batches", data))
+            except ApiError as error:
+                is_refused = error.status_code in {HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND}
+                if not (is_refused and _UNKNOWN_FILE.search(str(error.body))):
+                    raise
+            await asyncio.sleep(wait_s)
+        return self._status(await self._http.send(self.server, "/batches", data))
 
     async def find(self, job: Job, others: Container[str]) -> Search:  # noqa: ARG002  # the token decides
         """Page through the batches, newest first, back to the time of the job."""

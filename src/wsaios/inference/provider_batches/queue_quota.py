@@ -8,6 +8,7 @@ from typing import Final
 from wsaios.inference.openai.errors import ApiError
 
 _QUEUE_FULL: Final = re.compile(r"token_limit_exceeded|enqueued|processing queue|queued", re.IGNORECASE)
+_TOO_LARGE: Final = re.compile(r"file (?:is )?too large", re.IGNORECASE)
 _STATED: Final = re.compile(r"limit(?: of|:| is)? ([0-9][0-9,]*) (?:enqueued )?tokens", re.IGNORECASE)
 _OF_STATED: Final = 0.9
 """The share of a stated limit that is used, since our token counts are estimates."""
@@ -16,9 +17,14 @@ MAX_WAIT_S: Final = 60.0
 FIRST_WAIT_S: Final = 1.0
 
 
+def is_too_large(error: ApiError) -> bool:
+    """Return whether a batch was refused for its bytes, which waiting does not change."""
+    return error.status_code == HTTPStatus.REQUEST_ENTITY_TOO_LARGE or bool(_TOO_LARGE.search(str(error.body)))
+
+
 def is_queue_full(error: ApiError) -> bool:
     """Return whether a batch was refused for its size, or for that of all unfinished batches together."""
-    return error.status_code == HTTPStatus.REQUEST_ENTITY_TOO_LARGE or bool(_QUEUE_FULL.search(str(error.body)))
+    return is_too_large(error) or bool(_QUEUE_FULL.search(str(error.body)))
 
 
 def stated_limit(error: ApiError) -> int | None:
