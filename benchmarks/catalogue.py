@@ -5,6 +5,7 @@ from typing import Final
 
 from benchmarks.comparison.systems import System
 from benchmarks.component_measures import component_measures
+from benchmarks.durable_measures import durable_measures
 from benchmarks.example_measures import example_measures
 from benchmarks.failover_measures import failover_measures
 from benchmarks.harness.figures import FDATASYNC, Baseline, Figure, Measure
@@ -69,6 +70,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += example_measures(quick=quick)
     measures += remote_measures(quick=quick)
     measures += failover_measures()
+    measures += durable_measures(quick=quick)
     measures += search_measures(quick=quick)
     measures.append(_local_model(quick=quick))
     measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]

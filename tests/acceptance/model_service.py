@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 KEY = "sk-test/0123456789abcdef"
 ANSWERS = {"France": "Paris", "Japan": "Tokyo", "Peru": "Lima", "great": "positive", "awful": "negative"}
+ANSWERS["refunded"] = "Your order has been refunded."
 USAGE = {"prompt_tokens": 7, "completion_tokens": 2}
 
 
@@ -43,6 +44,16 @@ def chat(text: object, finish_reason: str = "stop") -> Reply:
     return Reply(200, {"choices": [choice], "usage": USAGE})
 
 
+def tool_calls(*calls: tuple[str, str, dict[str, Any]]) -> Reply:
+    """Return an answer that calls tools, each given as (id, name, arguments)."""
+    made = [
+        {"id": call_id, "type": "function", "function": {"name": name, "arguments": json.dumps(arguments)}}
+        for call_id, name, arguments in calls
+    ]
+    message = {"role": "assistant", "content": None, "tool_calls": made}
+    return Reply(200, {"choices": [{"index": 0, "message": message, "finish_reason": "tool_calls"}], "usage": USAGE})
+
+
 def error(status: int, message: str, **headers: str) -> Reply:
     return Reply(status, {"error": {"message": message}}, headers)
 
@@ -59,6 +70,8 @@ def events(*values: object) -> Reply:
 
 class ModelService(ThreadingHTTPServer):
     """Answers from `ANSWERS`, or with the prompt in upper case. A text's vector is its length, then 1.
+
+    The prompt ``Please TOOL … WORD`` is answered with a call of that tool, with the word for each argument.
 
     Every `refuses`-th call gets status 429. `script` can replace the reply to any request. A GET is a health check:
     it is answered with `status`, and its path and key are recorded in `checks`. `bill` has the tokens of each whole
@@ -134,6 +147,10 @@ def _answer(path: str, body: dict[str, Any]) -> Reply:
     if path != "/v1/chat/completions":
         return error(404, "no such path")
     prompt = body["messages"][-1]["content"]
+    for tool in (each["function"] for each in body.get("tools") or () if "function" in each):
+        if body["messages"][-1]["role"] == "user" and f"Please {tool['name']} " in prompt:
+            arguments = dict.fromkeys(tool["parameters"]["properties"], prompt.split()[-1])
+            return tool_calls(("call_1", tool["name"], arguments))
     text = next((answer for about, answer in ANSWERS.items() if about in prompt), prompt.upper())
     if schema := body.get("response_format", {}).get("json_schema"):
         text = json.dumps(dict.fromkeys(schema["schema"].get("required", ()), text))

@@ -20,6 +20,10 @@ DOCUMENTED = (
     "rpc.v1.workflow_pb2.GetRequest",
     "rpc.v1.workflow_pb2.SubmitRequest",
     "rpc.v1.workflow_pb2_grpc.WorkflowServiceStub",
+    "sdk.pydantic_ai.Approvals",
+    "sdk.pydantic_ai.Durability",
+    "sdk.pydantic_ai.ScheduledModel",
+    "sdk.pydantic_ai.durable",
     "search.standalone.Search",
     "server.app.Server",
 )

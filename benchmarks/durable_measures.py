@@ -1,0 +1,31 @@
+"""The measures of durable functions."""
+
+from benchmarks.harness.figures import Baseline, Figure, Measure
+
+
+def durable_measures(*, quick: bool) -> list[Measure]:
+    """List the measures. The targets of their ratios are at least 1 and 5, at most 1.5, and at most 12."""
+    speed = (
+        Figure(
+            "one_per_s", "steps of one durable function on PostgreSQL", "/s", Baseline("DBOS", key="dbos_one_per_s")
+        ),
+        Figure("many_per_s", "steps of 1,000 functions at once", "/s", Baseline("DBOS", key="dbos_many_per_s")),
+        Figure("dbos_one_per_s", "DBOS, one workflow", "/s", detail=True),
+        Figure("dbos_many_per_s", "DBOS, 1,000 workflows at once", "/s", detail=True),
+    )
+    few, many = (100, 1_000) if quick else (1_000, 100_000)
+    memory = (
+        Figure("many_mib", f"memory, {many:,} waiting functions", "MiB", Baseline(f"{few:,}", key="few_mib")),
+        Figure("few_mib", f"memory, {few:,} waiting functions", "MiB", detail=True),
+    )
+    short, long = (2, 20) if quick else (20, 200)
+    ledger = (
+        Figure("long_kib", f"ledger growth, agent of {long} turns", "KiB", Baseline(f"{short} turns", key="short_kib")),
+        Figure("short_kib", f"ledger growth, agent of {short} turns", "KiB", detail=True),
+    )
+    steps: dict[str, int | str] = {"steps": 50 if quick else 1_000, "functions": 20 if quick else 1_000}
+    return [
+        Measure("durable.steps", "durable_steps", speed, steps, repeats_itself=True),
+        Measure("durable.memory", "durable_memory", memory, {"few": few, "many": many}, repeats_itself=True),
+        Measure("durable.ledger", "agent_ledger", ledger, {"short": short, "long": long}, repeats_itself=True),
+    ]

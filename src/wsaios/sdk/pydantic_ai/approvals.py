@@ -1,0 +1,54 @@
+"""The capability that lets a person approve an agent's tool calls."""
+
+import asyncio
+from dataclasses import dataclass
+
+from pydantic_ai import DeferredToolRequests, DeferredToolResults, RunContext, ToolCallPart, ToolDenied
+from pydantic_ai.capabilities import AbstractCapability
+from pydantic_ai.tools import AgentDepsT
+
+from wsaios.sdk.pydantic_ai.scope import current_scope, digest
+
+_SHOWN_CHARS = 2500
+"""This many characters fit into the `show` of a wait, whatever they are."""
+
+
+@dataclass
+class Approvals(AbstractCapability[AgentDepsT]):
+    """Waits for an event before each call of a tool that has ``requires_approval=True``.
+
+    Each call has an event of its own, ``approve-…``, which shows the tool and its arguments. The data ``true`` or
+    ``{"approved": true}`` approves the call. Any other data denies it, and the model is told the ``reason`` in it.
+
+    Attributes:
+        timeout_s: A call is denied if no event comes in this time.
+    """
+
+    timeout_s: float | None = None
+
+    async def handle_deferred_tool_calls(
+        self, ctx: RunContext[AgentDepsT], *, requests: DeferredToolRequests
+    ) -> DeferredToolResults | None:
+        """Wait for the decisions on all calls of one response."""
+        if not requests.approvals:
+            return None
+        decisions = await asyncio.gather(*(self._decision(call, ctx.run_step) for call in requests.approvals))
+        ids = (call.tool_call_id for call in requests.approvals)
+        return requests.build_results(approvals=dict(zip(ids, decisions, strict=True)))
+
+    async def _decision(self, call: ToolCallPart, turn: int) -> bool | ToolDenied:
+        scope, text = current_scope("Approvals"), call.args_as_json_str()
+        event = f"approve-{digest(scope.prefix, turn, call.tool_call_id, call.tool_name, text)}"
+        shown = (
+            f"{text[:_SHOWN_CHARS]}… ({len(text):,} characters)" if len(text) > _SHOWN_CHARS else call.args_as_dict()
+        )
+        try:
+            answer = await scope.context.wait_for(
+                event, timeout_s=self.timeout_s, show={"tool": call.tool_name, "arguments": shown}
+            )
+        except TimeoutError:
+            return ToolDenied("Nobody approved the tool call in time.")
+        fields = answer if isinstance(answer, dict) else {"approved": answer}
+        if fields.get("approved") is True:
+            return True
+        return ToolDenied(f"The tool call was denied: {fields['reason']}") if fields.get("reason") else ToolDenied()

@@ -1,0 +1,154 @@
+"""The capability that stores an agent's model requests and tool calls as steps."""
+
+from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from pydantic_ai import AgentRunResult, RunContext
+from pydantic_ai.capabilities import WrapRunHandler
+from pydantic_ai.durable_exec import (
+    JSON_CODEC,
+    BaseDurabilityCapability,
+    DurabilityEngineSpec,
+    DurableOperationId,
+    ExternalEventError,
+    ExternalEventWaiter,
+    JournalCallableOperationBackend,
+    RoleBasedOperationConfig,
+    conversation_id_from_run_id,
+    durable_unit_scope,
+    record_durable_unit,
+    replay_scope,
+)
+from pydantic_ai.exceptions import UserError
+from pydantic_ai.tools import AgentDepsT
+
+from wsaios.engines.local.slot_release import CALL
+from wsaios.kernel.errors import InvalidInput
+from wsaios.sdk.pydantic_ai.scope import SCOPE, Scope, current_scope, digest
+
+
+class Durability(BaseDurabilityCapability[AgentDepsT]):
+    """Makes an agent durable: each model request and tool call is a step of the handler that runs it; see `durable`.
+
+    Only their results are stored, never the conversation. Outside any handler, the agent runs without durability.
+    """
+
+    engine_spec = DurabilityEngineSpec(
+        engine_name="WSAIOS",
+        durable_unit_noun="step",
+        durable_container_noun="durable function",
+        codec=JSON_CODEC,
+        toolset_lifecycles={"function": "enter-always", "mcp": "enter-in-durable-unit", "dynamic": "enter-never"},
+        unsupported_runtime_toolset_kinds=frozenset({"function", "mcp", "dynamic"}),
+    )
+
+    @property
+    def in_durable_context(self) -> bool:
+        """Whether the current code is inside `durable`."""
+        return SCOPE.get() is not None
+
+    def get_durable_operation_backend(self) -> "_Steps":
+        """Return the backend that runs operations as steps."""
+        config = RoleBasedOperationConfig[dict[str, Any]](model={}, event={}, capability={}, tool={})
+        return _Steps(agent_name=self.name, default_model_id=self.default_model_id, config=config)
+
+    def get_default_run_id(self) -> str | None:
+        """Return an id that is the same after a restart."""
+        scope = SCOPE.get()
+        return None if scope is None else scope.context.key(self._step_name("start"))
+
+    def get_default_conversation_id(self, run_id: str) -> str | None:
+        """Return an id that is the same after a restart."""
+        return conversation_id_from_run_id(run_id) if self.in_durable_context else None
+
+    async def get_run_start_time(self, run_id: str) -> datetime | None:
+        """Return when the run first began, so that a restart does not extend its timeout."""
+        scope = SCOPE.get()
+        return None if scope is None else await scope.context.step(self._step_name(f"clock@{digest(run_id)}"), _now)
+
+    async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
+        """Record the start of a run, and keep the steps that a restart skips out of the agent's traces.
+
+        Raises:
+            UserError: a handler runs the agent outside `durable`, or two runs overlap under one name.
+        """
+        if not self.in_durable_context and CALL.get() is None:
+            return await handler()
+        try:
+            await _scope().context.step(self._step_name("start"), _now)
+        except InvalidInput as error:
+            hint = "runs that overlap each need a block `with durable(context, NAME):` with a name of its own"
+            raise UserError(f"the agent {self.name!r} cannot start ({error}); {hint}") from error
+        with replay_scope():
+            return await super().wrap_run(ctx, handler=handler)
+
+    async def durable_sleep(self, seconds: float) -> None:
+        """Wait between two polls of a provider's job."""
+        await _scope().context.sleep(self._step_name("sleep"), max(seconds, 0))
+
+    def external_event_waiter(self) -> ExternalEventWaiter:
+        """Return a waiter whose token is ``TASK EVENT``, the two arguments of ``wsaios task signal``."""
+        return _Signals(self._step_name("ask"))
+
+    def _step_name(self, what: str) -> str:
+        return f"{_scope().prefix}{self.name}__{what}"
+
+
+class _Steps(JournalCallableOperationBackend[dict[str, Any]]):
+    def execution_attempt(self) -> int:
+        return _scope().context.attempt
+
+    async def execute(
+        self,
+        *,
+        operation_id: DurableOperationId,  # noqa: ARG002  # `name` is derived from it
+        name: str,
+        body: Callable[[], Awaitable[object]],
+        cache_key: tuple[object, ...],
+        config: dict[str, Any],  # noqa: ARG002  # steps have no options
+    ) -> object:
+        scope, executed = _scope(), False
+
+        async def run() -> Any:
+            nonlocal executed
+            executed = True
+            return await body()
+
+        # Tool calls run at the same time, and may start in another order after a restart.
+        call_id = next(filter(None, (getattr(each, "tool_call_id", None) for each in cache_key)), None)
+        suffix = "" if call_id is None else f"@{digest(call_id)}"
+        try:
+            return await scope.context.step(f"{scope.prefix}{name}{suffix}", run)
+        finally:
+            record_durable_unit(executed=executed)
+
+
+class _Signals(ExternalEventWaiter):
+    """Gives each wait an event of its own, so that an answer which is sent twice cannot end a later wait."""
+
+    def __init__(self, step: str) -> None:
+        self._step = step
+
+    async def wait(self, name: str, *, ask: Callable[[str], Awaitable[Any]], timeout: timedelta | None) -> Any:  # noqa: ASYNC109  # the library's signature
+        context, step = _scope().context, f"{self._step}:{name}"
+        event = f"answer-{digest(context.key(step))}"
+
+        async def asked() -> Any:
+            with durable_unit_scope():
+                return await ask(f"{context.task_id} {event}")
+
+        if (answer := await context.step(step, asked)) is not None:
+            return answer
+        try:
+            return await context.wait_for(event, timeout_s=None if timeout is None else timeout.total_seconds())
+        except TimeoutError as error:
+            raise ExternalEventError(str(error)) from error
+
+
+def _scope() -> Scope:
+    return current_scope("Durability")
+
+
+async def _now() -> datetime:
+    return datetime.now(UTC)

@@ -1,0 +1,85 @@
+"""A Pydantic AI model whose requests are child tasks of a WSAIOS model."""
+
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager
+from typing import Any, Final
+
+from openai import AsyncOpenAI
+from openai.types.chat import ChatCompletion
+from pydantic_ai import ModelMessage, ModelProfile, ModelResponse, ModelSettings, RunContext
+from pydantic_ai.exceptions import ModelHTTPError, UserError
+from pydantic_ai.models import CompletedStreamedResponse, ModelRequestParameters, StreamedResponse
+from pydantic_ai.models.openai import OpenAIChatModel
+from pydantic_ai.providers.openai_compatible import OpenAICompatibleProvider
+
+from wsaios.inference.formats.requests import CHAT
+from wsaios.inference.formats.responses import error_response
+from wsaios.kernel.durable import MAX_COST_REACHED
+from wsaios.kernel.errors import TaskFailed
+from wsaios.kernel.task import MODEL
+from wsaios.sdk.pydantic_ai.scope import current_scope
+
+_CONNECTION_SETTINGS: Final = ("timeout", "extra_headers", "max_retries")
+
+
+class ScheduledModel(OpenAIChatModel):
+    """Sends an agent's requests to the WSAIOS model `name`, as child tasks of the handler; see `durable`.
+
+    They have the handler's tenant and priority, obey the model's limits, wait out its outages, and count towards the
+    handler's `max_cost`. Once that is reached, a request raises `TaskFailed`. A streamed answer arrives in one piece.
+    """
+
+    def __init__(
+        self, name: str, *, profile: ModelProfile | None = None, settings: ModelSettings | None = None
+    ) -> None:
+        client = _ChildTasks(api_key="unused", base_url="http://wsaios.invalid/v1")
+        provider = OpenAICompatibleProvider("wsaios", openai_client=client)
+        super().__init__(name.removeprefix(MODEL), provider=provider, profile=profile, settings=settings)
+
+    async def request(
+        self,
+        messages: list[ModelMessage],
+        model_settings: ModelSettings | None,
+        model_request_parameters: ModelRequestParameters,
+    ) -> ModelResponse:
+        """Run one request as a child task."""
+        for setting in _CONNECTION_SETTINGS:
+            if setting in {**(self.settings or {}), **(model_settings or {})}:
+                raise UserError(f"ScheduledModel has no setting {setting!r}; configure the WSAIOS model instead")
+        return await super().request(messages, model_settings, model_request_parameters)
+
+    @asynccontextmanager
+    async def request_stream(
+        self,
+        messages: list[ModelMessage],
+        model_settings: ModelSettings | None,
+        model_request_parameters: ModelRequestParameters,
+        run_context: RunContext[Any] | None = None,  # noqa: ARG002  # the library's signature
+    ) -> AsyncGenerator[StreamedResponse]:
+        """Run one request as a child task, and yield its whole answer as a stream."""
+        response = await self.request(messages, model_settings, model_request_parameters)
+        _, parameters = self.prepare_request(model_settings, model_request_parameters)
+        yield CompletedStreamedResponse(response, model_request_parameters=parameters, replay_events=True)
+
+
+class _ChildTasks(AsyncOpenAI):
+    """An OpenAI client that opens no connection. With it, Pydantic AI's own code builds and reads the messages."""
+
+    async def request(self, cast_to: Any, options: Any, **_: Any) -> Any:
+        if cast_to is not ChatCompletion:
+            raise UserError(f"ScheduledModel answers only chat requests, not {options.url}")
+        scope, body = current_scope("ScheduledModel"), {**options.json_data, **(options.extra_json or {})}
+        model = options.json_data["model"]
+        try:
+            response = await scope.context.call(scope.prefix + model, MODEL + model, {"url": CHAT, "body": body})
+        except TaskFailed as error:
+            # An agent may answer a model's error by asking another model, which must not get round a budget.
+            if error.kind == MAX_COST_REACHED or error.state == "cancelled":
+                raise
+            status, answer = error_response(error.kind, error.message, error.traceback)
+            raise ModelHTTPError(status, model, answer["error"]) from error
+        # Some servers leave out these fields, which Pydantic AI requires.
+        if usage := response.get("usage"):
+            counts = {name: usage.get(name) or 0 for name in ("prompt_tokens", "completion_tokens")}
+            usage.update(counts, total_tokens=usage.get("total_tokens") or sum(counts.values()))
+        return ChatCompletion.construct(**{"id": "", "object": "chat.completion", "model": model, **response})

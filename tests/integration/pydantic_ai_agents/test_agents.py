@@ -1,0 +1,206 @@
+"""Agents in handlers: their models, budgets, tools and approvals."""
+
+import asyncio
+
+import pytest
+from pydantic_ai import Agent, DeferredToolResults, RunContext
+from pydantic_ai.capabilities import HandleDeferredToolCalls
+from pydantic_ai.exceptions import ModelHTTPError, UserError
+from pydantic_ai.models.fallback import FallbackModel
+from pydantic_ai.models.test import TestModel
+from pydantic_core import to_jsonable_python
+
+from tests.acceptance.model_service import chat, error, model_service, tool_calls
+from tests.integration.durable.conftest import LIMIT_S, suspended, until
+from wsaios import Context, Scheduler
+from wsaios.kernel.errors import TaskFailed
+from wsaios.sdk.pydantic_ai import Approvals, Durability, ScheduledModel, durable
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def service(monkeypatch):
+    with model_service() as made:
+        for variable, value in made.environment.items():
+            monkeypatch.setenv(variable, value)
+        yield made
+
+
+@pytest.fixture
+async def scheduler(tmp_path, service):
+    """A scheduler whose model ``chat`` costs 0.009 a call."""
+    async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0) as made:
+        made.add_model("chat", model="small", price={"input": 1000, "output": 1000})
+        yield made
+
+
+def agent_with(*capabilities, model=None, **options):
+    return Agent(model or ScheduledModel("chat"), name="a", capabilities=[*capabilities, Durability()], **options)
+
+
+async def start(scheduler, agent, prompt="go", **options):
+    async def handler(context: Context):
+        with durable(context):
+            return (await agent.run(prompt)).output
+
+    scheduler.add_handler("agent", handler, backoff_initial_s=0.01)
+    return await scheduler.submit("agent", **options)
+
+
+def calls_then_echo(*calls):
+    """Return a script that makes these tool calls, and then answers with their results."""
+
+    def script(request):
+        results = [each["content"] for each in request.body["messages"] if each["role"] == "tool"]
+        return chat(" | ".join(results)) if results else tool_calls(*calls)
+
+    return script
+
+
+async def waits_of(task, count):
+    async def check():
+        waiting = [step for step in await task.steps() if step.state == "waiting" and step.kind == "wait_for"]
+        return waiting if len(waiting) == count else None
+
+    return await until(check)
+
+
+async def test_a_request_is_a_child_task_with_the_agents_tenant_priority_and_settings(scheduler, service):
+    agent = agent_with(model_settings={"temperature": 0.5, "extra_body": {"top_k": 3}})
+    task = await start(scheduler, agent, "France", tenant="shop", priority=7)
+
+    assert await task.result(LIMIT_S) == "Paris"
+    (call,) = [step for step in await task.steps() if step.kind == "call"]
+    child = await scheduler.status(call.child)
+    assert (child.handler, child.tenant, child.priority) == ("model/chat", "shop", 7)
+    assert (await task.status()).usage.cost == pytest.approx(0.009)
+    (request,) = service.requests
+    assert [request.body[name] for name in ("model", "temperature", "top_k")] == ["small", 0.5, 3]
+
+
+async def test_max_cost_stops_an_agent_that_never_ends_even_with_a_fallback(scheduler, service):
+    service.script = lambda _: tool_calls(("call_1", "again", {}))
+    agent = agent_with(model=FallbackModel(ScheduledModel("chat"), TestModel()))
+    agent.tool_plain(name="again")(lambda: "once more")
+    task = await start(scheduler, agent, max_cost=0.025)
+
+    with pytest.raises(TaskFailed, match="MaxCostReached"):
+        await task.result(LIMIT_S)
+    assert len(service.requests) == 3
+
+
+async def test_a_providers_error_reaches_the_agent_and_a_replay_asks_again(scheduler, service):
+    service.script = lambda _: error(400, "too long")
+    task = await start(scheduler, agent_with(), "Peru")
+    with pytest.raises(TaskFailed, match="too long") as failed:
+        await task.result(LIMIT_S)
+    assert ModelHTTPError.__name__ in failed.value.kind
+    assert len(service.requests) == 1
+
+    service.reset()
+    await scheduler.replay(task.id)
+    assert await scheduler.result(task.id, timeout_s=LIMIT_S) == "Lima"
+
+
+async def test_a_retry_repeats_only_the_tool_call_that_failed(scheduler, service):
+    service.script = calls_then_echo(("1", "work", {"item": "a"}), ("2\n" * 300, "work", {"item": "b"}))
+    agent, ran, runs = agent_with(), [], set()
+
+    @agent.tool
+    async def work(run: RunContext, item: str) -> str:
+        ran.append(item)
+        runs.add((run.run_id, run.conversation_id))
+        if ran.count("b") == 1 and item == "b":
+            await until(first_is_stored)
+            raise RuntimeError("once")
+        return item.upper()
+
+    async def first_is_stored():
+        return any("call_tool" in step.name for step in await (await started).steps())
+
+    started = asyncio.ensure_future(start(scheduler, agent))
+
+    assert await (await started).result(LIMIT_S) == "A | B"
+    assert (sorted(ran), len(runs), len(service.requests)) == (["a", "b", "b"], 1, 2)
+
+
+async def test_each_call_is_approved_by_an_event_of_its_own(scheduler, service):
+    service.script = calls_then_echo(*((order, "refund", {"order": order}) for order in "abc"))
+    agent = agent_with(Approvals())
+    agent.tool_plain(name="refund", requires_approval=True)(lambda order: f"paid {order}")
+    task = await start(scheduler, agent)
+    events = {step.show["arguments"]["order"]: step.name for step in await waits_of(task, 3)}
+    await suspended(task)
+
+    for order, answer in [("a", True), ("a", True), ("b", {"approved": False, "reason": "fraud"}), ("c", "yes")]:
+        await task.signal(events[order], answer)
+
+    assert await task.result(LIMIT_S) == "paid a | The tool call was denied: fraud | The tool call was denied."
+    assert len(service.requests) == 2
+
+
+async def test_a_call_that_nobody_approves_in_time_is_denied(scheduler):
+    agent = agent_with(Approvals(timeout_s=0.01))
+    agent.tool_plain(name="refund", requires_approval=True)(lambda order: f"paid {order}")
+
+    assert "NOBODY APPROVED" in await (await start(scheduler, agent, "Please refund A17")).result(LIMIT_S)
+
+
+async def test_a_resume_token_names_the_task_and_the_event_and_is_handed_out_once(scheduler):
+    tokens = []
+    agent = agent_with(HandleDeferredToolCalls(lambda _run, _requests, token: tokens.append(token)))
+    agent.tool_plain(name="refund", requires_approval=True)(lambda order: f"paid {order}")
+    task = await start(scheduler, agent, "Please refund A17")
+    await suspended(task)
+
+    await scheduler.signal_task(*tokens[0].split(), to_jsonable_python(DeferredToolResults(approvals={"call_1": True})))
+
+    assert await task.result(LIMIT_S) == "PAID A17"
+    assert len(tokens) == 1
+
+
+async def test_a_streamed_run_gets_the_whole_answer(scheduler):
+    agent = agent_with()
+
+    @scheduler.handler()
+    async def streamed(context: Context):
+        with durable(context):
+            async with agent.run_stream("Japan") as stream:
+                return "".join([text async for text in stream.stream_text(delta=True)])
+
+    assert await (await scheduler.submit("streamed")).result(LIMIT_S) == "Tokyo"
+
+
+async def test_runs_that_overlap_need_names(scheduler):
+    agent = agent_with()
+
+    @scheduler.handler()
+    async def both(names: list[str], context: Context):
+        async def ask(name, country):
+            with durable(context, name):
+                return (await agent.run(country)).output
+
+        return await asyncio.gather(*map(ask, names, ["Peru", "Japan"]))
+
+    assert await (await scheduler.submit("both", {"names": ["x", "y"]})).result(LIMIT_S) == ["Lima", "Tokyo"]
+    with pytest.raises(TaskFailed, match="a name of its own"):
+        await (await scheduler.submit("both", {"names": ["", ""]})).result(LIMIT_S)
+
+
+async def test_a_handler_that_forgets_durable_is_told_and_other_code_runs_plainly(scheduler):
+    agent = agent_with(model=TestModel(custom_output_text="plain"))
+
+    @scheduler.handler(max_attempts=1)
+    async def forgetful():
+        await agent.run("go")
+
+    with pytest.raises(TaskFailed, match=r"with durable\(context\)"):
+        await (await scheduler.submit("forgetful")).result(LIMIT_S)
+    assert (await agent.run("go")).output == "plain"
+
+
+@pytest.mark.parametrize("settings, told", [({}, r"with durable\(context\)"), ({"timeout": 5}, "no setting 'timeout'")])
+async def test_a_scheduled_model_refuses_what_it_cannot_do(settings, told):
+    with pytest.raises(UserError, match=told):
+        await agent_with(model_settings=settings).run("go")
