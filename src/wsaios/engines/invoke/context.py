@@ -141,9 +141,9 @@ class Context:
     def used(self, **amounts: float) -> None:
         """Report this call's usage so far, such as ``used(tokens=812)``, for rate limits and cost accounting.
 
-        Each amount is the total for all rows of the call and replaces the previous one. When the call finishes, the
-        unused part of its reservation is returned to the limit, and any excess is charged. A call that reports nothing
-        is charged its declared `costs`.
+        Each amount is the total for all rows of the call and replaces the previous one. When a call starts, its
+        declared `costs` are charged to the rate limits. When it finishes, that charge is corrected to the reported
+        amounts. If it reports nothing, the charge stays as it is.
 
         The units ``input_tokens``, ``output_tokens``, ``tokens`` (by default their sum) and ``cost`` are also recorded
         as the task's usage, even if the call then fails. The rows of a call get equal shares.

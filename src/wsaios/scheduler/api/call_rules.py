@@ -1,7 +1,7 @@
 """The requests that a running call may make, and how each is kept inside the call's tenant.
 
-A call of the tenant ``default`` is the installation's own work: it may also act for other tenants. The state, the
-relations and locks without a tenant are shared by all handlers, as they are in the scheduler's process.
+A call of the tenant ``default`` is trusted as the operator's own work, and may also act for other tenants. The state,
+the relations and locks without a tenant are shared by all handlers, as they are in the scheduler's process.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -44,7 +44,10 @@ class Caller:
         return named or own
 
     async def check(self, kind: Kind, number: int) -> None:
-        """Check that a task, batch or run is of the call's tenant. Those of other tenants seem not to exist."""
+        """Check that a task, batch or run belongs to the call's tenant.
+
+        If it belongs to another tenant, raise the same error as for an unknown id.
+        """
         if self.confined and await self._tenant_of(kind, number) not in self._tenants:
             raise _UNKNOWN[kind](encode(number, kind))
 
@@ -59,7 +62,7 @@ Rule = Callable[[Caller, Any], Awaitable[Request[Any]]]
 
 
 async def unchanged(_: Caller, request: Request[Any]) -> Request[Any]:
-    """Allow a request that names nothing of a tenant."""
+    """Allow a request as it is. This is the rule for requests that refer to no tenant's data."""
     return request
 
 
@@ -74,7 +77,7 @@ def owned(kind: Kind) -> Rule:
 
 
 async def of_tenant(caller: Caller, request: Any) -> Any:
-    """Set the field `tenant`, in which an empty value would mean all tenants, to the call's."""
+    """Restrict a request to the call's tenant by setting its field `tenant`. Left empty, it would mean all tenants."""
     return replace(request, tenant=caller.tenant(request.tenant)) if caller.confined else request
 
 
@@ -91,7 +94,7 @@ async def _submitted(caller: Caller, request: Any) -> Any:
 
 
 def batch_key_of(tenant: str, key: str) -> str:
-    """Return the stored form of a batch key that a tenant's call uses, which keeps it apart from all others."""
+    """Return a batch key with a prefix for the tenant, so that it cannot collide with anyone else's key."""
     return f"call:{tenant}:{key}"
 
 

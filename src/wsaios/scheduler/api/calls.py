@@ -85,7 +85,7 @@ class CallDispatcher:
         return answer
 
     async def _keep_subtask(self, key: Key, request: Request[Any], answer: Any) -> None:
-        """Keep work that a call has submitted with an idempotency key as long as the call's task."""
+        """Protect work that a call submitted with an idempotency key from pruning, while the call's task exists."""
         durable = self._service.durable
         if isinstance(request, SubmitOne | RunStart):
             await durable.keep(key[0], "task" if isinstance(request, SubmitOne) else "run", request.options)
@@ -103,7 +103,8 @@ class CallDispatcher:
     def _count_bytes(self, caller: Caller, request: Request[Any]) -> None:
         """Count what a tenant's call submits against its stored bytes, or raise `QuotaExceeded`.
 
-        The quota on waiting tasks refuses no subtask: its parent could neither wait for room nor finish without it.
+        The quota on waiting tasks is not applied to subtasks. Their parent could neither wait for room nor finish
+        without them.
         """
         core = self._loop.core
         if core is None or core.table.quotas is None or not caller.confined:

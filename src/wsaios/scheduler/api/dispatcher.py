@@ -274,7 +274,10 @@ class Dispatcher:
         return None
 
     def abort_idle_uploads(self, idle_s: float) -> None:
-        """Abort the uploads that have got no rows for this long, for clients whose departure cannot be noticed."""
+        """Abort the uploads that have received no rows for `idle_s`.
+
+        This is for transports that cannot detect that a client has disconnected.
+        """
         for handle in [handle for handle, feed in self._feeds.items() if feed.idle_s() > idle_s]:
             self._feeds.pop(handle).stop()
 

@@ -43,7 +43,7 @@ class HeldLock:
 
 
 class LockHolder(HeldLock):
-    """One attempt to hold a lock."""
+    """Acquires a lock once, renews its lease in the background, and releases it."""
 
     def __init__(
         self, ask: Callable[[Request[Any]], Awaitable[Any]], name: str, lease_s: float, tenant: str | None
@@ -84,7 +84,7 @@ class LockHolder(HeldLock):
             raise LockLost(self.name)
 
     async def release(self) -> None:
-        """Release the lock. If the scheduler cannot be reached, it ends with its lease."""
+        """Release the lock. If the scheduler cannot be reached, the lock is released when its lease expires."""
         if self._renewing is not None:
             self._renewing.cancel()
         self._until_s = -math.inf
@@ -124,7 +124,7 @@ class LockHolder(HeldLock):
                 self._expiry.reschedule(asyncio.get_running_loop().time() + max(0.0, self._until_s - time.monotonic()))
 
     async def _extend(self, verb: LockVerb) -> None:
-        # Counted from before the request, the lease ends here no later than in the ledger.
+        # Count the lease from before the request, so that it never expires later here than in the ledger.
         sent_s = time.monotonic()
         token = await self._send(verb)
         if token and (verb == "acquire" or self.held):

@@ -102,7 +102,10 @@ def changes_of(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def identity_of(options: Mapping[str, Any]) -> str:
-    """Return a text that is equal for options that ask the same of each row. It is empty if they ask nothing."""
+    """Return a canonical text of the options that determine each row's request, or "" if none is set.
+
+    Two batches with the same text and the same rows make the same requests.
+    """
     asking = _CHECKS.keys() - {*CHANGEABLE, "reuse"}
     fixed = {name: value for name, value in options.items() if name in asking}
     return msgspec.json.encode(fixed, order="sorted").decode() if fixed else ""

@@ -33,10 +33,11 @@ _Answers = tuple[str, tuple[_Answer, ...]]
 
 
 class Chain:
-    """Checks that each of the handlers `names` can take what the one before it returns, as far as that is known.
+    """Checks that each handler in `names` can accept the result of the previous one.
 
-    What a function returns is not known. `prompts` has the templates of later stages, by handler. Creating it checks
-    all that does not depend on a row. Each check raises `InvalidInput`, which names `field` and the remedy.
+    Only the results of models can be checked, because what a function returns is not known. `prompts` has the templates
+    of later stages, by handler. The constructor runs the checks that do not depend on a row. A failed check raises
+    `InvalidInput`, which names `field` and says what to change.
     """
 
     def __init__(self, field: str, names: Sequence[str], specs: Specs, prompts: Mapping[str, str]) -> None:

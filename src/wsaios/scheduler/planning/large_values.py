@@ -15,9 +15,11 @@ _MIN_BYTES: Final = 1 << 10
 
 
 def split_large(payload: bytes, inline_bytes: int) -> tuple[bytes, list[Blob]]:
-    """Return encoded arguments of at most `inline_bytes`, if that is possible, and the blobs that they refer to.
+    """Move large values out of encoded arguments, to make them fit `inline_bytes` if that is possible.
 
-    Data URLs go first, so that a photo is stored once however many requests have it.
+    Return the new arguments, and the blobs that they refer to.
+
+    Data URLs are moved first, each to its own blob, so that a photo that many requests share is stored once.
     """
     found: dict[str, Blob] = {}
     arguments = _without_data_urls(msgspec.json.decode(payload), found)
@@ -50,7 +52,10 @@ def _without_data_urls(value: Any, found: dict[str, Blob]) -> Any:
 
 
 def _without_values(value: Any, found: dict[str, Blob]) -> Any:
-    """Replace a value with a reference. If it holds references, replace its parts, since blobs do not nest."""
+    """Move a large value to a blob, and return a reference to it.
+
+    A blob must not contain references. So if the value has any, its parts are moved separately instead.
+    """
     data = msgspec.json.encode(value)
     if len(data) < _MIN_BYTES:
         return value

@@ -60,7 +60,11 @@ def model_input(
 
 
 def merge_params(defaults: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return `given` on top of `defaults`. A token limit also replaces one of the other name: OpenAI refuses both."""
+    """Return `defaults` updated with `given`.
+
+    The token limit has two names, and OpenAI refuses a request that has both. So a limit in `given` also replaces a
+    default that has the other name.
+    """
     merged = {**defaults, **given}
     if all(name in merged for name in TOKEN_LIMITS):
         source = given if any(given.get(name) is not None for name in TOKEN_LIMITS) else merged
@@ -71,7 +75,7 @@ def merge_params(defaults: Mapping[str, Any], given: Mapping[str, Any]) -> dict[
 
 
 def with_system(messages: list[dict[str, Any]], system: object) -> list[dict[str, Any]]:
-    """Return the messages after a system message, unless `system` is empty or they start with one."""
+    """Prepend `system` as a system message, unless it is empty or the messages already start with one."""
     if system and not starts_with_system(messages):
         return [{"role": "system", "content": check_text("system", system)}, *messages]
     return messages

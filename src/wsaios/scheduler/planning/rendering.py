@@ -25,7 +25,10 @@ _decode_row: Final = msgspec.json.Decoder(dict[str, Any]).decode
 
 
 class _Arguments(msgspec.Struct, array_like=True):
-    """The arguments that a reader has built from a row: the column of each, or else its value."""
+    """A row's arguments in stored form.
+
+    `columns` maps an argument to the column that has its value. `values` has the arguments that are in no column.
+    """
 
     columns: dict[str, str]
     values: dict[str, Any]
@@ -97,7 +100,7 @@ def render_payload(
 
 
 def stage_columns(templates: Iterable[str]) -> list[str]:
-    """Return the placeholders of later stages' templates that a row must fill: all but those of the answer."""
+    """Return the placeholders in later stages' templates that come from the row, and not from ``{result}``."""
     return [each for text in templates for each in template_of(text).columns if path_from(RESULT, each) is None]
 
 
@@ -118,9 +121,10 @@ def decode_row(row: bytes) -> dict[str, Any]:
 def row_with_arguments(
     columns: Mapping[str, Any], arguments: Mapping[str, Any], shared: Mapping[str, Any]
 ) -> Mapping[str, Any]:
-    """Return a row to submit, which keeps the input's `columns` and from which `render_row` gets `arguments`.
+    """Return a row to submit that holds both the input's `columns` and the `arguments` of its call.
 
-    It is for readers that map or convert columns. It repeats neither a column's value nor one of `shared`.
+    This is for readers that rename or convert columns. `render_row` gets the arguments back. To save space, an argument
+    that equals a column is stored as that column's name, and one that comes from `shared` is left out.
     """
     found = _Arguments({}, {})
     by_value = {id(value): column for column, value in columns.items()}

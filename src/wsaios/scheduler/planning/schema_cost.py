@@ -63,7 +63,11 @@ def _objects(schema: dict[str, Any]) -> Iterator[dict[str, Any]]:
 
 
 def _expand(root: dict[str, Any], *, follow: bool) -> tuple[int, bool]:
-    """Count the parts, entering no object from within itself. Also return whether that covered all references."""
+    """Count the parts of a schema with its references expanded, without following a reference in a cycle.
+
+    Also return whether the count is exact. It is not if the schema is recursive, is too large, or has a reference that
+    was not followed.
+    """
     parts, finite, unknown = 0, True, 0
     inside: set[int] = set()
     pending: list[tuple[Any, bool]] = [(root, False)]

@@ -1,4 +1,4 @@
-"""Carries what running handlers emit to the callers in this process, without the core or the ledger."""
+"""Passes streamed answers from running handlers to callers in this process, bypassing the core and the ledger."""
 
 import asyncio
 import secrets
@@ -13,7 +13,9 @@ MAX_BYTES: Final = 4 << 20
 
 
 class ChunkQueue:
-    """The unread chunks of one attempt. The handler never waits for the reader, who fails by falling too far behind.
+    """The unread chunks of one attempt's streamed answer.
+
+    The handler never waits for the reader. If the reader falls too far behind, the queue breaks; see `broken`.
 
     Attributes:
         address: What the handler needs to reach this queue. It cannot be guessed.
@@ -31,7 +33,10 @@ class ChunkQueue:
         self._closed = False
 
     def put(self, chunk: Chunk) -> None:
-        """Accept the next chunk, of any size if there is room for one more. A repeated chunk is ignored."""
+        """Append the next chunk, whatever its size, and ignore one that was already received.
+
+        If the queue is already full, or a chunk was skipped, break the queue instead.
+        """
         if self.broken.done() or chunk.number < self.received:
             return
         if chunk.number > self.received:
@@ -77,7 +82,7 @@ class ChunkQueues:
             del self._open[queue.address]
 
     def divert(self, reports: Sequence[Report]) -> list[Report]:
-        """Deliver the chunks among an engine's reports, and return the others. Unread chunks are dropped."""
+        """Deliver the chunks among an engine's reports, and return the others. Chunks without a reader are dropped."""
         others: list[Report] = [report for report in reports if type(report) is not Chunk]
         for report in reports if len(others) < len(reports) else ():
             if type(report) is Chunk and report.address in self._open:

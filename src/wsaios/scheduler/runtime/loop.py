@@ -463,7 +463,10 @@ class Loop:
             self._engine.resume(effects.resumes)
 
     async def _complete(self, effects: Effects, committed: Committed | None) -> list[Work]:
-        """Return the calls to make, with their whole arguments. An attempt for which there are none fails."""
+        """Return the calls to dispatch, with their arguments fetched, their blobs read and their templates filled in.
+
+        An attempt whose arguments cannot be built is reported as failed instead.
+        """
         works = effects.works
         if committed is not None and committed.payloads:
             _fill(works, committed)

@@ -29,7 +29,7 @@ class JobRunner(Protocol):
 
 
 class ProviderLane:
-    """Passes the lane's work to its runner.
+    """Passes the rows that go to providers' batch APIs to a `JobRunner`, which it creates on first use.
 
     Attributes:
         create: Returns the runner; None in a process that cannot call providers.
@@ -43,12 +43,15 @@ class ProviderLane:
         self._stopping = False
 
     def adopt(self, core: Core) -> None:
-        """Follow what a new core has found in the ledger."""
+        """Resume tracking the provider batches that a new core has found in the ledger, if there are any."""
         if core.provider_jobs.adopts and (runner := self._started()) is not None:
             runner.adopt()
 
     def divert(self, works: list[Work]) -> list[Work]:
-        """Take the lane's work, and return the rest. What arrives during `stop` is left to the next owner."""
+        """Pass the work of the provider lane to the runner, and return the other work.
+
+        Work that arrives during `stop` is left to the next owner.
+        """
         own = [work for work in works if work.lane == PROVIDER_LANE]
         if not own:
             return works
@@ -69,7 +72,8 @@ class ProviderLane:
         """Stop the runner. The jobs go on at their providers, and the next owner adopts them."""
         jobs = () if core is None else core.cycle.provider_rows.jobs.values()
         if core is not None and any(job.batch not in core.table.batches and not job.settled for job in jobs):
-            # A client that has cancelled a batch while no scheduler runs has had no runner so far.
+            # A batch has ended while its jobs are open, for example because a client cancelled it while no scheduler
+            # was running. There may be no runner yet, so create one, which cancels those jobs when it stops.
             self._started()
         runner, self._runner, self._stopping = self._runner, None, True
         try:

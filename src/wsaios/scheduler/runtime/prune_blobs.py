@@ -13,10 +13,10 @@ _LAST_KEY: Final = "\U0010ffff"
 
 
 class BlobSweep:
-    """One pass that finds the blobs of the remaining tasks, and deletes the others that were last wanted long ago.
+    """One pass that deletes the blobs which no remaining task refers to, and which were last used long ago.
 
-    The owner may commit between two steps. Whatever refers to a blob also sets the time at which it was last wanted,
-    and one step both reads that time and deletes, so a reference that the pass has missed still protects its blob.
+    The scheduler may commit between two steps of the pass, so the pass can miss a new reference. That is safe: adding a
+    reference also updates the blob's time of last use, and the pass reads that time and deletes in one step.
 
     Attributes:
         deleted: The number of blobs deleted so far.

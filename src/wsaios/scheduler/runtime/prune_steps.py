@@ -1,4 +1,4 @@
-"""Delete the steps, events and logs of pruned tasks, and let go of the children and keys that were kept for them."""
+"""Delete the steps, events and logs of pruned tasks, and allow their children and keys to be pruned too."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -66,7 +66,10 @@ class StepSweep:
         self._write(Commit(self._epoch, self._now_us, records=changes))
 
     def _release(self, records: list[Record]) -> None:
-        """Delete records that keep children. A key that no other parent keeps gets its usual lifetime back."""
+        """Delete the records that protect children from pruning.
+
+        A child's idempotency key gets its usual expiry back, unless another parent still protects the child.
+        """
         going, keys = {record.key for record in records}, {}
         for record in records:
             if record.value:

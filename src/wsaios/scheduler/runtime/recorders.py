@@ -1,4 +1,4 @@
-"""Passes each commit to the recorders, and keeps their failures from the scheduler."""
+"""Passes each commit to the recorders, and keeps their exceptions from stopping the scheduler."""
 
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Effects
@@ -22,7 +22,7 @@ class Recorders:
             self._dispatch_recorders.append(recorder)
 
     def dispatching(self, works: list[Work]) -> None:
-        """Call every recorder that sees calls."""
+        """Tell each `DispatchRecorder` about the calls that are about to be dispatched."""
         for recorder in self._dispatch_recorders:
             try:
                 recorder.dispatching(works)

@@ -1,4 +1,4 @@
-"""Resolve the references in a model's arguments as its attempts leave, so that no engine or worker sees one."""
+"""Replace the blob references in a model's arguments at dispatch, so that engines and workers never see one."""
 
 from collections.abc import Awaitable, Callable
 from typing import Final
@@ -25,7 +25,10 @@ class References:
         self._limit_bytes = limit_bytes
 
     async def resolve(self, works: list[Work]) -> tuple[list[Work], list[Report]]:
-        """Put the content into the attempts. Return the work that can run, and the ends of the other attempts."""
+        """Replace the references in the attempts' arguments with the content of their blobs.
+
+        Return the work that can run, and a failure report for each attempt whose arguments could not be resolved.
+        """
         failed: list[Report] = []
         for work in works:
             if work.handler.startswith(MODEL):

@@ -64,7 +64,10 @@ def sampler_of(name: str) -> Sampler:
 
 
 def _overdue(question: Question, rng: random.Random) -> Suggestion | None:
-    """Return a setting of an untried strategy, or one that seems to have improved, or None."""
+    """Return a setting that should be tried before any other, or None.
+
+    That is a setting of a strategy without measurements, or else one whose latest result beat the best setting.
+    """
     estimates = question.estimates
     tried = {each.strategy for each in estimates}
     for strategy in question.strategies:

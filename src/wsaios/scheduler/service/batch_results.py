@@ -136,9 +136,12 @@ def _window(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:
 
 
 async def result_fields(inspector: Inspector, batch: Batch) -> list[str] | None:
-    """Return the fields of the schema in the definition, or else of one that ``batch run`` found or the first row has.
+    """Return the field names of the schema that a batch's results follow.
 
-    Return None if there is none, so that a schema in the model's settings applies.
+    The schema is that of the batch's definition, or else the one that ``batch run`` recorded, or else that of the first
+    row.
+
+    Return None if none of these has one. A schema in the model's settings then applies.
     """
     if (schema := definition_of(batch.meta).schema) is not None and not batch.meta.get(THEN):
         return list(schema_fields(schema))

@@ -28,7 +28,7 @@ _WAITING: Final = (State.PENDING, State.READY, State.PAUSED)
 
 
 class BatchRunService:
-    """Runs a batch again under its key.
+    """Finds and resumes the batch with a given key, so that repeating a command continues its earlier batch.
 
     Attributes:
         describe: Describes a registered handler, or raises `UnknownHandler`. None if this process runs no handlers.
@@ -73,9 +73,10 @@ class BatchRunService:
     async def resume(self, key: str, options: Mapping[str, Any] | None, out: str) -> Batch:
         """Let the newest batch with this key continue, and return it.
 
-        Its `options` replace the earlier ones, and a stop ends. It replaces the tenant's other unfinished batches with
-        the same key or the same output file `out`. If it was replaced itself, its cancelled rows run again.
-        Without `options`, it only replaces the others.
+        `options` replace the batch's earlier options, and a stopped batch continues. The tenant's other unfinished
+        batches with the same key or the same output file `out` are cancelled, because this one replaces them. If this
+        batch was itself replaced earlier, its cancelled rows run again. If `options` is None, the other batches are
+        cancelled and nothing else happens.
 
         Raises:
             UnknownBatch: no accepted batch has this key.
@@ -115,7 +116,7 @@ class BatchRunService:
             return BatchProgress(view, spent, outage, soonest.body.reason or "")
         if any(task.state == State.RUNNING for task in rows):
             return BatchProgress(view, spent, outage)
-        # The pending rows of a batch with a cheap model only wait for its ready ones.
+        # Prefer a ready row: in a batch with a cheap model, the pending rows are only waiting for the ready ones.
         waiting = await self._inspector.tasks(TaskFilter((State.READY,), batch=number), 0, 1)
         waiting = waiting or await self._inspector.tasks(TaskFilter(_WAITING, batch=number), 0, 1)
         return BatchProgress(view, spent, outage, waiting=decode(waiting[0].id) if waiting else 0)

@@ -105,6 +105,9 @@ class BlobService(BlobReader):
         return is_last
 
     async def _touch(self, key: str) -> bool:
-        """Protect a blob from pruning, and only then find out whether it is complete."""
+        """Update a blob's time of last use, and return whether the blob is complete.
+
+        The update comes first, so that pruning cannot delete the blob after the check.
+        """
         await self._write([blobs.touching(key, self._clock.now_us())])
         return await self.chunks([chunk_key(key, blobs.size_of(key) - 1)]) is not None

@@ -113,7 +113,10 @@ class DurableService:
         return refused
 
     async def keep(self, parent: int, kind: Subtask, options: Mapping[str, Any]) -> None:
-        """Keep the work that the task `parent` has submitted with these options, and its key, as long as that task."""
+        """Protect a subtask and its idempotency key from pruning for as long as the task `parent` exists.
+
+        `options` are those that the subtask was submitted with. Without an idempotency key, this does nothing.
+        """
         if key := options.get("idempotency_key"):
             tenant = _KEY_SPACES[kind] + (options.get("tenant") or DEFAULT_TENANT)
             await self._post(lambda token: ev.KeepSubtask(token, parent, tenant, key))

@@ -1,4 +1,4 @@
-"""Accept a model's arguments up to the models' limit, by storing what exceeds a task's limit as blobs."""
+"""Accept model requests that exceed a task's size limit, by storing their large values as blobs."""
 
 from collections.abc import Awaitable, Callable
 
@@ -9,7 +9,10 @@ from wsaios.scheduler.planning.large_values import split_large
 
 
 class LargeCalls:
-    """Arguments of up to `inline_bytes` stay in the task. `store` takes the tenant and a blob.
+    """Moves the large values of a model's arguments to blobs.
+
+    Arguments of up to `inline_bytes` stay in the task. With their blobs they may have up to `limit_bytes`. `store` is
+    called with the tenant and each blob.
 
     Attributes:
         builder: Builds the tasks of models.

@@ -17,7 +17,10 @@ MIN_LEASE_S: Final = 1.0
 MAX_LEASE_S: Final = 86_400.0
 _LOCKS: Final = "locks"
 _KEPT_US: Final = 7 * 86_400 * 1_000_000
-"""How long an unused lock's record stays. Tokens start from the clock, so they also grow after it is gone."""
+"""How long the record of an unused lock is kept.
+
+A fencing token is at least the current time in µs, so tokens keep growing even after the record has expired.
+"""
 
 
 class _Grant(msgspec.Struct, frozen=True, array_like=True):
@@ -27,7 +30,10 @@ class _Grant(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LockService:
-    """Decides who holds each lock. Every grant is a commit, so a replaced owner can make none."""
+    """Decides who holds each lock.
+
+    Every grant is a commit, so a scheduler that has lost the ledger cannot grant a lock.
+    """
 
     def __init__(self, loop: Loop, records: RecordService, clock: Clock) -> None:
         self._loop = loop
@@ -43,7 +49,8 @@ class LockService:
         """
         key = msgspec.json.encode([check_name("tenant", tenant), check_name("name", name)]).decode()
         lease_us = int(seconds("lease_s", lease_s, MIN_LEASE_S, MAX_LEASE_S) * 1e6)
-        # If a cancelled caller gave up its turn before its commit, the next would read the old record.
+        # Shield the change from cancellation. If it released its turn before its commit, the next caller would read the
+        # old record.
         change = asyncio.ensure_future(self._change(verb, key, check_name("holder", holder), lease_us))
         change.add_done_callback(lambda done: done.cancelled() or done.exception())
         return await asyncio.shield(change)
@@ -66,6 +73,7 @@ class LockService:
         while True:
             core = self._loop.core
             found = await self._records.get(_LOCKS, [key])
-            # With a new core, another scheduler may have owned the ledger since the read.
+            # If the core was rebuilt during the read, another scheduler may have owned the ledger meanwhile. Read
+            # again.
             if self._loop.core is core:
                 return msgspec.json.decode(found[0].value, type=_Grant) if found else _Grant()

@@ -12,7 +12,10 @@ _MISSING: Final = "tasks cannot start; add what is missing to this program, or c
 
 
 class MissingHandlerLog:
-    """Logs each once, when two checks in a row find it: a workflow's handlers are registered after its tasks exist."""
+    """Logs each missing handler or lane once.
+
+    It must be missing in two checks in a row, because a workflow's handlers are registered only after its tasks exist.
+    """
 
     def __init__(self, loop: Loop, log: Log) -> None:
         self._loop, self._log = loop, log

@@ -19,7 +19,10 @@ _RECEIPT: Final = msgspec.msgpack.Decoder(tuple[int, bytes])
 
 
 class Receipts:
-    """Stores the id and the answer of a write in the commit that has the write."""
+    """Stores a receipt with each write: its id and its answer.
+
+    The receipt is in the same commit as the write, so a resent write can be answered without applying it again.
+    """
 
     def __init__(self, loop: Loop, calls: ComponentCallService, records: RecordService, clock: Clock) -> None:
         self._loop = loop

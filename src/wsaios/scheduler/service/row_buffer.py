@@ -21,9 +21,10 @@ _SORTED: Final = msgspec.json.Encoder(order="sorted")
 
 
 class RowBuffer:
-    """Encodes the rows of a batch and collects them into chunks that are worth a commit.
+    """Encodes the rows of a batch and collects them into chunks, each large enough for a commit of its own.
 
-    `spec` is given if the rows are its arguments. `check` gets each row as it will be stored.
+    `spec` is the handler's spec if the rows are passed to it as arguments, and otherwise None. `check` is called with
+    each row in the form in which it will be stored.
     """
 
     def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None, check: RowCheck | None = None) -> None:
@@ -42,7 +43,8 @@ class RowBuffer:
             async for row in rows:
                 if self.add(row):
                     yield self.take()
-                # Such a source need not wait between rows, and checking a row can take long.
+                # An async iterable may never suspend, and checking a row can take long. So yield to the event loop
+                # regularly.
                 if clock() > until_s:
                     await asyncio.sleep(0)
                     until_s = clock() + _YIELD_EVERY_S
@@ -82,7 +84,10 @@ class RowBuffer:
 
 
 class KeyedRowBuffer(RowBuffer):
-    """Also computes a digest of `prefix` and the rows taken so far, in which the order of arguments does not count."""
+    """A `RowBuffer` that also computes a digest of `prefix` and the rows taken so far.
+
+    The order of the keys within a row does not affect the digest.
+    """
 
     def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None, check: RowCheck | None, prefix: str) -> None:
         super().__init__(calls, spec, check)

@@ -1,4 +1,4 @@
-"""Waiting with a timeout that finds already finished work, however short the timeout is."""
+"""Wait with a timeout. Work that has already finished is returned, however short the timeout is."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

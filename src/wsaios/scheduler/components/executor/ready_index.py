@@ -93,7 +93,10 @@ class ReadyIndex:
         return None if head is None else self.windows[head[2]]
 
     def span(self, lane: str, handler: str) -> Span:
-        """Return how far the window just chosen stays first in its lane; `handler` is that window's handler."""
+        """Return how many tasks the window just chosen may start before another window comes first, as a `Span`.
+
+        `handler` is that window's handler.
+        """
         queue = self.lanes[lane]
         if queue.sole is not None and lane not in self.slots.reserved:
             return Span(queue.sole.after_best(), None)

@@ -130,7 +130,7 @@ class Slots:
         return reservation
 
     def set_released(self, ref: Ref, *, released: bool, now_us: int, why: int = AWAITING) -> None:
-        """Release the slot of a call for the reason `why` or, with `aside=False`, clear that reason.
+        """Release the slot of a call for the reason `why` or, with `released=False`, clear that reason.
 
         The call keeps its concurrency key. Once no reason is left, it takes a slot again immediately, even if the lane
         then has more calls than slots until one finishes.

@@ -6,7 +6,7 @@ Ref = tuple[int, int]
 
 
 class Span(NamedTuple):
-    """How far a window stays first in its lane.
+    """How many tasks in a row a window may start before another window of its lane comes first.
 
     Attributes:
         until: The position at which another window takes over; None if there is no such position.

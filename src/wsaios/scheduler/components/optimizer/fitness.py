@@ -56,7 +56,10 @@ def _estimate(cycles: Sequence[Cycle], rewards: Sequence[float], places: list[in
 
 
 def _is_cumulative(cycles: Sequence[Cycle], keys: Sequence[bytes]) -> bool:
-    """Return whether repeating a setting reproduces the metric's change more closely than its value."""
+    """Guess whether the metric accumulates, like a counter, instead of showing a level, like a latency.
+
+    It accumulates if two cycles with the same setting give similar changes rather than similar values.
+    """
     groups: dict[bytes, list[tuple[float, float]]] = {}
     measured = []
     for key, cycle in zip(keys, cycles, strict=True):
@@ -72,7 +75,10 @@ def _is_cumulative(cycles: Sequence[Cycle], keys: Sequence[bytes]) -> bool:
 
 
 def _latest_drift(keys: Sequence[bytes], rewards: Sequence[float], min_shift: float) -> int:
-    """Return the place from which the rewards of a much-measured setting last left their usual range, or 0."""
+    """Return the index of the cycle at which the rewards last drifted, or 0 if they never did.
+
+    A drift is a series of rewards outside the usual range of a setting that has been measured many times.
+    """
     start = 0
     usual: dict[bytes, tuple[int, float, float]] = {}
     outliers: dict[bytes, list[int]] = {}

@@ -77,7 +77,10 @@ class FactTree:
         return whole
 
     def extent(self, parts: Sequence[str]) -> int:
-        """Return how many segments of a path lead to the first key that is missing or not a dict, at most all."""
+        """Return the length of a path up to and including its first key that is missing or is not a dict.
+
+        If there is no such key, return the length of the whole path.
+        """
         depth, node = self._deepest(parts)
         return min(len(parts), depth + isinstance(node, dict))
 

@@ -266,9 +266,12 @@ class Cycle:
     def _may_prefetch(self, task: Task, shard: Shard, lane: str) -> bool:
         """Return whether a short call may be prefetched, that is, dispatched before a slot or a worker is free.
 
-        A prefetched task counts as started if the owner dies, which rules out at-most-once tasks and those already
-        suspected of a crash. It would hold a reserved slot or a concurrency key without using it. It would also start
-        later than its expiry check and its rate limits assume.
+        A task is not prefetched in these cases:
+        - It may run at most once, or was running during a crash. If the owner dies, a prefetched task counts as
+          started, so it would be lost, or be blamed for the crash.
+        - It has a concurrency key, or its lane reserves slots. It would hold the key or a slot without using it.
+        - It has an expiry time, or a rate or adaptive limit applies. These are checked at dispatch, but it would start
+          later.
         """
         slots, body = self._executor.slots, task.body
         if shard.concurrency_key or body.deaths or task.expires_us is not None or lane in slots.reserved:
@@ -310,7 +313,10 @@ class Cycle:
         self._waits = yields.newly_suspended = False
 
     def _resume_in_halted_lanes(self) -> None:
-        """Resume the suspended calls of held, paused and stalled lanes, which could otherwise never finish."""
+        """Resume the suspended calls in lanes that may not start new tasks, such as paused lanes.
+
+        Normal dispatch skips such lanes, so these calls could otherwise never finish.
+        """
         paused = self._paused() | self.stalled
         for lane in self._executor.suspended.lanes():
             if self.held or f"lane:{lane}" in paused or "all:*" in paused:

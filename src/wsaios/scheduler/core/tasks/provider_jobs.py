@@ -56,7 +56,7 @@ class ProviderJobs:
         self.adopts = recover and bool(self._inherited or self._rows.jobs)
 
     def act(self, event: ActOnJob) -> None:
-        """Apply an action, and reply after its commit."""
+        """Carry out a request of the provider lane, such as opening a job. The reply is sent after the commit."""
         reply: object = None
         match action := event.action:
             case WantRows():

@@ -41,9 +41,11 @@ def due(cron: Cron, after_us: int, now_us: int, catch_up: CatchUp, limit: int) -
 def through_after_edit(old: Cron, new: Cron, through_us: int, now_us: int) -> int:
     """Return the time up to which an edited cron expression counts as already processed.
 
-    The old expression was processed up to `through_us`. The result is `now_us`, unless the old expression has an
-    overdue time. In that case the result is just before the overdue time, or just before the new expression's preceding
-    time if that is nearer to the overdue time than its following one.
+    The old expression was processed up to `through_us`. If none of its times is overdue, the result is `now_us`, so the
+    new expression fires only for future times.
+
+    Otherwise the overdue firing must not be lost. The result is then just before the overdue time. If the time of the
+    new expression that is nearest to the overdue one lies before it, the result is just before that time instead.
     """
     owed_us = old.after(through_us)
     if owed_us is None or owed_us > now_us:

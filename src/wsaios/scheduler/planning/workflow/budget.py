@@ -18,7 +18,7 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 class Budget:
-    """Evaluates expressions until their values are too large together, or have taken too long."""
+    """Evaluates expressions, and fails once their total cost or the total size of their values exceeds a limit."""
 
     def __init__(self, language: Expressions) -> None:
         self._language = language
@@ -27,7 +27,7 @@ class Budget:
 
     @property
     def spent(self) -> int:
-        """The cost so far, with that of copying the values."""
+        """The cost so far, including that of copying the values."""
         copying = self._values * _STEPS_PER_VALUE + self._size_bytes // _BYTES_PER_STEP
         return self._language.spent - self._began + copying
 

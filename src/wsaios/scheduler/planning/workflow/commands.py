@@ -1,4 +1,4 @@
-"""Checks on `command` steps, which keep the choice of the program with the author of a local definition."""
+"""Checks on `command` steps. Only the author of a local definition may choose the program that a step runs."""
 
 from collections.abc import Callable
 from typing import Final

@@ -19,7 +19,10 @@ Declarations = Mapping[str, Mapping[str, Any]]
 OPTIONS: Final = ("priority", "tenant", "idempotency_key", "callback", "traceparent")
 _MAX_COMPARISONS: Final = 200_000_000
 _MAX_EXPLAINED: Final = 5_000_000
-"""The size of a declaration times that of a value, up to which all errors are listed. Each holds a copy of a part."""
+"""Errors are listed one by one only while the declaration's size times the value's size is within this limit.
+
+Each error holds a copy of a part of them, so the list could otherwise take too much memory.
+"""
 _encode: Final = msgspec.json.Encoder().encode
 
 

@@ -171,7 +171,11 @@ class RolloutService:
         return replace(rollout, state="canary", canary_at=canary_at)
 
     async def _judge(self, rollout: Rollout, version: str) -> Rollout:
-        """Judge the canary by the first runs to start. The first to finish would favour the faster outcome."""
+        """Promote or roll back the canary, once its first `min_runs` runs allow a decision or time has run out.
+
+        These are the first runs to start. Using the first to finish would be biased if failures are faster or slower
+        than successes.
+        """
         options = rollout.options
         states = [run.state for run in await self._canary_runs(rollout, version)][: options.min_runs]
         succeeded, failed = states.count(RunState.SUCCEEDED.word), states.count(RunState.FAILED.word)
@@ -186,7 +190,7 @@ class RolloutService:
             reason = f"only {succeeded + failed} of {options.min_runs} runs finished within {options.timeout_s:g} s"
         else:
             return replace(rollout, succeeded=succeeded, failed=failed)
-        # Counting takes time, and a route that someone set meanwhile must stand.
+        # Someone may have changed the route while the runs were counted. Do not overwrite that change.
         if (await self._versions.published(rollout.name)).route.keys() != {rollout.stable, rollout.candidate}:
             return rollout
         await self._versions.route(rollout.name, {rollout.candidate if state == "promoted" else rollout.stable: ALL})

@@ -39,7 +39,10 @@ class Part(NamedTuple):
 
 
 class RequestKeys:
-    """Gives the requests of one input their keys, in order. Equal requests get different keys."""
+    """Computes the key of each row of one input, in order.
+
+    A repeated request gets a different key each time, so that its n-th occurrence reuses the n-th earlier answer.
+    """
 
     def __init__(self) -> None:
         self._seen: dict[bytes, int] = {}
@@ -77,7 +80,10 @@ def _spans(ids: IdRange) -> Iterator[int]:
 
 
 def _arguments(definition: BatchDefinition, handler: str, payload: Payload | None) -> Mapping[str, Any] | None:
-    """Return what a row asks of its first model; None if it was pruned, or a later stage has replaced it."""
+    """Return the arguments of a row's call to its first model.
+
+    Return None if the row was pruned, or if a later stage has replaced its arguments.
+    """
     if payload is None:
         return None
     try:
@@ -89,7 +95,7 @@ def _arguments(definition: BatchDefinition, handler: str, payload: Payload | Non
 
 
 def _canonical(arguments: Mapping[str, Any]) -> list[tuple[str, Any]]:
-    """Return the same value for all ways of writing a request.
+    """Return a canonical form of a request, so that equivalent requests get the same digest.
 
     The order within a schema counts, since it is the order in which a model writes the fields.
     """

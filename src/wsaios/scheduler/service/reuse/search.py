@@ -16,7 +16,7 @@ from wsaios.scheduler.service.reuse.request_keys import UNKNOWN, RequestKeys, ke
 from wsaios.scheduler.service.reuse.sources import Answered, Source, Stage, cheap_sources, sources_for
 
 _Offers = dict[int, list[Answered]]
-"""By row that wants an answer, those that it could take, the best first."""
+"""For each row that needs an answer, the earlier answers that it could reuse, best first."""
 
 
 class Step(NamedTuple):
@@ -65,7 +65,10 @@ def reusable_rows(
 def _match(
     reads: Reads, sources: list[Source], wanted: dict[bytes, int], fitting: Callable[[_Offers], _Offers], now_us: int
 ) -> Iterator[Step]:
-    """Yield the first fitting answer for each of the rows that are `wanted` by key, and remove those."""
+    """Yield the first usable answer for each row in `wanted`, and remove those rows from it.
+
+    `wanted` maps request keys to rows.
+    """
     for source in sources:
         if not wanted:
             return
@@ -83,7 +86,11 @@ def _match(
 
 
 def _fitting(reads: Reads, batch: Batch, stages: list[Stage], offers: _Offers) -> _Offers:
-    """Drop the answers that a later stage gave for other columns, and those that a stage's queue could reject."""
+    """Return the offers that a batch with several stages can use.
+
+    An answer of a later stage is dropped if that stage's template was filled with different column values. An answer is
+    also dropped if it would next enter a queue that rejects or drops rows when it is full.
+    """
     later = queues(batch.meta)
     if not (later and offers):
         return offers
@@ -99,7 +106,10 @@ def _fitting(reads: Reads, batch: Batch, stages: list[Stage], offers: _Offers) -
 
 
 def _values(templates: list[str], stored: bytes) -> str:
-    """Return the values that templates take from a stored row, as text, in which 1, 1.0 and true differ."""
+    """Return the values that templates take from a stored row, for comparison.
+
+    They are returned as text, because 1, 1.0 and true are equal in Python but give different prompts.
+    """
     row = decode_row(split_stored(stored)[0])
     columns = (column for text in templates for column in template_of(text).columns if column != RESULT)
     return repr([value_of(column, row) for column in columns if column in row or path_from(RESULT, column) is None])

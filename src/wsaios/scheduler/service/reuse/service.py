@@ -80,7 +80,10 @@ class ReuseService:
             await each
 
     async def _with_content(self, answers: list[FoundAnswer]) -> AsyncIterator[list[FoundAnswer]]:
-        """Yield the answers in groups, and by itself each one whose result has to be read from a blob."""
+        """Yield the answers in lists, with their results read from blobs where necessary.
+
+        The small answers come in one list. Each answer that was read from a blob comes in a list of its own.
+        """
         if small := [each for each in answers if not each.result.startswith(STORED_RESULT)]:
             yield small
         for each in answers:

@@ -44,10 +44,10 @@ class Answered(NamedTuple):
 
 
 class Source:
-    """A batch whose leading stages are the wanted ones.
+    """A batch that may have answers to reuse, because its first stages used the same models as the searching batch.
 
     Attributes:
-        periods: For each of these stages, when its handler was the wanted model.
+        periods: For each of these stages, the periods in which its handler had that model's fingerprint.
     """
 
     def __init__(self, batch: Batch, periods: list[list[Period]]) -> None:
@@ -89,8 +89,8 @@ class Source:
     def _of_stages(self, body: Body, final: bytes | None, stored: bytes) -> Iterator[Answered]:
         row, *passed = stored.split(RESULT_SEPARATOR)
         at = len(self._handlers) - 1 - len(body.then)
-        # A row that has reused an answer lacks those of the stages before. One that has moved on since `body` was read
-        # has more than `at`.
+        # A row that reused an answer has no results for the stages before it. A row that has moved to another stage
+        # since `body` was read has more than `at` results.
         results = dict(enumerate(passed, 1)) if len(passed) >= at else {at: passed[-1]} if passed else {}
         if final is not None:
             results[at + 1] = final

@@ -44,7 +44,7 @@ class AdaptiveLimit:
     def refused(self, began_us: int, now_us: int, wait_us: int) -> None:
         """Record that the service refused a call that started at `began_us`, and asked to wait `wait_us`."""
         if not wait_us and self._allowed <= self.how.least:
-            # Fewer calls at a time are impossible, so only a pause keeps every waiting task from being refused in turn.
+            # The limit is already at its minimum. Pause instead, or each waiting task would be refused in turn.
             wait_us = _PAUSE_US
         self.closed_us = max(self.closed_us, now_us + wait_us)
         if began_us > self._cut_us:

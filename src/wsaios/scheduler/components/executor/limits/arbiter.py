@@ -47,15 +47,16 @@ class LimitArbiter:
     A window that is parked for a limit does not block the other windows of its lane.
 
     A task that needs much of a resource does not starve. When it starts to wait, the arbiter estimates when enough will
-    be free. Until then, later tasks may take what they will have returned by that time, or what the waiting task does
-    not need. After that time they may take only what it does not need. Source: EASY backfilling, Lifka, "The ANL/IBM SP
-    Scheduling System" (1995), and Mu'alem and Feitelson (2001).
+    be free. Until that time, a later task may start ahead of it (backfill) if it is expected to finish by then, or if
+    it takes only what the waiting task does not need. After that time, only the second case is allowed. Source: EASY
+    backfilling, Lifka, "The ANL/IBM SP Scheduling System" (1995), and Mu'alem and Feitelson (2001).
 
-    If a task waits for a slot or for another limit, later tasks may use its part of this limit for `HOLD_US`. After
-    that, its part is held for it.
+    A task may fit this limit, but wait for a slot or for another limit. Later tasks may then use the capacity that it
+    needs, for `HOLD_US`. After that, this capacity is kept free for it.
 
     Attributes:
-        moved: A window started under a limit, or could not start for another reason, so other waiters may be next.
+        moved: Set when a window has started under a limit, or could not use the capacity that it was offered. The
+            caller should then call `wake` again, since other waiting windows may be able to start.
         is_eligible: Returns False for a window that the user holds back, for example by a pause.
         waiting: The parked windows of each limit.
     """
@@ -100,7 +101,8 @@ class LimitArbiter:
         head = window.head() if limiters else None
         if head is None:
             return MANY
-        # Less than MANY, which means that no limit applies: the tasks behind the first may need other amounts.
+        # Stay below MANY, which would tell the caller that no limit applies. The caller has to know that one does,
+        # because the tasks behind the first may need other amounts.
         options, found = self._options(head, window.shard.handler), MANY - 1
         together = _together(window, options, spec.batch_size)
         for limiter in limiters:
@@ -151,7 +153,10 @@ class LimitArbiter:
                 self.moved, self._again = True, False
 
     def claim(self, window: ShardWindow, now_us: int) -> None:
-        """Hold from now on what the window's first task needs of its limits, because a process is killed for it."""
+        """Reserve the limit capacity that the window's first task needs.
+
+        Call this when a process is being killed to free that capacity.
+        """
         number = window.shard.id
         for limiter in self.limiters.of(window.shard, window.lane):
             wait = limiter.queue.setdefault(number, LimitWait(now_us))
@@ -253,7 +258,10 @@ class LimitArbiter:
         return ""
 
     def lacks(self, window: ShardWindow, now_us: int) -> Limiter | None:
-        """Return the limit that the window waits for, if it lacks something that running calls return; else None."""
+        """Return the limit that the window waits for, if the end of a running call would help it. Otherwise None.
+
+        That is so if it lacks concurrency or a resource, and not if it only waits for a rate.
+        """
         limiter, head = self._at.get(window.shard.id), window.head()
         if limiter is None or head is None:
             return None
@@ -315,7 +323,10 @@ class LimitArbiter:
         self._recheck_at(limiter, limiter.when_us(options, now_us))
 
     def _pass_on(self, number: int, rounds: int) -> None:
-        """Offer a woken window's unused capacity to the waiters behind it, for at most `rounds` fruitless rounds."""
+        """Ask for another `wake`, because this woken window did not use its capacity and later waiters might.
+
+        Do nothing if `rounds` wake-ups in a row have already started no task.
+        """
         if number in self._woke and self._rounds < rounds:
             self.moved = self._again = True
 
@@ -423,7 +434,7 @@ class LimitArbiter:
 
     def _better(self, limiter: Limiter, window: ShardWindow, head: Task) -> Iterator[tuple[ShardWindow, Task]]:
         """Yield the limit's waiters that start before this window, each with its first task."""
-        # If all tasks need the same amounts, no parked window lacks what this one has found free.
+        # If all tasks need the same amounts, skip the parked windows: what fits this window would fit them too.
         for line in self.waiting.lines(limiter) if limiter.varied else ():
             for parked in line:
                 best = parked.head()
@@ -470,7 +481,10 @@ class LimitArbiter:
     def _back_in_time(
         self, limiter: Limiter, other: ShardWindow, theirs: Effective, took_us: int, now_us: int
     ) -> set[str]:
-        """Return the units that a call of length `took_us` gives back before the head of `other` could start."""
+        """Return the units that a call would release before the first task of `other` could start anyway.
+
+        The call is assumed to start now and to run for `took_us`.
+        """
         wait, at = limiter.queue[other.shard.id], self._at.get(other.shard.id)
         if other.parked == LIMIT and at is not None:
             free_us = lacked_until_us(at, at.queue[other.shard.id], theirs, now_us, self.limiters.run_us)

@@ -66,10 +66,10 @@ def first_end_us(reservations: Iterable[Reservation], now_us: int, run_us: RunUs
 
 
 def enough_for_both_us(limiter: Limiter, mine: Effective, theirs: Effective, now_us: int) -> int | None:
-    """Return the next time at which a rate that is too low for both tasks together has enough, or None.
+    """Return when to check again a rate that does not have enough for both tasks together, or None.
 
-    For a rate that never has enough, use one full period from now: by then the other task may be expected to wait as
-    long again.
+    That is the time at which it will have enough. If it never will, it is the time at which an amount taken now has
+    expired, because the estimate of the other task's wait may have changed by then.
     """
     times = (
         rate.when_us(cost_of(mine, unit) + cost_of(theirs, unit), now_us) or rate.leaves_us(now_us)

@@ -17,7 +17,7 @@ from wsaios.scheduler.components.executor.values import AWAITING
 HOLD_US: Final = 1_000_000
 """How long a task waits for a slot or another limit before its part of this limit is held for it."""
 GATHER_US: Final = 5_000_000
-"""A micro-batch waits for at most as many rows as a token bucket can pay for from this much refill time."""
+"""A micro-batch waits for a token bucket to cover more rows, but only for as many as it refills in this time."""
 
 
 class LimitWait:

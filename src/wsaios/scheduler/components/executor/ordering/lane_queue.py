@@ -128,7 +128,8 @@ class LaneQueue:
     def others(self) -> Iterator[int]:
         """With fair sharing, yield the shard of each other class that `best` compared its choice with.
 
-        If such a shard cannot start, it may hide a more urgent one behind it.
+        The caller should park such a shard if it cannot start. Otherwise it stays first in its class, and a shard
+        behind it that should win the comparison is never considered.
         """
         for grade, group in self._groups.items() if self.shares is not None else ():
             head = group.best() if grade != self._at else None
