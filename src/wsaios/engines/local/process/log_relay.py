@@ -1,4 +1,8 @@
-"""Relay what workers print and log to this process's streams and loggers, which may block."""
+"""Relay what workers print and log to this process's streams and loggers, which may block.
+
+An exiting program waits until its output is read. A worker restores a closed `sys.stdout` or `sys.stderr` for its next
+call.
+"""
 
 import atexit
 import logging

@@ -1,4 +1,15 @@
-"""Make logging in a worker and in the scheduler's process, which import the same modules, act as one."""
+"""Make logging in a worker and in the scheduler's process, which import the same modules, act as one.
+
+These rules hold whether logging is configured on import or in a call, also with `dictConfig` or ``force=True``:
+
+- A handler that both processes have (same logger, class and file) gets each record once, in the scheduler, whose
+  filters and levels apply. Workers learn these handlers with their first task of each function, so one that is added
+  later writes twice.
+- Handlers that only the worker has, and loggers that do not propagate, write in the worker.
+- A worker's root logger always has a handler. The main program's ``getLogger(__name__)`` is the same logger in both.
+- ``exc_info`` arrives as a `RaisedInWorker` that holds the text of the traceback. Values that `Context.logger` cannot
+  send, such as integers above 64 bits, arrive as their ``repr``.
+"""
 
 import logging
 import os
