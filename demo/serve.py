@@ -1,4 +1,4 @@
-"""Serve the dashboard with live work: tasks, batches, workflow runs, a goal and an alert. Ctrl-C deletes its data.
+"""Serve the dashboard with live work: tasks, batches, runs, approvals, a goal and an alert. Ctrl-C deletes its data.
 
 The model `simulated` is no language model. It waits a moment, answers in capitals and sometimes fails.
 """
@@ -15,7 +15,7 @@ from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from wsaios import Limit, ModelInput, ModelOutput, Scheduler
+from wsaios import Context, Limit, ModelInput, ModelOutput, Scheduler
 from wsaios.server import run
 from wsaios.server.app import Server
 from wsaios.server.http import HttpListener
@@ -62,8 +62,16 @@ async def try_threshold(threshold: float) -> dict[str, float]:
     return {"score": 1 - abs(threshold - 0.7)}
 
 
+async def reply_to_customer(order: str, complaint: str, context: Context) -> dict[str, bool]:
+    """Have the model draft a reply, and wait until a person approves or rejects it."""
+    draft = await context.call("draft", "model/simulated", {"prompt": f"Reply to: {complaint}"})
+    context.logger.info("the draft waits for approval", order=order)
+    answer = await context.wait_for("approval", timeout_s=86_400, show={"order": order, "draft": draft})
+    return {"sent": answer["approved"]}
+
+
 async def submit_work(scheduler: Scheduler) -> None:
-    """Submit tasks at a rate that rises and falls, and now and then a batch and a workflow run."""
+    """Submit tasks at a rate that rises and falls, and now and then a batch, a workflow run and an approval."""
     await scheduler.limit(Limit("handler:fetch_page", running={"tasks": 8}))
     for second in count():
         for page in range(round(16 + 12 * math.sin(second / 6))):
@@ -74,6 +82,8 @@ async def submit_work(scheduler: Scheduler) -> None:
             await scheduler.submit_many("model/simulated", rows, name=f"reviews-{second // 30 + 1}")
         if second % 300 == 0:
             await scheduler.run_workflow(REVIEW, priority=10)
+            complaint = {"order": f"A{second // 300 + 1}", "complaint": "My parcel came a week late."}
+            await scheduler.submit("reply_to_customer", complaint, priority=10)
         await asyncio.sleep(1)
 
 
@@ -83,6 +93,7 @@ async def main(folder: str, port: int) -> None:
     scheduler = Scheduler(f"sqlite:///{folder}/demo.db")
     scheduler.add_handler("fetch_page", fetch_page, max_attempts=1)
     scheduler.add_handler("try_threshold", try_threshold)
+    scheduler.add_handler("reply_to_customer", reply_to_customer)
     scheduler.add_model("simulated", SimulatedModel, batch_size=1, running=4, price=PRICE)
     strategy = {"actions": ["try_threshold"], "params": {"threshold": {"low": 0.0, "high": 1.0}}}
     scheduler.goals.add("Find the best threshold", 5, cadence_s=2, metric="result.score", strategies=[strategy])

@@ -1,6 +1,7 @@
 """The scheduler that the dashboard's tests serve."""
 
 import asyncio
+import logging
 
 from wsaios import ModelOutput, Scheduler
 
@@ -19,6 +20,21 @@ async def second_time(name: str):
 @scheduler.handler()
 async def score():
     return {"score": 7}
+
+
+@scheduler.handler()
+async def price(order: str, context):
+    context.used(cost=0.25)
+    return {"order": order, "amount": 40}
+
+
+@scheduler.handler()
+async def refund(order: str, context):
+    quote = await context.call("look up", "price", {"order": order})
+    context.logger.info("asking for approval", order=order)
+    first = await context.wait_for("approval", timeout_s=86_400, show=quote)
+    logging.getLogger("shop").warning("the answer was %s", first)
+    return [first, await context.wait_for("approval", show="Pay now?")] if first["approved"] else first
 
 
 @scheduler.handler(lane="narrow")

@@ -39,6 +39,11 @@ utilization.enabled = false
 latency.enabled = false
 
 [alerts.degrade]
+
+[access.quotas.acme]
+waiting = 4
+stored_bytes = 5_000_000
+cost = 0.3
 """
 MODEL = """
 [models.{name}]

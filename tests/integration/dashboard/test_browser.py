@@ -8,7 +8,7 @@ import pytest
 
 from tests.acceptance.model_service import chat, error
 from tests.acceptance.two_models import answer, asked, number_in
-from tests.integration.service.helpers import finished, ok, submit, unique
+from tests.integration.service.helpers import finished, ok, problem, submit, unique
 from tests.servers.wsaios_serve import ADMIN_KEY
 from tests.servers.wsaios_worker import WorkerProcess
 from wsaios.server.dashboard.files import FOLDER
@@ -103,7 +103,7 @@ def test_a_file_of_prompts_becomes_answers_and_its_html_stays_text(page, key, tm
         answers = [(row["input_id"], row["result"]) for row in csv.DictReader(file)]
     assert answers == [("a", f"<b>Say</b>\n{HTML}"), ("b", "<b>Say</b>\n你好")]
     page.locator("tbody a").first.click()
-    expect(page.locator("pre")).to_have_text(f"<b>Say</b>\n{HTML}")
+    expect(card(page, "Result").locator("pre")).to_have_text(f"<b>Say</b>\n{HTML}")
     page.locator("nav").get_by_role("link", name="Overview").click()
     expect(page.locator(".tile").nth(2)).to_have_text("Succeeded2")
 
@@ -355,3 +355,113 @@ def test_the_charts_come_from_the_server_and_leave_gaps(page):
     page.route("**/activity*", lambda route: route.fulfill(json={"items": [] if "?" in route.request.url else samples}))
     page.reload()
     expect(queue.locator("[data-state=running] polyline")).to_have_count(2)
+
+
+def card(page, title):
+    return page.locator(".card").filter(has=page.get_by_role("heading", name=title, exact=True))
+
+
+def open_card(page, words):
+    return page.locator(".approval:not(:has([inert]))").filter(has_text=words)
+
+
+def start_run(http, name, **wait_for):
+    steps = [
+        {"id": "draft", "handler": "score"},
+        {"id": "review", "wait_for": {"event": "approval", **wait_for}, "depends_on": ["draft"]},
+    ]
+    definition = {"name": name, "steps": steps, "output": "${steps.review.result}"}
+    return ok(http.post("/runs", json={"definition": definition}), 201)["id"]
+
+
+def test_a_task_shows_its_arguments_steps_family_and_log(served, page):
+    tenant = unique()
+    key, viewer = served.new_key(tenant, "submitter"), served.new_key(tenant, "viewer")
+    task = submit(served.client(key), "refund", {"order": HTML})
+    sign_in(page, key, f"#/tasks/{task}")
+    expect(card(page, "Arguments")).to_contain_text(HTML)
+    expect(open_card(page, "amount")).to_contain_text("40")
+    press(page, "Reject")
+    shows_state(page, "succeeded")
+    expect(card(page, "Log")).to_contain_text(f"asking for approval order={HTML}")
+    expect(card(page, "Log")).to_contain_text("shop: the answer was {'approved': False}")
+    step = card(page, "Steps").locator("tbody tr").first
+    expect(step).to_contain_text("0.25")
+    assert page.locator("main :is(img, script)").count() == 0
+    step.get_by_role("link").click()
+    expect(card(page, "Arguments")).to_contain_text("not kept")
+    page.get_by_role("link", name=task).click()
+    expect(page.get_by_role("heading", level=1)).to_have_text(task)
+    press(page, "Sign out")
+    sign_in(page, viewer, f"#/tasks/{task}")
+    press(page, "中文")
+    expect(card(page, "参数")).to_contain_text("submitter")
+    expect(card(page, "步骤")).to_contain_text("look up")
+    assert card(page, "日志").count() == 0
+    problem(served.client(viewer).get(f"/tasks/{task}/logs"), 403)
+
+
+def test_the_inbox_approves_and_rejects_functions_and_steps(served, page):
+    key = served.new_key(unique(), "submitter")
+    http = served.client(key)
+    sign_in(page, key, "#/approvals")
+    expect(page.locator("main")).to_contain_text("Nothing waits for approval")
+    task = submit(http, "refund", {"order": "order 7"})
+    good, bad = start_run(http, "good"), start_run(http, "bad", timeout_s=3600)
+    picky = start_run(http, "picky", filter="has(event.data.code)")
+    open_card(page, "order 7").get_by_role("button", name="Approve").click()
+    open_card(page, "Pay now?").get_by_role("button", name="Reject").click()
+    assert finished(http, f"/tasks/{task}")["result"] == [{"approved": True}, {"approved": False}]
+    open_card(page, good).get_by_text("Results of the steps before it").click()
+    expect(open_card(page, good)).to_contain_text('"score": 7')
+    open_card(page, good).get_by_role("button", name="Approve").click()
+    assert finished(http, f"/runs/{good}")["result"] == {"approved": True}
+    open_card(page, picky).get_by_role("button", name="Approve").click()
+    expect(page.get_by_role("alert")).to_contain_text("filter did not accept")
+    open_card(page, picky).get_by_text("Send other data").click()
+    for data, outcome in (("{", page.get_by_role("alert")), ('{"code": 1}', page.locator("[data-state=answered]"))):
+        open_card(page, picky).get_by_label("Event data").fill(data)
+        open_card(page, picky).get_by_role("button", name="Send", exact=True).click()
+        expect(outcome).to_be_visible()
+    assert finished(http, f"/runs/{picky}")["result"] == {"code": 1}
+    press(page, "中文")
+    open_card(page, bad).get_by_role("button", name="拒绝").click()
+    assert finished(http, f"/runs/{bad}")["state"] == "cancelled"
+
+
+def test_a_late_approval_does_not_answer_the_next_question(served, page):
+    key = served.new_key(unique(), "submitter")
+    http = served.client(key)
+    task = submit(http, "refund", {"order": "order 7"})
+    sign_in(page, key, "#/approvals")
+    expect(open_card(page, "order 7")).to_be_visible()
+    outdated = ok(http.get("/waits"))
+    page.route("**/waits?*", lambda route: route.fulfill(json=outdated))
+    # The page asks again only once it has an answer, so no earlier request is under way after this.
+    page.wait_for_event("request", lambda request: "/waits?" in request.url)
+    ok(http.post(f"/tasks/{task}/signal", json={"event": "approval", "data": {"approved": True}}))
+    press(page, "Approve")
+    expect(page.get_by_role("alert")).to_contain_text("no longer waits")
+
+
+def test_an_admin_creates_a_key_sees_its_tenants_usage_and_revokes_it(served, page):
+    sign_in(page, ADMIN_KEY, "#/administration")
+    page.get_by_label("Name").fill(HTML)
+    page.get_by_label("Tenant").fill("not a name")
+    press(page, "Create key")
+    expect(page.get_by_role("alert")).to_contain_text("tenant")
+    page.get_by_label("Tenant").fill("acme")
+    page.get_by_label("Expires").select_option("30")
+    press(page, "Create key")
+    http = served.client(page.get_by_label("New key").input_value())
+    finished(http, f"/tasks/{submit(http, 'price', {'order': 'A7'})}")
+    submit(http, "score", delay_s=3600)
+    problem(http.get("/tenants"), 403)
+    press(page, "中文")
+    usage = card(page, "租户与配额").locator("tr", has_text="acme")
+    for words in ("1 / 4", "/ 5 MB", "0.25 / 0.3"):
+        expect(usage).to_contain_text(words)
+    row = card(page, "密钥列表").locator("tr", has_text=HTML)
+    row.get_by_role("button", name="吊销").click()
+    expect(row).to_contain_text("已吊销")
+    problem(http.get("/tasks"), 401)

@@ -5,7 +5,9 @@ import { language, switchLanguage, t } from "./lib/language.js";
 import { hideNotice, showError } from "./lib/notice.js";
 import { loadCurrencies } from "./lib/usage.js";
 import { empty } from "./lib/widgets.js";
+import { administrationPage } from "./pages/administration.js";
 import { alertList, watchAlerts } from "./pages/alerts.js";
+import { approvalsPage } from "./pages/approvals.js";
 import { batchList, batchPage } from "./pages/batches.js";
 import { goalList, goalPage } from "./pages/goals.js";
 import { overviewPage } from "./pages/overview.js";
@@ -21,12 +23,14 @@ const sections = () => [
   { path: "batches", title: t("Batches"), list: batchList, one: batchPage },
   { path: "upload", title: t("New batch"), list: uploadPage },
   { path: "runs", title: t("Workflow runs"), list: runList, one: runPage },
+  { path: "approvals", title: t("Approvals"), list: approvalsPage },
   { path: "goals", title: t("Goals"), list: goalList, one: goalPage },
   { path: "alerts", title: t("Alerts"), list: alertList },
   { path: "workers", title: t("Workers"), list: workerList },
   { path: "models", title: t("Models"), list: modelList },
   { path: "limits", title: t("Limits"), list: limitList },
   { path: "usage", title: t("Usage"), list: usagePage },
+  { path: "administration", title: t("Administration"), list: administrationPage },
 ];
 let shown = new AbortController();
 // The notice of alerts outlives a page, so that it does not flicker.

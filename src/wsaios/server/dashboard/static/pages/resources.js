@@ -41,8 +41,8 @@ export const modelList = (page) =>
 function bounds({ limit, running, used, allowed }) {
   const meter = (label, value = 0, most) => h("div", { class: "meter" }, `${number(value)} / ${number(most)} ${label}`, bar({ running: value }, most));
   return [
-    Object.entries(limit.running).map(([unit, most]) => meter(t("{0} at once", unit), running[unit], most)),
-    Object.entries(limit.rates).map(([unit, rate]) => meter(t("{0} per {1}", unit, duration(rate.per_s)), used[unit], rate.amount)),
+    Object.entries(limit.running).map(([unit, most]) => meter(t("{0} at once", t(unit)), running[unit], most)),
+    Object.entries(limit.rates).map(([unit, rate]) => meter(t("{0} per {1}", t(unit), duration(rate.per_s)), used[unit], rate.amount)),
     allowed !== null && meter(t("calls at once (adaptive)"), running.tasks, allowed),
   ];
 }

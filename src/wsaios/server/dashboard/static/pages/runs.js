@@ -1,12 +1,13 @@
 // The list of workflow runs, and one run.
-import { get, items, post } from "../lib/api.js";
+import { get, items } from "../lib/api.js";
 import { h, refresh, update } from "../lib/dom.js";
 import { duration, failure, moment, secondsBetween, shortened, text } from "../lib/format.js";
+import { inbox, stepWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { graph, timeline } from "../lib/run_diagrams.js";
-import { action, badge, busy, card, controls, empty, facts, failureCard, heading, itemHeading, link, note, table } from "../lib/widgets.js";
+import { action, badge, card, controls, empty, facts, failureCard, heading, itemHeading, link, table } from "../lib/widgets.js";
 
 const STATES = ["running", "paused", "cancelling", "succeeded", "failed", "cancelled"];
 const lengthOf = (run) => duration(secondsBetween(run.created_at, run.ended_at ?? Date.now()));
@@ -28,27 +29,27 @@ export const runList = (page) =>
     otherwise: empty(t("No workflow runs yet"), t("Start one with “wsaios workflow run”, or through the API.")),
   });
 
-/** Return a form that sends a waiting step its event. */
-function approval(run, step) {
-  const data = h("textarea", { rows: 2 }, JSON.stringify({ run: run.id }));
-  const onsubmit = busy(async () => {
-    await post(`/runs/${run.id}/signal`, { step: step.id, data: JSON.parse(data.value.trim() || "null") });
-    refresh();
+/** Describe a waiting step as /waiting-steps does. */
+function waitOf(run, step, definition) {
+  const { filter = "", timeout_s } = definition.steps.find((each) => each.id === step.id).wait_for;
+  const timeout_at = timeout_s && !run.tries && new Date(step.began_at).getTime() + timeout_s * 1000;
+  return stepWait({
+    run: run.id, workflow: run.workflow, step: step.id, event: step.event, filter, since: step.began_at, timeout_at, kept: step.kept,
   });
-  return h("form", { class: "card", onsubmit },
-    h("h2", {}, t("Step “{0}” waits for the event “{1}”", step.id, step.event)),
-    h("label", {}, t("Event data (JSON)"), data),
-    step.kept > 0 && note(t("Events that its filter has rejected: {0}", step.kept)),
-    h("button", { class: "primary" }, t("Approve")));
 }
 
 export function runPage({ root, id, signal }) {
   const path = `/runs/${id}`;
+  const [top, approvals, rest] = [h("div"), inbox(), h("div")];
+  let definition = null;
   return follow(path, signal, async () => {
     const run = await get(path);
     const steps = await items(`${path}/steps`);
     const actions = run.ended_at ? run.state !== "succeeded" && action(t("Retry"), `${path}/retry`) : controls(path, run.state === "paused");
-    update(root,
+    const waiting = steps.filter((step) => step.state === "waiting");
+    if (waiting.length) definition ??= await get(`${path}/definition`);
+    if (!root.childElementCount) root.append(top, approvals.element, rest);
+    update(top,
       itemHeading("runs", t("Workflow runs"), run.workflow, run.state, actions),
       card(null, facts(
         [t("Run"), run.id],
@@ -56,8 +57,9 @@ export function runPage({ root, id, signal }) {
         [t("Submitted"), moment(run.created_at)],
         [t("Duration"), lengthOf(run)],
         [t("Retries"), run.tries],
-        [t("Input"), shortened(text(run.input))])),
-      h("div", {}, steps.filter((step) => step.state === "waiting").map((step) => approval(run, step))),
+        [t("Input"), Object.keys(run.input ?? {}).length > 0 && shortened(text(run.input))])));
+    approvals.show(waiting.map((step) => waitOf(run, step, definition)));
+    update(rest,
       card(t("Graph"), graph(steps)),
       card(t("Timeline"), timeline(run, steps)),
       card(t("Steps"), table(steps, [
@@ -66,7 +68,7 @@ export function runPage({ root, id, signal }) {
         [t("Task"), (step) => link("tasks", step.task)],
         ...(steps.some((step) => step.children.length) ? [[t("Child runs"), childLinks]] : []),
         [t("Attempts"), (step) => step.attempts, "number"],
-        [t("Details"), (step) => shortened(failure(step.failure) || step.does), "text"],
+        [t("Details"), (step) => shortened(failure(step.failure) || (step.event ? t("waits for {0}", step.event) : step.does)), "text"],
       ])),
       run.state === "succeeded" && card(t("Result"), h("pre", {}, shortened(text(run.result, 2), 100_000))),
       failureCard(run.failure));

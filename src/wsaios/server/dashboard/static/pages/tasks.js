@@ -2,11 +2,13 @@
 import { get, items } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { duration, failure, moment, number, percent, secondsBetween, shortened, text } from "../lib/format.js";
+import { inbox, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { action, badge, card, controls, empty, facts, failureCard, heading, itemHeading, link, table } from "../lib/widgets.js";
 import { cost, details } from "../lib/usage.js";
+import { argumentsCard, ifAllowed, logCard, stepsCard, workLink } from "./task_details.js";
 
 const STATES = ["pending", "ready", "running", "retrying", "paused", "succeeded", "failed", "cancelled", "expired", "lost"];
 const latency = (task) => duration(secondsBetween(task.accepted_at, task.ended_at));
@@ -40,7 +42,8 @@ const taskFacts = (task) =>
     [t("Lane"), task.lane],
     [t("Tenant"), task.tenant],
     [t("Priority"), task.priority],
-    [t("Attempts"), task.attempt],
+    [t("Attempts"), task.attempt || null],
+    [t("Parent"), workLink(task.parent)],
     [t("Batch"), link("batches", task.batch)],
     [t("Row"), task.row],
     [t("Submitted"), moment(task.accepted_at)],
@@ -54,17 +57,29 @@ const taskFacts = (task) =>
 
 export function taskPage({ root, id, signal }) {
   const path = `/tasks/${id}`;
+  const [top, approvals, rest] = [h("div"), inbox(), h("div")];
+  let asked = null;
   return follow(path, signal, async () => {
     const task = await get(path);
-    const [history, why] = await Promise.all([items(`${path}/history`), !task.ended_at && get(`${path}/why`)]);
+    // Arguments can be large, and change only when the task moves on to another handler.
+    if (asked?.handler !== task.handler) asked = { handler: task.handler, answer: await ifAllowed(get(`${path}/arguments`)) };
+    const [history, steps, lines, why] = await Promise.all([
+      items(`${path}/history`), items(`${path}/steps`), ifAllowed(items(`${path}/logs`)), !task.ended_at && get(`${path}/why`),
+    ]);
+    const waiting = steps.some((step) => step.kind === "wait_for" && step.state === "waiting");
+    const waits = waiting ? await items("/waits", { task: task.id }) : [];
     const succeeded = task.state === "succeeded";
     const actions = task.ended_at ? !succeeded && action(t("Replay"), `${path}/replay`) : controls(path, task.state === "paused");
-    update(root,
-      itemHeading("tasks", t("Tasks"), task.id, task.state, actions),
-      card(null, taskFacts(task)),
-      why && whyCard(why),
+    if (!root.childElementCount) root.append(top, approvals.element, rest);
+    update(top, itemHeading("tasks", t("Tasks"), task.id, task.state, actions), card(null, taskFacts(task)));
+    approvals.show(waits.map((wait) => taskWait({ ...wait, tenant: null })));
+    update(rest,
+      why && why.waits_for !== "event" && whyCard(why),
+      argumentsCard(asked.answer),
       succeeded && card(t("Result"), h("pre", {}, shortened(text(task.result, 2), 100_000))),
       failureCard(task.failure),
+      stepsCard(steps),
+      logCard(lines),
       card(t("History"), table(history, [
         [t("Time"), (change) => moment(change.at)],
         [t("State"), (change) => badge(change.to_state)],

@@ -1,0 +1,139 @@
+// Cards that approve or reject what a durable function or a workflow step waits for.
+import { get, items, post, request } from "./api.js";
+import { h } from "./dom.js";
+import { moment } from "./format.js";
+import { t } from "./language.js";
+import { showError } from "./notice.js";
+import { valueView } from "./values.js";
+import { badge, busy, facts, link, note } from "./widgets.js";
+
+/** Describe an item of /waits for `inbox`. */
+export function taskWait(wait) {
+  const path = `/tasks/${wait.task}`;
+  const key = `${wait.task}/${wait.event}/${wait.since}`;
+  async function send(data) {
+    // A task keeps an event that it does not wait for, so a late answer would decide its next question.
+    const steps = await items(`${path}/steps`);
+    const open = steps.some((step) => step.kind === "wait_for" && step.state === "waiting" && step.started_at === wait.since);
+    if (!open) throw new Error(t("This no longer waits for an answer."));
+    const headers = { "Content-Type": "application/json", "Idempotency-Key": wait.since };
+    await request(`${path}/signal`, { method: "POST", headers, body: JSON.stringify({ event: wait.event, data }) });
+  }
+  return {
+    ...wait, key, send,
+    title: wait.handler,
+    source: [t("Task"), link("tasks", wait.task)],
+    approval: { approved: true },
+    reject: () => send({ approved: false }).then(() => true),
+  };
+}
+
+/** Return the results of the tasks that a step depends on, by step. */
+async function earlierResults(path, id) {
+  const steps = await items(`${path}/steps`);
+  const { depends_on } = steps.find((step) => step.id === id);
+  const earlier = steps.filter((step) => depends_on.includes(step.id) && step.task?.startsWith("task_"));
+  return Object.fromEntries(await Promise.all(earlier.map(async (step) => [step.id, (await get(`/tasks/${step.task}`)).result])));
+}
+
+/** Describe an item of /waiting-steps for `inbox`. */
+export function stepWait(wait) {
+  const path = `/runs/${wait.run}`;
+  const stillWaits = async () => (await items(`${path}/steps`)).some((step) => step.id === wait.step && step.state === "waiting");
+  async function send(data) {
+    const answer = await post(`${path}/signal`, { step: wait.step, data }).catch((error) => (error.status === 409 ? {} : Promise.reject(error)));
+    if (answer.count) return;
+    const waits = await stillWaits();
+    if (waits && wait.filter) throw new Error(t("The step's filter did not accept this data. Use “Send other data”."));
+    if (answer.count === undefined) throw new Error(t("This no longer waits for an answer."));
+  }
+  // Any event lets a step continue, whatever its data says. Only cancelling is sure to stop the steps after it.
+  async function reject() {
+    if (!confirm(t("Rejecting cancels this run. Continue?"))) return false;
+    if (!(await stillWaits())) throw new Error(t("This no longer waits for an answer."));
+    await post(`${path}/cancel`, { reason: `the step ${wait.step} was rejected` });
+    return true;
+  }
+  return {
+    ...wait, send, reject,
+    earlierResults: () => earlierResults(path, wait.step),
+    key: `${wait.run}/${wait.step}/${wait.since}`,
+    title: `${wait.workflow} / ${wait.step}`,
+    source: [t("Run"), link("runs", wait.run)],
+    show: Object.keys(wait.input ?? {}).length ? wait.input : null,
+    approval: /\bdata\.run\b/.test(wait.filter) ? { approved: true, run: wait.run } : { approved: true },
+  };
+}
+
+function parsed(words) {
+  try {
+    return JSON.parse(words);
+  } catch (error) {
+    throw new Error(t("This is not JSON: {0}", error.message));
+  }
+}
+
+/** Return a section that loads the results when it is opened, so that a long inbox stays cheap. */
+function resultsSection(load) {
+  const content = h("div");
+  const draw = (results) => content.replaceChildren(Object.keys(results).length ? valueView(results) : note(t("It follows no single task. See the run.")));
+  const ontoggle = (event) => event.target.open && load().then(draw, showError);
+  return h("details", { ontoggle }, h("summary", {}, t("Results of the steps before it")), content);
+}
+
+/** Return a card, and a function that replaces its buttons with an outcome. */
+function waitCard(wait) {
+  const data = h("textarea", { rows: 3, spellcheck: "false" }, JSON.stringify(wait.approval));
+  const status = h("span", {}, badge("waiting"));
+  let decided = false;
+  function close(outcome, byUser = false) {
+    if (decided) return;
+    decided = byUser;
+    status.replaceChildren(badge(outcome));
+    answers.inert = true;
+  }
+  const sending = (value, outcome) => busy(async () => wait.send(value()).then(() => close(outcome, true)));
+  const answers = h("div", { class: "answers" },
+    h("button", { class: "primary", onclick: sending(() => wait.approval, "approved") }, t("Approve")),
+    h("button", { class: "danger", onclick: busy(async () => (await wait.reject()) && close("rejected", true)) }, t("Reject")),
+    h("details", {}, h("summary", {}, t("Send other data")),
+      h("label", {}, t("Event data (JSON)"), data),
+      h("button", { onclick: sending(() => parsed(data.value), "answered") }, t("Send"))));
+  const element = h("article", { class: "card approval" },
+    h("h2", {}, wait.title, status),
+    facts(
+      wait.source,
+      [t("Event"), wait.event],
+      [t("Tenant"), wait.tenant],
+      [t("Since"), moment(wait.since)],
+      [t("Times out"), wait.timeout_at && moment(wait.timeout_at)],
+      [t("Filter"), wait.filter && h("code", {}, wait.filter)]),
+    wait.show !== null && valueView(wait.show),
+    wait.earlierResults && resultsSection(wait.earlierResults),
+    wait.kept > 0 && note(t("Events that its filter has rejected: {0}", wait.kept)),
+    answers);
+  return { element, close };
+}
+
+/**
+ * Return a list of cards, and a function that takes what waits now. New cards go to the end. With `keep`, those that no
+ * longer wait stay in their place, so that another card's button never moves under the pointer.
+ */
+export function inbox({ keep = false } = {}) {
+  const element = h("div");
+  const cards = new Map();
+  function show(waits) {
+    const current = new Set(waits.map((wait) => wait.key));
+    for (const [key, card] of cards) {
+      if (current.has(key)) continue;
+      cards.delete(key);
+      if (keep) card.close("no longer waiting");
+      else card.element.remove();
+    }
+    for (const wait of waits.filter(({ key }) => !cards.has(key))) {
+      cards.set(wait.key, waitCard(wait));
+      element.append(cards.get(wait.key).element);
+    }
+  }
+  return { element, show };
+}

@@ -1,0 +1,112 @@
+// API keys, and what each tenant uses of its quotas.
+import { get, items, post, request } from "../lib/api.js";
+import { h, update } from "../lib/dom.js";
+import { moment, number } from "../lib/format.js";
+import { t } from "../lib/language.js";
+import { pager } from "../lib/lists.js";
+import { showError } from "../lib/notice.js";
+import { cost, money } from "../lib/usage.js";
+import { badge, busy, card, empty, heading, note, table } from "../lib/widgets.js";
+
+const DAY_S = 86_400;
+const BYTE_UNITS = ["B", "kB", "MB", "GB", "TB"];
+
+const roles = () => [
+  ["viewer", t("Reads states, results and usage.")],
+  ["submitter", t("Also submits, cancels and approves work, and reads its arguments and logs.")],
+  ["operator", t("Also pauses, resumes and replays work, and publishes workflows.")],
+  ["admin", t("Also manages keys. An admin of the tenant “default” sees every tenant.")],
+];
+
+function size(bytes) {
+  const power = Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
+  return `${number(bytes / 1000 ** power, 1)} ${BYTE_UNITS[power]}`;
+}
+
+function secretBox(key) {
+  const field = h("input", { readonly: "", value: key, "aria-label": t("New key"), onfocus: () => field.select() });
+  // Browsers offer the clipboard only over TLS and on loopback.
+  const copy = navigator.clipboard && h("button", { onclick: busy(async () => {
+    await navigator.clipboard.writeText(key);
+    copy.textContent = t("Copied");
+  }) }, t("Copy"));
+  return h("div", { class: "secret", role: "status" }, h("strong", {}, t("Copy this key now. It cannot be shown again.")), field, copy);
+}
+
+function newKeyForm(onCreated) {
+  const name = h("input", { maxlength: 200, placeholder: t("What it is for") });
+  const tenant = h("input", { maxlength: 64, placeholder: t("Your own") });
+  const hint = note("");
+  const describe = () => (hint.textContent = roles().slice(0, role.selectedIndex + 1).map(([, words]) => words).join(" "));
+  const role = h("select", { onchange: describe }, roles().map(([value]) => h("option", { value, selected: value === "submitter" && "" }, t(value))));
+  const days = h("select", {}, h("option", { value: "" }, t("Never")), [7, 30, 90, 365].map((value) => h("option", { value }, t("In {0} days", value))));
+  const secret = h("div");
+  const onsubmit = busy(async () => {
+    const { key } = await post("/keys", {
+      role: role.value, name: name.value.trim(), tenant: tenant.value.trim() || null, expires_in_s: days.value * DAY_S || null,
+    });
+    secret.replaceChildren(secretBox(key));
+    name.value = "";
+    await onCreated();
+  });
+  describe();
+  return card(t("Create a key"),
+    h("form", { class: "inline", onsubmit },
+      [[t("Name"), name], [t("Tenant"), tenant], [t("Role"), role], [t("Expires"), days]].map((each) => h("label", {}, each)),
+      h("button", { class: "primary" }, t("Create key"))),
+    hint, secret);
+}
+
+function keyTable(keys, onRevoked) {
+  const revoke = (key) => busy(async () => {
+    if (!confirm(t("Revoke {0}? Everything that uses it is refused at once.", key.name || key.id))) return;
+    await request(`/keys/${key.id}`, { method: "DELETE" });
+    await onRevoked();
+  });
+  return table(keys.toReversed(), [
+    [t("Key"), (key) => key.id, "id"],
+    [t("Name"), (key) => key.name, "text"],
+    [t("Tenant"), (key) => key.tenant],
+    [t("Role"), (key) => t(key.role)],
+    [t("State"), (key) => badge(key.state)],
+    [t("Created"), (key) => moment(key.created_at)],
+    [t("Expires"), (key) => (key.expires_at ? new Date(key.expires_at).toLocaleDateString(document.documentElement.lang, { dateStyle: "medium" }) : t("Never"))],
+    ["", (key) => key.state === "active" && h("button", { class: "danger", "data-key": key.id, onclick: revoke(key) }, t("Revoke"))],
+  ], empty(t("No keys yet"), t("A key from the server's environment is not listed.")));
+}
+
+function meter({ used, quota }, format = number, formatUsed = format) {
+  if (quota === null) return format(used);
+  const tone = used >= quota ? "failed" : used >= 0.8 * quota ? "waiting" : "running";
+  const part = h("span", { "data-state": tone, style: { width: `${used >= quota ? 100 : (100 * used) / quota}%` } });
+  return h("div", { class: "meter" }, `${formatUsed(used)} / ${format(quota)}`, h("div", { class: "bar" }, part));
+}
+
+const tenantTable = (tenants) =>
+  table(tenants, [
+    [t("Tenant"), (tenant) => tenant.name],
+    [t("Waiting"), (tenant) => meter(tenant.waiting)],
+    [t("Running"), (tenant) => meter(tenant.running)],
+    [t("Stored"), (tenant) => meter(tenant.stored_bytes, size)],
+    [t("Tokens"), (tenant) => meter(tenant.tokens)],
+    [t("Cost"), (tenant) => (tenant.cost.quota === null ? cost(tenant.usage) : meter(tenant.cost, money, number))],
+    [t("Period"), (tenant) => (tenant.period === "day" ? t("Today (UTC)") : t("This month (UTC)"))],
+  ]);
+
+export async function administrationPage({ root, query }) {
+  const keys = h("div");
+  const tenants = h("div", {}, empty(t("Loading…")));
+  const drawKeys = async () => update(keys, keyTable(await items("/keys"), drawKeys));
+  // Measuring stored bytes scans a tenant's tasks, so this list is not polled.
+  async function drawTenants() {
+    const page = await get("/tenants", { cursor: query.get("cursor"), limit: 20 });
+    update(tenants, tenantTable(page.items), pager(query, page.next));
+  }
+  await drawKeys();
+  root.append(
+    heading(t("Administration"), null, h("button", { onclick: busy(() => Promise.all([drawKeys(), drawTenants()])) }, t("Refresh"))),
+    newKeyForm(() => drawKeys().then(() => void drawTenants().catch(showError))),
+    card(t("Keys"), keys),
+    card(t("Tenants and quotas"), tenants, note(t("Tokens and cost are those of the period. Quotas are set under [access.quotas] in wsaios.toml."))));
+  await drawTenants();
+}
