@@ -123,7 +123,7 @@ class ModelSpec(msgspec.Struct, frozen=True):
 
     `unsupported` has the parameters that its API lacks, each with the value that asks for nothing and so is allowed.
     `batch_api` says that the scheduler itself can send its rows to a provider's batch API, and `limits_answers` that
-    its settings limit the length of every answer.
+    its settings limit the length of every answer. `token_limits` has the parameters with which they do so.
     """
 
     embeds: bool
@@ -132,6 +132,7 @@ class ModelSpec(msgspec.Struct, frozen=True):
     batch_api: bool = False
     limits_answers: bool = False
     system: str | None = None
+    token_limits: dict[str, Any] = {}
 
 
 class HandlerSpec(msgspec.Struct, frozen=True):

@@ -297,8 +297,9 @@ def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
         schema = model.config.schema if isinstance(model.config.schema, dict) else None
         unsupported = unsupported_params() if isinstance(model.backend, AnthropicModel) else {}
         batch_api = isinstance(model.backend, OpenAiModel) and not on_workers
-        limited = isinstance(model.backend, AnthropicModel) or any(map(model.config.params.get, ANSWER_LIMITS))
-        return ModelSpec(model.embeds, schema, unsupported, batch_api, limited or model.embeds, model.config.system)
+        limits = {name: limit for name in ANSWER_LIMITS if (limit := model.config.params.get(name))}
+        limited = isinstance(model.backend, AnthropicModel) or bool(limits) or model.embeds
+        return ModelSpec(model.embeds, schema, unsupported, batch_api, limited, model.config.system, limits)
     return ModelSpec(embeds=True) if handler.name == MODEL + MINILM else None
 
 

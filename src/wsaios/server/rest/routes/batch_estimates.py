@@ -49,7 +49,7 @@ class FilePreview(msgspec.Struct):
 class BatchEstimate(msgspec.Struct):
     """What the first model of a batch would use, estimated from the number of characters.
 
-    `max_output_tokens` is null unless the batch limits every answer. `ways` has the cost of running it online, as a
+    `max_output_tokens` is null unless the batch or the model limits every answer. `ways` has the cost online, as a
     provider's batch and with its cheap model, in `currency` if that is known. Attachments, later stages and answers
     that could be reused are not taken into account. `first` has the messages of the first three rows, and
     `notes` say how an uploaded file would be used.
@@ -122,9 +122,11 @@ def _estimate(call: Call, handler: str, rows: Iterable[Mapping[str, Any]], optio
     for count, row in enumerate(bounded_calls(first_calls(handler, rows, options, offered)), 1):
         try:
             if is_request(row):
-                given = request_input(row, system=model.system, params={})
+                given = request_input(row, system=model.system, params=model.token_limits)
             else:
-                given = model_input(row, embeds=model.embeds, system=model.system, params={}, schema=model.schema)
+                given = model_input(
+                    row, embeds=model.embeds, system=model.system, params=model.token_limits, schema=model.schema
+                )
             estimator.add(given)
         except InvalidInput as error:
             raise InvalidInput(f"row {count}, {error.field}", error.reason) from error
