@@ -65,9 +65,13 @@ _LOST: Final = (*_GIVEN_UP, Unacknowledged)
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """Bounds on the work that is accepted but not yet committed, and on the size of a task's arguments.
+    """Limits on the size of a task's arguments, and on the submitted work that is not yet written to the ledger.
 
-    `model_bytes` takes the place of a smaller `payload_bytes` for a model's request, and also limits its answer.
+    Attributes:
+        pending_rows, pending_bytes: How many tasks, and how many bytes of arguments, may wait to be written.
+        payload_bytes: The maximum size of a task's arguments.
+        model_bytes: The maximum size of a request to a model, and of its answer. If `payload_bytes` is larger, requests
+            may be that large.
     """
 
     pending_rows: int = 50_000
@@ -76,7 +80,7 @@ class Limits(msgspec.Struct, frozen=True):
     model_bytes: int = MODEL_BYTES
 
     def bytes_for(self, handler: str) -> int:
-        """Return the limit on the arguments of a handler."""
+        """Return the maximum size in bytes of the arguments of a task for this handler."""
         return max(self.payload_bytes, self.model_bytes) if handler.startswith(MODEL) else self.payload_bytes
 
 

@@ -21,7 +21,7 @@ from wsaios.scheduler.core.workflows.run_quotas import RETRY_US, NoRoom
 
 MAX_QUEUED_FIRINGS: Final = 1000
 MAX_QUEUED_BYTES: Final = 64 << 20
-"""The size of the events in the queued firings of one tenant's triggers."""
+"""The maximum total size of the events in the queued firings of one tenant's triggers."""
 _FIRING_STEPS: Final = 2000
 _BATCH: Final = "batch"
 _RUN: Final = "run"
@@ -46,7 +46,7 @@ class Firing:
         self._tasks_needed: dict[str, int] = {}
         """The rows of each trigger's next firing, if they have been found not to fit into its tenant's quota yet."""
         self.retry_us: int | None = None
-        """When `resume` has something to do."""
+        """When `resume` should try the postponed firings again; None if there are none."""
 
     def recover(self) -> None:
         """Resume tracking the work that triggers started, and repeat the cancellations that had not completed."""
@@ -94,7 +94,10 @@ class Firing:
             self._wait(trigger, moment)
 
     def resume(self) -> bool:
-        """Begin a new budget for each tenant, and try the postponed firings if they are due. Return if any started."""
+        """Reset each tenant's budget for this core step, and retry the postponed firings if they are due.
+
+        Return whether any of them started.
+        """
         self._spent.clear()
         if self.retry_us is None or self._table.now_us < self.retry_us:
             return False
@@ -103,7 +106,11 @@ class Firing:
         return any(started)
 
     def _postpones(self, trigger: RegisteredTrigger) -> bool:
-        """Return whether a tenant's firing must wait: for room in its quota, or until other work has had a turn."""
+        """Return whether a firing of a tenant's trigger must wait, and if so, schedule another try.
+
+        It waits if the tenant's quota has no room, or if the tenant's firings have used up their budget for this core
+        step.
+        """
         owner, quotas = trigger.spec.owner, self._table.quotas
         if not owner:
             return False

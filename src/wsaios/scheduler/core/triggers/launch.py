@@ -35,7 +35,7 @@ _VALUES_PER_TASK: Final = 10
 
 
 class Launcher:
-    """Submits tasks, batches and runs under the key of their firing, so that they can be looked up by that key."""
+    """Submits the task, batch or run of a firing. The firing's key is stored with it, so it can be looked up."""
 
     def __init__(self, table: TaskTable, admission: Admission, batches: Batches, runs: Runs, plans: PlanCache) -> None:
         self._table = table

@@ -24,7 +24,7 @@ class NoRoom(Exception):
 
 
 class RunQuotas:
-    """Counts the tasks and data of runs, and holds the steps that wait for room."""
+    """Charges the tasks and data that runs create to their tenants' quotas, and holds the steps that exceed them."""
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
@@ -32,15 +32,18 @@ class RunQuotas:
         self.retry_us: int | None = None
 
     def applies_to(self, run: Run) -> bool:
-        """Return whether a run is a tenant's, under a server. A local run of the default tenant has no quota."""
+        """Return whether quotas apply to a run.
+
+        They apply only under a server, and not to a run of the default tenant whose workflow name has no tenant prefix.
+        """
         return self._table.quotas is not None and (run.tenant != DEFAULT_TENANT or ":" in run.name)
 
     def take(self, run: Run, tasks: int, size_bytes: int) -> None:
-        """Count what a run is about to create.
+        """Charge the tasks and bytes that a run is about to create to its tenant's quota.
 
         Raises:
-            NoRoom: the step must wait.
-            QuotaExceeded: the bytes do not fit, which waiting would not change soon.
+            NoRoom: the tenant has too many waiting tasks, so the step must wait.
+            QuotaExceeded: the tenant's quota of stored bytes is used up. Waiting is unlikely to help.
         """
         quotas = self._table.quotas
         if quotas is not None and self.applies_to(run):

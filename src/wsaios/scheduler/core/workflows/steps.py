@@ -32,7 +32,10 @@ _MAX_PER_STEP: Final = 4096
 _BYTES_PER_UNIT: Final = 8
 """Bytes of results and arguments that count as one expression cost unit."""
 _TASK_UNITS: Final = 4000
-"""The cost units of creating a tenant's task, so that a large `foreach` delays other tenants only briefly."""
+"""The cost that is charged to the core step's budget for each task that a tenant's run creates.
+
+This limits the tasks per core step, so that a large `foreach` delays other tenants only briefly.
+"""
 _CHUNK: Final = 1000
 _SHORTEST_US: Final = 1000
 READ_BYTES: Final = 32 << 20
@@ -93,7 +96,7 @@ class Steps:
         return self.language.spent + self._moved // _BYTES_PER_UNIT
 
     def budget(self, run: Run) -> Budget | None:
-        """Return a new budget for the expressions of one template, if the run is a tenant's."""
+        """Return a new limit on the cost of evaluating one template's expressions; None if the run has no quota."""
         return Budget(self.language) if self.quotas.applies_to(run) else None
 
     def offer(self, live_run: LiveRun, number: int) -> None:
