@@ -2,15 +2,27 @@
 
 import asyncio
 from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 import redis
 
 from tests.integration.cluster.helpers import Cluster, joined, until
 from tests.servers.redis import served_redis
+from wsaios.config.lanes import RemoteLane
+from wsaios.engines.celery import transport
 from wsaios.engines.celery.app import new_app
 from wsaios.engines.celery.redis_stream import RedisStream
+from wsaios.engines.local.tracker import silent
 
+EXISTING_APPLICATION = """
+from celery import Celery
+
+def stored_result():
+    app = Celery(backend={url!r})
+    app.backend.store_result("a", 3, "SUCCESS")
+    return app.AsyncResult("a").get()
+"""
 FOREIGN = {
     **dict.fromkeys(("CELERY_BROKER_URL", "CELERY_BROKER_READ_URL", "CELERY_BROKER_WRITE_URL"), "memory://"),
     "CELERY_RESULT_BACKEND": "absent://",
@@ -56,6 +68,24 @@ def test_a_connection_to_a_demoted_primary_is_replaced(start):
     stream.close()
 
 
+def test_missed_heartbeats_count_neither_while_the_broker_hangs_nor_while_workers_reconnect(monkeypatch):
+    now_s = 100.0
+    monkeypatch.setattr(transport, "time", SimpleNamespace(monotonic=lambda: now_s))
+    config = RemoteLane("celery", broker="redis://127.0.0.1:1/0", heartbeat_s=1)
+    end = transport.CelerySchedulerTransport("lane", config, silent)
+    used = end._state  # noqa: SLF001  # a real outage would make the test depend on timing
+    used(None)
+    assert end.connected
+    # A worker would be lost after 3 s, before the read times out.
+    now_s += 2.5
+    assert not end.connected
+    used(TimeoutError())
+    for passed_s, expected in ((1, False), (5, False), (10, True)):
+        now_s += passed_s
+        used(None)
+        assert end.connected == expected
+
+
 @pytest.mark.slow
 async def test_running_calls_outlast_a_full_redis_and_a_sentinel_failover(start, tmp_path):
     old, old_client = start("--repl-diskless-sync-delay", "0")
@@ -88,3 +118,14 @@ async def test_running_calls_outlast_a_full_redis_and_a_sentinel_failover(start,
             assert await (await scheduler.submit("double", {"number": 2})).result() == 4
             assert new_client.exists("wsaios.remote.reports")
         assert cluster.calls() == ["go"]
+
+
+@pytest.mark.slow
+async def test_a_handler_can_wait_for_a_task_of_another_celery_application(start, tmp_path):
+    server, _ = start()
+    with Cluster(tmp_path, server.url, "remote") as cluster:
+        (cluster.away / "existing.py").write_text(EXISTING_APPLICATION.format(url=server.url))
+        cluster.worker("--handler", "existing:stored_result")
+        async with cluster.scheduler() as scheduler:
+            await joined(scheduler)
+            assert await (await scheduler.submit("existing:stored_result", max_attempts=1)).result() == 3

@@ -45,6 +45,11 @@ class Broker(Protocol):
         """Disconnect. Never raises."""
 
 
+def probe_interval_s(kept_s: float) -> float:
+    """Return how often a scheduler checks the broker, so that it notices an outage before any worker seems lost."""
+    return min(1.0, kept_s / 4)
+
+
 def queue_of(lane: str, worker: str) -> str:
     """Return the name of a worker's queue."""
     return f"wsaios.{lane}.{worker}"

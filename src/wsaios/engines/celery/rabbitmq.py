@@ -9,14 +9,13 @@ from typing import Any, Final
 
 from kombu import Exchange, Queue
 
-from wsaios.engines.celery.broker import CONTENT_TYPE, TIMEOUT_S, State, queue_of, task_of
+from wsaios.engines.celery.broker import CONTENT_TYPE, TIMEOUT_S, State, probe_interval_s, queue_of, task_of
 from wsaios.engines.remote.transport import Deliver
 
 QUEUE_EXPIRES_S: Final = 60.0
 """RabbitMQ deletes a worker's queue once it has had no consumer for this long."""
 _CLASSIC: Final = {"x-queue-type": "classic"}
 _LONGEST_KEPT_MS: Final = 2**32 - 1
-_PROBE_S: Final = 1.0
 _RETRY_S: Final = 0.5
 _CATCH_UP_S: Final = 10.0
 """How long a silent broker is waited for before the rest of the recent reports is skipped."""
@@ -69,6 +68,7 @@ class RabbitMq:
     def __init__(self, app: Any, lane: str, kept_s: float) -> None:
         self._lane = lane
         self._line = Line(app)
+        self._probe_s = probe_interval_s(kept_s)
         self._exchange = Exchange(f"wsaios.{lane}.reports", "fanout")
         self._recent = Queue(self._exchange.name, self._exchange, queue_arguments=_CLASSIC)
         # On each message rather than on the queue, whose arguments could not follow a change of the settings.
@@ -141,7 +141,7 @@ class RabbitMq:
             # A broker that is short of memory or disk blocks only publishers. Its workers must not count as lost.
             self._publish(connection, b"", correlation_id=token)
             state(None)
-            until_s = time.monotonic() + _PROBE_S
+            until_s = time.monotonic() + self._probe_s
             while (left_s := until_s - time.monotonic()) > 0:
                 with suppress(TimeoutError):
                     connection.drain_events(timeout=left_s)

@@ -11,11 +11,11 @@ import redis
 from kombu import Exchange, Queue
 
 from wsaios.config.broker_address import parse_address
-from wsaios.engines.celery.broker import CONTENT_TYPE, State, queue_of, task_of
+from wsaios.engines.celery.broker import CONTENT_TYPE, State, probe_interval_s, queue_of, task_of
 from wsaios.engines.celery.redis_pool import RedisLine
 from wsaios.engines.remote.transport import Deliver
 
-_BLOCK_MS: Final = 1000
+_PROBE_EXPIRES_MS: Final = 1000
 _RETRY_S: Final = 0.2
 _PAGE: Final = 256
 _FIELD: Final = b"m"
@@ -72,14 +72,13 @@ class RedisStream:
         after = f"{max(0, int(line.call(('TIME',))[0]) * 1000 - self._kept_ms)}-0"
         # Only a write trims the stream otherwise, and it may be what has filled the server's memory.
         line.call(("XTRIM", self._key, "MINID", after))
-        # Short enough for a refusal to be noticed before any worker seems lost.
-        interval_ms = max(1, min(_BLOCK_MS, self._kept_ms // 4))
+        interval_ms = max(1, int(probe_interval_s(self._kept_ms / 1000) * 1000))
         block: tuple[object, ...] = ()
         probe_at_s = 0.0
         while not closed.is_set():
             if time.monotonic() >= probe_at_s:
                 # A full server or a replica still answers reads, while it refuses the workers' heartbeats.
-                line.call(("SET", f"{self._key}.probe", b"", "PX", _BLOCK_MS))
+                line.call(("SET", f"{self._key}.probe", b"", "PX", _PROBE_EXPIRES_MS))
                 probe_at_s = time.monotonic() + interval_ms / 1000
             found = line.call(("XREAD", "COUNT", _PAGE, *block, "STREAMS", self._key, after))
             entries = found[0][1] if found else ()

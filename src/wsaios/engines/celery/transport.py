@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final
 
 from celery.bootsteps import CLOSE
+from celery.concurrency.solo import TaskPool
 from celery.worker.consumer import Consumer
 
 from wsaios.config.brokers import address_of
@@ -28,11 +29,24 @@ _RETRY_S: Final = 0.5
 _MAX_RESTARTS: Final = 20
 """A consumer that ends this often in a row, each time within `_HEALTHY_S` and before any command, is dead."""
 _HEALTHY_S: Final = 30.0
+_UNANSWERED_S: Final = 3
+"""A consumer reconnects once Redis is this late with a reply. After kombu's 25 s, its worker may count as lost."""
+_SHORTEST_SILENCE_S: Final = 0.4
+"""A shorter silence of the broker is normal: Redis checks the timeouts of blocking reads only every 100 ms."""
+_RECONNECT_S: Final = 2 * TIMEOUT_S
+"""How long after an outage workers may still be waiting for their old connections to time out."""
+
+
+class _Pool(TaskPool):  # type: ignore[misc]
+    """The ``solo`` pool, which runs nothing here."""
+
+    # Celery would otherwise forbid every handler in this process to wait for a task of another Celery application.
+    task_join_will_block = False
 
 
 def _app(url: str) -> Any:
     # Both ends repeat what was lost, so Redis need not keep unacknowledged messages.
-    app = new_app(url, ack_emulation=False)
+    app = new_app(url, ack_emulation=False, health_check_interval=_UNANSWERED_S)
     app.conf.update(
         task_serializer="msgpack",
         accept_content=["msgpack"],
@@ -54,18 +68,21 @@ class _End:
         self._url = address_of(f"{key_path('lanes', lane)}.broker", config.broker, config.broker_env)
         self._warn = warn
         self._failing = False
-        self._used_s = 0.0
+        self._used_s = self._recovered_s = 0.0
+        self._kept_s = config.heartbeat_s * (config.missed_heartbeats + 1)
 
     def _state(self, error: Exception | None) -> None:
         if error is not None and not self._failing:
             self._warn("cannot reach the broker; retrying", lane=self._lane, reason=str(error) or repr(error))
         elif error is None and self._failing:
             self._warn("the broker is reachable again", lane=self._lane)
+            self._recovered_s = time.monotonic() + _RECONNECT_S
         self._failing, self._used_s = error is not None, time.monotonic()
 
     def _connect(self, app: Any) -> Broker:
-        kept_s = self._config.heartbeat_s * (self._config.missed_heartbeats + 1)
-        return RabbitMq(app, self._lane, kept_s) if is_amqp(self._url) else RedisStream(self._url, self._lane, kept_s)
+        if is_amqp(self._url):
+            return RabbitMq(app, self._lane, self._kept_s)
+        return RedisStream(self._url, self._lane, self._kept_s)
 
 
 class CelerySchedulerTransport(_End):
@@ -73,8 +90,11 @@ class CelerySchedulerTransport(_End):
 
     @property
     def connected(self) -> bool:
-        """Whether the last use of the broker succeeded, and was recent. The address may set a long timeout."""
-        return not self._failing and time.monotonic() - self._used_s < TIMEOUT_S
+        """Whether the broker has answered recently, and workers have had time to reconnect since its last outage."""
+        now_s = time.monotonic()
+        # A broker that hangs raises no error until a timeout, which may be longer than workers may be silent.
+        recent = now_s - self._used_s < min(TIMEOUT_S, max(_SHORTEST_SILENCE_S, self._kept_s / 2))
+        return recent and not self._failing and now_s >= self._recovered_s
 
     async def open(self, deliver: Deliver) -> None:
         """Start to follow the reports, and wait until the recent ones are delivered or the broker has failed."""
@@ -176,7 +196,7 @@ class CeleryWorkerTransport(_End):
             began_s = time.monotonic()
             self._controller = app.WorkController(
                 hostname=self._worker,
-                pool_cls="solo",
+                pool_cls=_Pool,
                 concurrency=1,
                 consumer_cls=consumer,
                 use_eventloop=False,
