@@ -4,6 +4,7 @@ Nothing here imports Django unless the application has.
 """
 
 import sys
+from contextlib import suppress
 from typing import Any
 
 
@@ -12,6 +13,13 @@ def close_old_connections() -> None:
     if "django.db" in sys.modules:
         for connection in _idle_connections():
             connection.close_if_unusable_or_obsolete()
+
+
+def release_connections() -> None:
+    """Do the same after a call, so that an idle thread holds no connection of Django's pool. Never raises."""
+    if "django.db" in sys.modules:
+        with suppress(Exception):
+            close_old_connections()
 
 
 def close_broken_connections() -> None:

@@ -9,7 +9,7 @@ from types import CoroutineType
 
 from wsaios.engines.invoke.arguments import Arguments
 from wsaios.engines.invoke.batch_call import BatchCall
-from wsaios.engines.invoke.django_connections import close_old_connections
+from wsaios.engines.invoke.django_connections import close_old_connections, release_connections
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import raised, returned, stopped
 from wsaios.engines.local.forks import ForkGuard
@@ -203,6 +203,7 @@ class ThreadLane:
             if run.work.timeout_s is not None:
                 run.begun_s = begun_s
             ended = self._batch(run) if run.handler.batched else self._single(run)
+            release_connections()
             post((run, ended, time.monotonic() - begun_s))
             # An idle thread must not keep the last payload and result alive.
             del run

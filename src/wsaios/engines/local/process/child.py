@@ -24,7 +24,7 @@ from wsaios.engines.invoke.annotations import conversion_of
 from wsaios.engines.invoke.arguments import arguments_of
 from wsaios.engines.invoke.batch_call import BatchCall
 from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.django_connections import close_old_connections
+from wsaios.engines.invoke.django_connections import close_old_connections, release_connections
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped
@@ -178,6 +178,7 @@ class Child:
         began = time.perf_counter_ns()
         try:
             ended = self._called(run, handler)
+            release_connections()
         finally:
             self._channel.flush()
         output = self._output.end()
