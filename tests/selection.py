@@ -31,9 +31,12 @@ def outside_sample(items):
     """Return the cases to leave out. The choice depends only on the ids, and differs between back ends."""
     cases = defaultdict(list)
     for item in items:
+        test = item.nodeid.partition("[")[0]
         if mark := item.get_closest_marker("sampled"):
-            cases[item.nodeid.partition("[")[0], mark.args[0]].append(item)
-    return [item for group in cases.values() for item in sorted(group, key=_rank)[1:]]
+            cases[test, mark.args[0], 1].append(item)
+        elif mark := item.get_closest_marker("sample"):
+            cases[test, None, mark.args[0]].append(item)
+    return [item for (_, _, n_kept), group in cases.items() for item in sorted(group, key=_rank)[n_kept:]]
 
 
 def _rank(item):

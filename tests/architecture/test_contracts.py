@@ -71,6 +71,7 @@ def test_every_contract_is_kept(package: Path) -> None:
         ("no-cycles", "kernel/states.py", "from wsaios.kernel import task"),
     ],
 )
+@pytest.mark.sample(6)
 def test_a_broken_contract_is_named(package: Path, contract: str, module: str, code: str) -> None:
     path = package / "src" / "wsaios" / module
     before = path.read_text(encoding="utf-8") if path.exists() else None

@@ -34,6 +34,7 @@ def _reds(scenario: Scenario, make: Callable[[int, Scenario], Fate] = Fate) -> I
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("checks, name, broken", SABOTAGE.values(), ids=SABOTAGE)
+@pytest.mark.sample(12)
 def test_a_broken_promise_turns_its_check_red(checks: set[Check], name: str, broken: Broken) -> None:
     with broken():
         assert any(red in checks for red in _reds(_BY_NAME[name]))

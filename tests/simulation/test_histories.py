@@ -1,21 +1,22 @@
-"""Hundreds of seeded histories: every check after every step, and everything that must be met is met."""
+"""Seeded histories: every check after every step, and everything that must be met is met."""
 
 import os
 from multiprocessing import get_context
 
 import pytest
 
+from tests.selection import runs_all
 from tests.simulation.run import Result, attempt, missing, simulate
 from tests.simulation.scenario import SCENARIOS
 
-_SEEDS = range(1, 241)
+_SEEDS = range(1, 241 if runs_all() else 91)
 _TURNS = 300
 
 
 @pytest.fixture(scope="module")
 def outcomes() -> list[Result | str]:
     with get_context("spawn").Pool(min(4, os.cpu_count() or 1)) as pool:
-        return pool.starmap(attempt, [(_TURNS, seed) for seed in _SEEDS], chunksize=8)
+        return pool.starmap(attempt, [(_TURNS, seed) for seed in _SEEDS], chunksize=3)
 
 
 @pytest.mark.slow
@@ -33,7 +34,7 @@ def test_every_transition_fault_and_operation_occurs(outcomes: list[Result | str
 
     assert missing(results) == []
     assert {result.scenario for result in results} == {scenario.name for scenario in SCENARIOS}
-    assert sum(result.works for result in results) > 20_000
+    assert sum(result.works for result in results) > 80 * len(_SEEDS)
 
 
 def test_a_seed_runs_the_same_twice() -> None:

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 @pytest.mark.parametrize("setting", SCENARIOS, ids=lambda setting: str(setting.name))
+@pytest.mark.sample(8)
 def test_the_simulated_ledger_says_what_the_real_one_says(
     setting: Scenario, kind: str, request: pytest.FixtureRequest
 ) -> None:

@@ -67,6 +67,7 @@ def test_a_batch_killed_at_random_moments_resumes(folder: Folder, undisturbed: t
 
 
 @pytest.mark.parametrize("place", PLACES)
+@pytest.mark.sample(7)
 def test_a_batch_killed_between_two_writes_resumes(
     folder: Folder, undisturbed: tuple[bytes, bytes], place: str
 ) -> None:

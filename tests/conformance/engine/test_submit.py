@@ -95,6 +95,7 @@ async def test_nothing_submitted_is_nothing_done(rig: Rig) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.sample(5)
 async def test_a_large_burst_ends_once_each(rig: Rig, lane: str) -> None:
     wanted = await rig.submit(*[rig.work("echo", lane, number) for number in range(rig.burst)])
     rig.calm()

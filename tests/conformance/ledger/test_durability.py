@@ -123,6 +123,7 @@ def _after(place: str) -> tuple[dict[str, Any], Any]:
 
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.slow
+@pytest.mark.sample(20)
 def test_a_commit_is_there_as_a_whole_or_not_at_all(work: str, expected: Expected, place: str) -> None:
     hit = EARLIER.get(place.removeprefix("ledger."), 0) + 1
     with _victim(work, WSAIOS_FAILPOINT=f"{place}@{hit}") as process:
@@ -134,6 +135,7 @@ def test_a_commit_is_there_as_a_whole_or_not_at_all(work: str, expected: Expecte
 
 @pytest.mark.parametrize("place", PRUNING)
 @pytest.mark.slow
+@pytest.mark.sample(6)
 def test_a_step_of_pruning_is_there_as_a_whole_or_not_at_all(work: str, expected: Expected, place: str) -> None:
     with _victim(work, "prune", WSAIOS_FAILPOINT=place) as process:
         out, _ = process.communicate(timeout=60)

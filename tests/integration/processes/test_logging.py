@@ -72,6 +72,7 @@ def written(folder: Path, top: str = "", main: str = "", call: str = "") -> dict
         ({}, ["stderr"]),
     ],
 )
+@pytest.mark.sample(4)
 def test_a_line_is_written_once_to_each_place_and_kept_with_its_task(
     tmp_path: Path, where: dict[str, str], places: list[str]
 ) -> None:

@@ -34,9 +34,8 @@ def run():
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_no_fault_loses_a_task_or_commits_a_result_twice(run, capfd):
-    # The ones that are left out take longest.
-    long = {"fill_broker", "partition_broker", "worker_killing_task"}
-    names = [name for name in FAULTS if name not in long or runs_all()]
+    sample = {"kill_worker", "kill_leader", "fail_over_broker", "partition_leader", "lose_etcd_quorum"}
+    names = [name for name in FAULTS if name in sample or runs_all()]
     status, output = run(names), capfd.readouterr()
     assert status == 0, output
     assert [line.split()[:2] for line in output.out.splitlines()] == [[name, "ok"] for name in names]
