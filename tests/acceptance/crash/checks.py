@@ -155,5 +155,5 @@ def decisions(case: Case) -> Iterator[str]:
 
 
 def _submitted(case: Case) -> list[Ended]:
-    """The tasks that no goal started."""
-    return [ended for ended in case.rows.ended if ended.handler != "pursue"]
+    """The tasks that no goal or durable function started."""
+    return [ended for ended in case.rows.ended if ended.handler not in {"pursue", "child"}]

@@ -90,3 +90,17 @@ def checkpoints(case: Case) -> Iterator[str]:
                 saved.add(step.saved)
             elif step.what == "start" and step.saved not in saved:
                 yield f"{ended.call} ({ended.handler}) found {step.saved}, saved were {sorted(saved)}"
+
+
+def durable(case: Case) -> Iterator[str]:
+    """A step that returned never runs again, and each durable function has one child."""
+    parents = [ended for ended in case.rows.ended if ended.handler == "durable"]
+    for ended in parents:
+        returned = set()
+        for step in (case.record.steps[place] for place in case.record.of_task[ended.id]):
+            if step.what == "returned":
+                returned.add(step.saved)
+            elif step.what == "effect" and step.saved in returned:
+                yield f"{ended.call} ran step {step.saved} again after it had returned"
+    if (children := sum(ended.handler == "child" for ended in case.rows.ended)) != len(parents):
+        yield f"{len(parents)} durable functions have {children} children"

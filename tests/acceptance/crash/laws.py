@@ -21,6 +21,8 @@ VALUES: Final[dict[str, Callable[[dict[str, Any]], object]]] = {
     "flaky": lambda given: given["fails"],
     "carried": lambda given: given["value"],
     "steps": lambda given: given["total"],
+    "durable": lambda given: [1, "child", 2, 3],
+    "child": lambda given: "child",
     "restless": lambda given: TURNS,
     "follow": lambda given: len(given["after"]),
 } | dict.fromkeys(

@@ -176,6 +176,7 @@ FORGERIES: dict[str, tuple[str, Forgery]] = {
     "a child before its parent": ("order", swap),
     "two under one key at once": ("overlap", crowd),
     "a checkpoint that nobody saved": ("checkpoints", lambda r: r.twice("steps", "start", saved=99)),
+    "a finished step that ran again": ("durable", lambda r: r.twice("durable", "effect")),
     "a schema that lets outcomes change": ("integrity", loosen),
     "a shard that counts wrongly": ("integrity", lambda r: r.sql("UPDATE shard SET tasks = tasks + 1")),
 }

@@ -57,7 +57,7 @@ def test_stale_outcomes_occurred_and_were_refused(summary: Summary) -> None:
     "figure",
     [
         *("acknowledged", "silent", "repeated", "promised", "taken back", "replayed", "died with its owner"),
-        *("succeeded", "failed", "cancelled", "expired", "lost", "cycles"),
+        *("succeeded", "failed", "cancelled", "expired", "lost", "cycles", "stored steps"),
     ],
 )
 def test_the_rounds_met_everything_that_a_crash_could_break(summary: Summary, figure: str) -> None:

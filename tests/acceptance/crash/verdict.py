@@ -16,6 +16,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     *(checks.integrity, checks.drained, checks.lost, checks.twice, checks.invented, checks.keys, checks.torn),
     *(checks.outcomes, checks.history, checks.replays, checks.told, checks.decisions),
     *(trace.executed, trace.fence, trace.phantom, trace.settled, trace.order, trace.overlap, trace.checkpoints),
+    trace.durable,
 )
 NAMES: Final = ("process", *(check.__name__ for check in CHECKS))
 """What can be wrong with a round."""
@@ -68,6 +69,8 @@ def _figures(case: Case) -> Counter[str]:
     figures["tasks"] = len(case.rows.ended)
     figures["executions"] = sum(len(step.tasks) for step in record.steps if step.what == "start")
     figures["cycles"] = sum(map(len, record.cycles.values()))
+    returns = Counter((step.tasks, step.saved) for step in record.steps if step.what == "returned")
+    figures["stored steps"] = returns.total() - len(returns)
     figures["stale"] = record.stale
     figures["silent"] = len(record.silent)
     figures["promised"] = len(record.promised)

@@ -43,6 +43,8 @@ class Work:
         for function in (self.double, self.upper, self.steps, self.crowded, self.follow, self.orphan, self.fresh):
             scheduler.add_handler(function.__name__, function, **QUICK)
         scheduler.add_handler("pursue", self.pursue, **QUICK)
+        scheduler.add_handler("durable", self.durable, **QUICK)
+        scheduler.add_handler("child", self.child, **QUICK)
         scheduler.add_handler("carry", self.carry, **QUICK)
         scheduler.add_handler("carried", self.carried, **QUICK)
         for failing in (self.flaky, self.restless, self.mended, self.amend):
@@ -148,6 +150,26 @@ class Work:
             self._note("step", context, run, done)
             context.save(done)
         return self._end(context, total, run)
+
+    async def durable(self, call: str, context: Context) -> Answer:
+        """Runs three steps, with a child task and a sleep between them."""
+        run = self._start(context)
+
+        async def effect(number: int) -> int:
+            self._note("effect", context, run, number)
+            return number
+
+        async def step(number: int) -> int:
+            result = await context.step("effect", effect, number)
+            self._note("returned", context, run, number)
+            return result
+
+        values = [await step(1), (await context.call("child", "child"))["value"], await step(2)]
+        await context.sleep("sleep", 0.01)
+        return self._end(context, [*values, await step(3)], run)
+
+    async def child(self, context: Context) -> Answer:
+        return self._end(context, "child", self._start(context))
 
     def restless(self, call: str, context: Context) -> Answer:
         """Asks to be called again until it was called often enough for a long history."""

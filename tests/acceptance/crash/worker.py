@@ -69,7 +69,9 @@ async def live(options: argparse.Namespace) -> None:
     prune = scheduler._wiring.pruning.round  # noqa: SLF001  # it comes by itself only every ten minutes
     acts = [resume(client, earlier), repeat(client, earlier, rng), perform(client, work, rng), prune()]
     # A sabotaged round must turn exactly one check red, at a commit that it counts.
-    await asyncio.gather(*acts, *([] if options.sabotage else [pursue(scheduler, journal, options.life)]))
+    if not options.sabotage:
+        acts += [pursue(scheduler, journal, options.life), client.submit("durable")]
+    await asyncio.gather(*acts)
     await fired(scheduler)
     await (drained(folder / "work.db") if address(folder).startswith("sqlite") else drained_there(address(folder)))
     core = scheduler._wiring.loop.core  # noqa: SLF001  # no public figure says how many reports were refused
