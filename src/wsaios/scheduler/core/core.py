@@ -82,7 +82,8 @@ class Core:
             executor: Holds the queues, slots and limits.
             opening: The state read from the ledger.
             rng: The source of retry jitter and of the choice between workflow versions.
-            components: The other five components and their change log. Without them, no goals are pursued.
+            components: The goals, state, relations, rules and optimizer, and the log of their changes. Without them, no
+                goals are pursued.
             died: False if this owner is only replacing its own core, so that no crash is counted against tasks.
             recover: False to only accept work and apply operations, leaving existing work to the next owner.
         """

@@ -18,7 +18,7 @@ _READY: Final = int(State.READY)
 _PENDING: Final = int(State.PENDING)
 CLIENT: Final = "\0client"
 RUN: Final = "\0run\0"
-"""Prefix of the tenant in idempotency keys that identify a workflow run."""
+"""The idempotency key of a run is stored with this prefix before its tenant, to separate it from tasks' keys."""
 CLIENT_WINDOW_US: Final = 3_600_000_000
 WAITING_FOR_DEPENDENCIES: Final = "waiting for its dependencies"
 WAITING_FOR_TIME: Final = "waiting for its start time"

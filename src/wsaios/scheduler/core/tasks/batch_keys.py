@@ -13,7 +13,7 @@ from wsaios.scheduler.core.tasks.admission import Pair
 from wsaios.scheduler.core.tasks.batches import Batches
 
 BATCH: Final = "\0batch\0"
-"""Prefix of the tenant in idempotency keys that identify a batch."""
+"""The idempotency key of a batch is stored with this prefix before its tenant, to separate it from tasks' keys."""
 _Then = Callable[[Batch | None], None]
 
 

@@ -2,8 +2,8 @@
 
 Details of the design in docs/adr/0036:
 
-- A trigger is stored as facts: its declaration, its progress and any queued firings. Its name is its identity, and its
-  next time is a timer.
+- A trigger is stored as facts: its declaration, its progress and any queued firings. It is identified by its name. Its
+  next firing time is not stored, but computed and kept in memory.
 - An event or state change is committed with everything that it starts. Events wait in order until all listeners are
   ready, so none is partly delivered.
 - A new kind of target needs a class in `kernel.trigger.Start` and a branch in `scheduler/planning/triggers/targets.py`

@@ -19,7 +19,10 @@ from wsaios.scheduler.core.triggers.firing import Firing
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 
 EMITTED: Final = "\0event"
-"""Reserved tenant of the idempotency keys of emitted events. Their `task` field holds the event id."""
+"""The placeholder tenant under which the client tokens of emitted events are stored as idempotency keys.
+
+The `task` field of such a key holds the event's id.
+"""
 MAX_FILTER_STEPS: Final = 10_000_000
 """The most that a tenant's trigger filters may cost for one event, in expression cost units: about half a second."""
 _UNDELIVERED: Final = "event"

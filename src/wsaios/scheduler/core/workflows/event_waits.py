@@ -31,7 +31,10 @@ _MAX_PER_STEP: Final = 1000
 EARLY_EVENTS: Final = 1000
 EARLY_BYTES: Final = 4 << 20
 SIGNALLED: Final = "\0signal"
-"""Reserved tenant of the idempotency keys of signals. Their `task` field holds the number of recipients."""
+"""The placeholder tenant under which the client tokens of signals are stored as idempotency keys.
+
+The `task` field of such a key holds the number of recipients.
+"""
 _MAX_LISTED: Final = 5
 _CHUNK: Final = 100
 """Number of workflow steps whose filter inputs are fetched in one query."""
