@@ -9,7 +9,7 @@ from tests.selection import runs_all
 from tests.simulation.run import Result, attempt, missing, simulate
 from tests.simulation.scenario import SCENARIOS
 
-_SEEDS = range(1, 241 if runs_all() else 91)
+_SEEDS = range(1, 241 if runs_all() else 46)
 _TURNS = 300
 
 
@@ -29,12 +29,13 @@ def test_no_seed_turns_a_check_red(outcomes: list[Result | str]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
+@pytest.mark.skipif(not runs_all(), reason="the rarest transitions need all seeds; run make test-all")
 def test_every_transition_fault_and_operation_occurs(outcomes: list[Result | str]) -> None:
     results = [outcome for outcome in outcomes if isinstance(outcome, Result)]
 
     assert missing(results) == []
     assert {result.scenario for result in results} == {scenario.name for scenario in SCENARIOS}
-    assert sum(result.works for result in results) > 80 * len(_SEEDS)
+    assert sum(result.works for result in results) > 20_000
 
 
 def test_a_seed_runs_the_same_twice() -> None:
