@@ -194,6 +194,7 @@ class BlockingTask(Blocking[Task]):
     history = blocking(Task.history)
     why = blocking(Task.why)
     steps = blocking(Task.steps)
+    logs = blocking(Task.logs)
     signal = blocking(Task.signal)
     cancel = blocking(Task.cancel)
 
