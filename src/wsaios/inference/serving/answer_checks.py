@@ -5,9 +5,12 @@ So only checks that are known to be cheap run here. The others run in a helper p
 """
 
 import atexit
+import logging
+import signal
 import subprocess
 import sys
 from contextlib import suppress
+from functools import cache, partial
 from hashlib import blake2b
 from typing import IO, Any, Final, cast
 
@@ -23,6 +26,8 @@ _INLINE_CHECK: Final = 2_000_000
 _INLINE_EXPLAIN: Final = 50_000
 """Limits on the schema's parts times the answer's characters. Listing errors costs much more than finding one."""
 _HELPERS: Final = 4
+_START: Final = "import sys; sys.path += sys.argv[1:]; import wsaios.inference.serving.answer_helper as h; h.main()"
+_STOPPED: Final = (-signal.SIGTERM, -signal.SIGKILL)
 _idle: list["subprocess.Popen[bytes]"] = []
 
 
@@ -57,7 +62,14 @@ async def _in_helper(text: str, schema: bytes, cpu_s: float, *, cut_off: bool, e
     digest = blake2b(schema, digest_size=8).digest()
     # Schemas take turns, so a batch with a costly one delays another schema by at most one check.
     async with turn("schema", digest):
-        reply = await in_turn(("schema helper", digest[0] % _HELPERS), _ask, request)
+        key = "schema helper", digest[0] % _HELPERS
+        try:
+            reply = await in_turn(key, _ask, request)
+        except OSError as error:
+            # The answer is paid for, and the fault is neither its own nor the schema's.
+            _warn_once(str(error))
+            check = partial(parse_answer, text, msgspec.json.decode(schema), cut_off=cut_off, explain=explain)
+            return await in_turn(key, check)
     if not reply.endswith(b"\n"):
         raise TooCostly(f"checking the answer against the schema takes more than {cpu_s:g} s or too much memory")
     fits, value = msgspec.json.decode(reply)
@@ -66,8 +78,17 @@ async def _in_helper(text: str, schema: bytes, cpu_s: float, *, cut_off: bool, e
     return value
 
 
-def _ask(request: bytes) -> bytes:
-    """Return a helper's reply, which is incomplete if a limit has ended the helper."""
+@cache
+def _warn_once(reason: str) -> None:
+    logging.getLogger("wsaios").warning("answers are checked without limits on time and memory: %s", reason)
+
+
+def _ask(request: bytes, *, again: bool = True) -> bytes:
+    """Return a helper's reply, which is incomplete if a limit has ended the helper.
+
+    Raises:
+        OSError: no helper can be started.
+    """
     helper = _take_helper()
     requests, replies = cast("IO[bytes]", helper.stdin), cast("IO[bytes]", helper.stdout)
     reply = b""
@@ -77,9 +98,11 @@ def _ask(request: bytes) -> bytes:
         reply = replies.readline()
     if reply.endswith(b"\n"):
         _idle.append(helper)
-    else:
-        _end(helper)
-    return reply
+        return reply
+    # A service manager signals all of a service's processes, while this one still finishes its calls.
+    was_stopped = helper.wait() in _STOPPED
+    _end(helper)
+    return _ask(request, again=False) if was_stopped and again else reply
 
 
 def _take_helper() -> "subprocess.Popen[bytes]":
@@ -87,10 +110,22 @@ def _take_helper() -> "subprocess.Popen[bytes]":
         while (helper := _idle.pop()).poll() is not None:
             _end(helper)
         return helper
-    command = [sys.executable, "-P", "-m", "wsaios.inference.serving.answer_helper"]
+    return _start_helper()
+
+
+def _start_helper() -> "subprocess.Popen[bytes]":
+    # Notebooks and serverless runtimes add the folders of their packages to `sys.path` after Python has started.
+    # The folders go last, so that a user's file cannot replace a standard module.
+    command = [sys.executable or "", "-P", "-c", _START, *map(str, sys.path)]
     pipe = subprocess.PIPE
     # In a session of its own, it does not get the terminal's Ctrl-C while this process finishes its calls.
-    return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, start_new_session=True)  # noqa: S603
+    helper = subprocess.Popen(  # noqa: S603
+        command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, start_new_session=True
+    )
+    if b"ready\n" not in cast("IO[bytes]", helper.stdout):
+        _end(helper)
+        raise OSError(f"the helper process did not start with {sys.executable}")
+    return helper
 
 
 def _end(helper: "subprocess.Popen[bytes]") -> None:

@@ -18,6 +18,8 @@ def main() -> None:
     """Serve until standard input ends."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     _, most_bytes = resource.getrlimit(resource.RLIMIT_DATA)
+    sys.stdout.buffer.write(b"\nready\n")
+    sys.stdout.buffer.flush()
     for line in sys.stdin.buffer:
         text, schema, cut_off, explain, cpu_s = msgspec.json.decode(line)
         with suppress(ValueError, OSError):  # the system may have a lower limit, or none of this kind
@@ -32,7 +34,3 @@ def main() -> None:
         signal.setitimer(signal.ITIMER_PROF, 0)
         sys.stdout.buffer.write(msgspec.json.encode(reply) + b"\n")
         sys.stdout.buffer.flush()
-
-
-if __name__ == "__main__":
-    main()

@@ -162,7 +162,13 @@ def _validator(schema: bytes) -> Any:
     if cost.automata > _MAX_AUTOMATA:
         raise ValueError(f"it has more than {_MAX_AUTOMATA:,} regular expressions, counting their assertions")
     automaton_bytes = min(_AUTOMATON_BYTES, _ALL_AUTOMATA_BYTES // max(1, cost.automata))
-    return compile_schema(msgspec.json.decode(schema), automaton_bytes=automaton_bytes)
+    try:
+        return compile_schema(msgspec.json.decode(schema), automaton_bytes=automaton_bytes)
+    except ValueError as error:
+        # The library has one message for a malformed regular expression and for one that is too large.
+        if not (reason := str(error).partition("\n")[0]).endswith('is not a "regex"'):
+            raise
+        raise ValueError(f"{reason}, or is too large once compiled; prefer maxLength to {{1,500}}") from error
 
 
 def _describe(error: Any) -> str:

@@ -18,7 +18,7 @@ class SchemaCost(NamedTuple):
     Attributes:
         parts: Its objects, lists and list items once references are expanded. Counting stops above `MAX_PARTS`.
         linear: Whether checking a value takes at most `parts` steps for each of its bytes.
-        automata: The number of automata that its regular expressions are compiled to, at most.
+        automata: The number of automata that its regular expressions are compiled to, at most. Equal ones share them.
         unevaluated: Its ``unevaluated…`` keywords. The compiler expands the references again for each of them.
     """
 
@@ -33,7 +33,7 @@ def cost_of(schema: dict[str, Any]) -> SchemaCost:
     objects = list(_objects(schema))
     patterns = [each["pattern"] for each in objects if isinstance(each.get("pattern"), str)]
     patterns += [key for each in objects if isinstance(keys := each.get("patternProperties"), dict) for key in keys]
-    automata = sum(1 + 2 * sum(map(pattern.count, _SPLITS_PATTERN)) for pattern in patterns)
+    automata = sum(1 + 2 * sum(map(pattern.count, _SPLITS_PATTERN)) for pattern in set(patterns))
     unevaluated = sum(key in each for each in objects for key in _UNEVALUATED)
     # An inner $id changes what the references below it mean.
     rebased = any(isinstance(each.get("$id", each.get("id")), str) for each in objects[1:])

@@ -1,4 +1,6 @@
 import json
+import shutil
+import sys
 
 import pytest
 
@@ -52,3 +54,32 @@ async def test_a_check_ends_at_its_time_limit_and_the_next_one_works(monkeypatch
 def test_a_schema_that_is_costly_to_compile_is_refused(schema, reason):
     with pytest.raises(InvalidInput, match=reason):
         check_schema("schema", schema)
+
+
+def test_a_repeated_pattern_counts_once_and_a_large_one_is_named():
+    check_schema("schema", {"properties": {f"p{n}": {"pattern": r"^[\p{L} ]{1,100}$"} for n in range(20)}})
+    with pytest.raises(InvalidInput, match="too large once compiled"):
+        check_schema("schema", {"pattern": r"^\p{L}{1,5000}$"})
+
+
+@pytest.mark.parametrize("python", [shutil.which("false"), "/missing/python", None])
+async def test_an_answer_is_kept_if_no_helper_can_start(monkeypatch, python):
+    monkeypatch.setattr(answer_checks, "_idle", [])
+    monkeypatch.setattr(sys, "executable", python)
+    assert await checked_answer("[null]", TREE, cut_off=False) == [None]
+    with pytest.raises(Mismatch):
+        await checked_answer("[1]", TREE, cut_off=False)
+
+
+async def test_an_answer_is_checked_again_if_its_helper_is_terminated(monkeypatch):
+    take = answer_checks._take_helper  # noqa: SLF001
+
+    def take_terminated():
+        monkeypatch.undo()
+        helper = take()
+        helper.terminate()
+        helper.wait()
+        return helper
+
+    monkeypatch.setattr(answer_checks, "_take_helper", take_terminated)
+    assert await checked_answer("[null]", TREE, cut_off=False) == [None]
