@@ -111,6 +111,17 @@ async def test_a_jwt_needs_the_secret_the_algorithm_and_every_claim(monkeypatch)
             pass
 
 
+async def test_of_keys_with_one_id_the_one_for_the_algorithm_is_used(monkeypatch):
+    jwt = pytest.importorskip("jwt")
+    ec = pytest.importorskip("cryptography.hazmat.primitives.asymmetric.ec")
+    right, other = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP384R1())
+    found = [jwt.algorithms.ECAlgorithm.to_jwk(key.public_key(), as_dict=True) for key in (right, other)]
+    keys = [key | {"kid": "one"} for key in (*found, {"kty": "oct", "k": "c2VjcmV0"})]
+    monkeypatch.setattr(jwt.PyJWKClient, "fetch_data", lambda _: {"keys": keys})
+    async with started("sqlite:///work.db", JWT + 'algorithm = "ES256"\njwks_url = "http://127.0.0.1/"') as service:
+        assert (await service.access.authenticate(_token(right, "ES256", {"kid": "one"}))).tenant == "a"
+
+
 async def test_signing_keys_come_from_the_jwks_url_and_can_be_rotated(monkeypatch):
     jwt = pytest.importorskip("jwt")
     ec = pytest.importorskip("cryptography.hazmat.primitives.asymmetric.ec")

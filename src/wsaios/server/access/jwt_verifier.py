@@ -18,6 +18,7 @@ except ImportError as error:
 
 LEEWAY_S: Final = 30
 _KEYS_MAX_AGE_S: Final = 300.0
+_KEY_TYPES: Final = {"RS": "RSA", "PS": "RSA", "ES": "EC", "Ed": "OKP"}
 _FETCH_INTERVAL_S: Final = 10.0
 """The shortest time between two downloads of the key set, however many tokens name an unknown key."""
 
@@ -85,6 +86,10 @@ class JwtVerifier:
         except (jwt.PyJWTError, OSError, ValueError, HTTPException):
             self._fault = "the signing keys cannot be downloaded from jwks_url"
         else:
+            # An issuer may publish keys for several algorithms under one ID. Of equal IDs, the last one is kept.
+            algorithm = self._config.algorithm
+            keys = [key for key in keys if key.key_type == _KEY_TYPES[algorithm[:2]]]
+            keys.sort(key=lambda key: key.algorithm_name == algorithm)
             only: dict[str | None, Any] = {None: keys[0].key} if len(keys) == 1 else {}
             self._keys = {**only, **{key.key_id: key.key for key in keys}}
             self._fetched_s, self._fault = time.monotonic(), ""
