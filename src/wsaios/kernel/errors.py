@@ -284,10 +284,9 @@ class RateLimited(CallerError):
 class QuotaExceeded(CallerError):
     """A quota of the tenant has no room for this work; try again after `retry_after_s`."""
 
-    def __init__(self, tenant: str, quota: str, most: float, retry_after_s: float) -> None:
-        super().__init__(
-            f"the tenant {tenant!r} would exceed its quota {quota} = {most:.12g}; try again in {retry_after_s:.0f} s"
-        )
+    def __init__(self, tenant: str, quota: str, most: float, retry_after_s: float, *, too_large: bool = False) -> None:
+        advice = "this work is larger than the whole quota" if too_large else f"try again in {retry_after_s:.0f} s"
+        super().__init__(f"the tenant {tenant!r} would exceed its quota {quota} = {most:.12g}; {advice}")
         self.tenant = tenant
         self.quota = quota
         self.most = most

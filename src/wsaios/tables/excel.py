@@ -6,7 +6,9 @@ import zipfile
 from collections.abc import Collection, Generator
 from contextlib import closing
 from datetime import date, datetime, time, timedelta
-from itertools import islice
+from functools import partial
+from itertools import dropwhile, islice
+from operator import is_
 from typing import IO, Any, Final
 
 import openpyxl
@@ -110,18 +112,20 @@ def _read(
 def _lines(sheet: Any, source: str, first: int, max_bytes: int | None) -> Generator[_Line, None, None]:
     """Yield the rows that are not empty, from row `first` on, without the empty cells at their end."""
     sheet.reset_dimensions()  # some programs store a wrong size, which would cut the table off
-    count = text_bytes = 0
+    count = size_bytes = 0
     for line, stored in enumerate(sheet.iter_rows(values_only=True), 1):
         count += len(stored)
         if count > _MAX_CELLS or line > _MAX_LINES:
             raise _too_many_cells(source)
-        row_bytes = sum(len(cell) for cell in stored if type(cell) is str)
+        # Formatting alone can extend a row to the sheet's last column, or a sheet to its last row.
+        filled = list(dropwhile(partial(is_, None), reversed(stored)))[::-1]
+        row_bytes = sum(len(cell) for cell in filled if type(cell) is str)
         if row_bytes > MAX_ROW_BYTES:
             raise InputError(source, f"line {line}", ROW_TOO_LONG)
-        text_bytes += row_bytes
-        if max_bytes is not None and text_bytes + count * _CELL_BYTES > max_bytes:
+        size_bytes += row_bytes + len(filled) * _CELL_BYTES
+        if max_bytes is not None and size_bytes > max_bytes:
             raise _too_large(source, max_bytes)
-        cells = list(map(_value, stored))
+        cells = list(map(_value, filled))
         while cells and not str(cells[-1]).strip():
             cells.pop()
         if cells and line >= first:

@@ -213,6 +213,41 @@ async def test_every_format_is_limited_by_its_expanded_size(tmp_path, monkeypatc
             assert f"at most {2 if kind == 'long header' else 1} MiB" in large.text
 
 
+async def test_formatted_empty_cells_do_not_count_towards_the_size_of_a_workbook(tmp_path, monkeypatch):
+    import xlsxwriter  # noqa: PLC0415
+
+    monkeypatch.setattr(tables, "MAX_EXPANDED_BYTES", 1 << 20)
+    file = io.BytesIO()
+    with xlsxwriter.Workbook(file) as book:
+        sheet, bold = book.add_worksheet(), book.add_format({"bold": True})
+        sheet.write_column(0, 0, ["value", "a", "b"])
+        sheet.write_column(0, 16_383, [None] * 10, bold)
+    async with serving(tmp_path) as (_, http):
+        files = {"file": ("rows.xlsx", file.getvalue())}
+        assert ok(await http.post("/batches/upload", data={"handler": "echo"}, files=files), 201)["rows"] == 2
+
+
+async def test_a_request_larger_than_the_whole_quota_is_not_told_to_try_again(tmp_path):
+    row = {"value": "x" * 6000}
+    definition = {"name": "w", "steps": [{"id": "s", "handler": "echo", "args": {"value": "x" * 12_000}}]}
+    async with serving(tmp_path, "stored_bytes = 10_000") as (_, http):
+        for answer in (
+            await http.post("/tasks", json={"handler": "echo", "arguments": {"value": "x" * 12_000}}),
+            await http.post("/batches", json={"handler": "echo", "rows": [row] * 2}),
+            await http.post("/runs", json={"definition": definition}),
+            await http.post(
+                "http://test/v1/files", data={"purpose": "batch"}, files={"file": ("a.jsonl", b"x" * 12_000)}
+            ),
+        ):
+            assert answer.status_code == 403
+            assert "whole quota stored_bytes" in answer.text
+        step = {"id": "s", "handler": "echo", "args": {"value": ["${input.text}"] * 20}}
+        failure = (await ended(http, await run(http, [step], text="x" * 1000)))["failure"]
+        assert "larger than the whole quota" in failure["message"]
+        ok(await http.post("/tasks", json={"handler": "echo", "arguments": row}), 201)
+        assert (await http.post("/tasks", json={"handler": "echo", "arguments": row})).status_code == 429
+
+
 async def test_bodies_are_limited_by_their_values_and_their_rows_in_sum(tmp_path, monkeypatch):
     monkeypatch.setattr(bodies, "MAX_CONTAINERS", 500)
     monkeypatch.setattr(row_work, "MAX_ARGUMENT_BYTES", 1000)

@@ -6,7 +6,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from wsaios.kernel.errors import QuotaExceeded
+from wsaios.kernel.errors import Forbidden, QuotaExceeded
 
 Measurement = tuple[float, float]
 """The amount in use, and the seconds after which a refused caller should try again."""
@@ -50,10 +50,18 @@ class Meter:
         self.check(amount)
         self.pending += amount
 
+    def check_size(self, size_bytes: int) -> None:
+        """Raise `Forbidden` if one request has more bytes than the whole quota, so that no retry could succeed."""
+        if size_bytes > self._most:
+            raise Forbidden(
+                f"the data is larger than the whole quota {self.name} = {self._most:.12g} "
+                f"of the tenant {self._tenant!r}; send less, or ask for a higher quota"
+            )
+
     def check(self, amount: int) -> None:
         """Raise `QuotaExceeded` if the current estimate leaves no room for `amount`."""
         if self.exceeds(amount):
-            raise QuotaExceeded(self._tenant, self.name, self._most, self._retry_after_s)
+            raise QuotaExceeded(self._tenant, self.name, self._most, self._retry_after_s, too_large=amount > self._most)
 
     async def keep_fresh(self, max_age_s: float) -> None:
         """Measure again if the scheduler has asked for room, or if an estimate above 0 is older than `max_age_s`."""
@@ -103,7 +111,10 @@ class Reservation:
 
         Raises:
             QuotaExceeded: there is no room. What was held before is still held.
+            Forbidden: there can never be room for this many bytes.
         """
+        if BYTES in self._meters:
+            self._meters[BYTES].check_size(size_bytes)
         amounts = {TASKS: tasks, BYTES: size_bytes, RUNS: runs}
         for unit, meter in self._meters.items():
             held = self._held.get(meter, 0)

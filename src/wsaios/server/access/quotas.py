@@ -68,7 +68,7 @@ class Quotas:
         """Forward a request that adds this many tasks, bytes and runs, if the tenant's quotas have room for them.
 
         Raises:
-            QuotaExceeded: nothing was forwarded.
+            QuotaExceeded, Forbidden: nothing was forwarded.
         """
         if not self._meters_of(tenant):
             return await ask(request)
@@ -82,8 +82,10 @@ class Quotas:
             reservation.release()
 
     async def count(self, tenant: str, unit: str, amount: int) -> None:
-        """Count `BYTES` or `RUNS` that the caller is about to add, or raise `QuotaExceeded`."""
+        """Count `BYTES` or `RUNS` that the caller is about to add, or raise as `charge` does."""
         if (meter := self._meters_of(tenant).get(unit)) is not None:
+            if unit == BYTES:
+                meter.check_size(amount)
             await meter.reserve(amount)
             meter.pending -= amount
             meter.added += amount
