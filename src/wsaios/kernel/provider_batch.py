@@ -20,6 +20,9 @@ PREPARING: Final = "preparing"
 """The state of a job whose creation has not been requested."""
 UNCONFIRMED: Final = "unconfirmed"
 """The state of a job whose creation may have been requested, and whose id is not known."""
+ABANDONED: Final = "abandoned"
+"""The state that is shown for a job that had not ended when its batch did. The scheduler cancels such a job."""
+_OPEN: Final = frozenset({PREPARING, UNCONFIRMED, "validating", "in_progress", "finalizing", "cancelling", "canceling"})
 Ref = tuple[int, int]
 
 
@@ -64,7 +67,7 @@ class ProviderBatchView(msgspec.Struct, frozen=True):
     Attributes:
         token: The name that it has in the provider's metadata and in the ids of its rows.
         id: The provider's id; empty until its creation is confirmed.
-        state: In the provider's words.
+        state: In the provider's words, or ``abandoned`` if our batch was cancelled before this one ended.
         done: The rows that the provider says it has finished.
     """
 
@@ -78,3 +81,11 @@ class ProviderBatchView(msgspec.Struct, frozen=True):
         """Return a text such as ``batch_abc: in_progress, 40 of 100 rows done``."""
         rows = f"{self.rows:,} {'row' if self.rows == 1 else 'rows'}"
         return f"{self.id}: {self.state}, " + (f"{self.done:,} of {rows} done" if self.done else rows)
+
+
+def provider_batch_views(meta: dict[str, Any], *, finished: bool) -> tuple[ProviderBatchView, ...]:
+    """Return the latest jobs of a batch. Their stored states are no longer updated once the batch has `finished`."""
+    views = msgspec.convert(meta.get(SHOWN, ()), tuple[ProviderBatchView, ...])
+    return tuple(
+        msgspec.structs.replace(each, state=ABANDONED) if finished and each.state in _OPEN else each for each in views
+    )

@@ -200,8 +200,9 @@ async def test_cancelling_our_batch_cancels_theirs_and_counts_what_was_billed(pr
         await until(lambda: provider.batched)
         await scheduler.cancel(batch)
         await until(lambda: not provider.stored)
-        _, usage, _ = await outcome(scheduler, batch)
+        view, usage, _ = await outcome(scheduler, batch)
     assert ([each.state for each in provider.jobs.values()], usage.calls) == (["cancelled"], 3)
+    assert {each.state for each in view.provider_batches} <= {"abandoned", "cancelled", "ended"}
 
 
 async def test_client_cancels_theirs_while_no_scheduler_runs(provider):

@@ -34,14 +34,15 @@ def print_preview(request: BatchRequest, *, ledger: str | None = None, as_json: 
             plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr)
         model = str(plan.request.model)
         cheap = plan.models.served.get(plan.request.cheap.name or "")
-        found = preview(plan.arguments(), plan.models.served.get(model), answered_rows(plan, ledger), cheap)
+        served = plan.models.served.get(model)
+        found = preview(plan.arguments(), served, answered_rows(plan, ledger), cheap)
         if as_json:
             print_json(plain(found))
         else:
-            print_lines(map(printable, _lines(found, model)))
+            print_lines(map(printable, _lines(found, model, needs_price=served is not None)))
 
 
-def _lines(found: Preview, model: str) -> Iterator[str]:
+def _lines(found: Preview, model: str, *, needs_price: bool) -> Iterator[str]:
     for number, row in enumerate(found.first, 1):
         yield f"row {number}"
         for message in row["messages"]:
@@ -67,6 +68,8 @@ def _lines(found: Preview, model: str) -> Iterator[str]:
         yield f"cost: about {format_cost(found.estimated_input_cost)} for the input{output}"
         yield f"price: {found.price}"
         yield from _side_by_side(found.ways)
+    elif needs_price:
+        yield f"cost: unknown, because {model} has no price; give --price to see estimates"
 
 
 def _side_by_side(ways: list[WayEstimate]) -> Iterator[str]:

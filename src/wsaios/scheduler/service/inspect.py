@@ -15,7 +15,7 @@ from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.intake import NOT_ADMITTED
 from wsaios.kernel.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import PausedKeys, Payload, Reads, RecordsBetween, Rows, TaskView, Totals
-from wsaios.kernel.provider_batch import PACE, SHOWN, ProviderBatchView
+from wsaios.kernel.provider_batch import PACE, SHOWN, provider_batch_views
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.run import RunState
@@ -441,7 +441,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         stopped=stop_of(batch.meta),
         reused=batch.meta.get(REUSED, 0),
         stores_columns=definition.renders,
-        provider_batches=msgspec.convert(batch.meta.get(SHOWN, ()), tuple[ProviderBatchView, ...]),
+        provider_batches=provider_batch_views(batch.meta, finished=over(batch)),
         cascade=None if cheap is None else view_of(cheap, *targets, cascade_of(batch.meta)),
     )
 
