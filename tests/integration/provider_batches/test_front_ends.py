@@ -16,7 +16,9 @@ from tests.integration.openai_api import batch_helpers
 from tests.integration.provider_batches.helpers import HANDLER, LEDGER, outcome, rows_of
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Scheduler
+from wsaios.cli.batch.dry_run import print_preview
 from wsaios.kernel.errors import BatchStopped, InvalidInput
+from wsaios.sdk.batch.plan import BatchRequest
 
 COMMAND = [sys.executable, "-m", "wsaios", "batch", "run", "in.jsonl", "--model", "chat", "--out", "out.jsonl"]
 ANSWERS = [f"ROW N{number}" for number in range(4)]
@@ -53,6 +55,12 @@ def test_map_refuses_before_anything_runs(openai, tmp_path, options, message):
     with pytest.raises(InvalidInput, match=message):
         wsaios.map(rows_of(1), model="chat", quiet=True, **options)
     assert not openai.steps
+
+
+def test_dry_run_without_a_price_says_why_it_has_no_estimates(openai, tmp_path, capsys):
+    (tmp_path / "in.jsonl").write_text(json.dumps(rows_of(1)[0]) + "\n")
+    print_preview(BatchRequest(source="in.jsonl", out="out.jsonl", model="openai:other"), as_json=False)
+    assert "openai:other has no price; give --price" in capsys.readouterr().out
 
 
 async def test_requests_to_the_responses_api_are_refused_before_anything_runs(openai, tmp_path):
@@ -116,6 +124,23 @@ def test_command_is_killed_during_the_creation_and_finishes_when_repeated(openai
     assert [json.loads(line)["result"] for line in (tmp_path / "out.jsonl").read_text().splitlines()] == ANSWERS
     assert (summary["provider_batches"], len(openai.batched), openai.stored) == ([job], 4, set())
     assert summary["usage"]["cost"] == pytest.approx(4 * 0.015 / 2)
+
+
+@pytest.mark.slow
+def test_command_that_replaces_a_batch_keeps_the_answers_that_the_provider_has(openai, tmp_path):
+    def run(rows, *options):
+        (tmp_path / "in.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows_of(rows)))
+        return subprocess.run([*COMMAND, "--provider-batch", *options], capture_output=True, text=True, check=False)
+
+    openai.outcomes = ["stall"]
+    assert run(3, "--no-wait").returncode == os.EX_TEMPFAIL
+    assert "has rows at the provider; repeat its command" in run(3, "--no-wait", "--system", "Be brief.").stderr
+    assert run(4, "--no-wait").returncode == os.EX_TEMPFAIL
+    assert [job.state for job in openai.jobs.values()] == ["in_progress"]
+    openai.finish()
+    assert "reused: 3 rows" in run(4).stdout
+    assert [json.loads(line)["result"] for line in (tmp_path / "out.jsonl").read_text().splitlines()] == ANSWERS
+    assert (len(openai.batched), openai.online, openai.stored) == (4, [], set())
 
 
 @pytest.mark.slow

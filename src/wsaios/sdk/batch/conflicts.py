@@ -86,7 +86,7 @@ def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
         if shared:
             if batch.meta.get("key") != plan.key and not _is_false_start(plan, batch, shared):
                 name = plan.request.out if str(plan.paths.results) in shared else plan.paths.errors
-                raise InvalidInput("--out", f"{name} belongs to {_describe_other(batch, plan)}; {_hint(plan)}")
+                raise InvalidInput("--out", f"{name} belongs to {describe_other(batch, plan)}; {_hint(plan)}")
             return
 
 
@@ -173,7 +173,8 @@ def _files(batch: BatchView) -> set[str]:
     return {out, str(errors_beside(Path(out)))} if isinstance(out, str) and out else set()
 
 
-def _describe_other(writer: BatchView, plan: BatchPlan) -> str:
+def describe_other(writer: BatchView, plan: BatchPlan) -> str:
+    """Name a batch and its input, and say how it differs from the plan."""
     mine, theirs = plan.meta(), writer.meta
     differences = [label for name, label in _META_LABELS if theirs.get(name) != mine.get(name)]
     source = Path(str(theirs.get("input", "another file")))

@@ -146,6 +146,7 @@ class BatchDriver:
         if is_finished(batch):
             final = await host.final_progress(batch)
             self.spent = final.spent
+            self.provider.batches = [each for each in final.view.provider_batches if each.id]
             self.cascade.report(final.view)
             return
         await host.release(batch, listener)

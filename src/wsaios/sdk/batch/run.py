@@ -12,6 +12,7 @@ from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable
 from wsaios.kernel.ids import IdRange, encode, walk
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
+from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import locate
 from wsaios.scheduler.service.batch_runs import MAX_BATCHES
 from wsaios.sdk.batch.committed import read_committed, read_spend
@@ -20,6 +21,7 @@ from wsaios.sdk.batch.driver import CHUNK_ROWS, BatchDriver, BatchListener, is_f
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.batch.replaced_batches import collect_answers, refuse_discarding, replaced_at_provider
 from wsaios.sdk.batch.result_files import ResultFiles, result_files
 from wsaios.sdk.batch.summary import Summary, summary_of
 from wsaios.sdk.batch.written_files import remember
@@ -91,18 +93,25 @@ class BatchRun:
             self._work.cancel()
 
     async def _run_and_write(self) -> None:
-        batch = await self._driver.start(await self._find_and_check_files())
+        batches = await self._wiring.service.inspector.batches(MAX_BATCHES)
+        replaced = replaced_at_provider(self._plan, self._scheduler, batches)
+        found = await self._find_and_check_files(batches, replaced)
+        for each in replaced:
+            self._driver.stopped = await collect_answers(self._plan, self._scheduler, each, self._listener.note)
+            if self._driver.stopped is not None:
+                return
+        batch = await self._driver.start(found)
         await self._driver.follow(batch)
         if self._driver.stopped is None:
             await self._write(batch)
 
-    async def _find_and_check_files(self) -> FoundBatch | None:
+    async def _find_and_check_files(self, batches: list[BatchView], replaced: list[BatchView]) -> FoundBatch | None:
         """Return the batch to resume, if any. Refuse to run rows whose results would replace another's files."""
         plan = self._plan
-        batches = await self._wiring.service.inspector.batches(MAX_BATCHES)
         self._updates = await updates_out(plan, batches, self._wiring.service.records)
         if self._updates:
             return await self._driver.find()
+        refuse_discarding(plan, replaced)
         refuse_foreign(plan, batches)
         found = await self._driver.find()
         if found is None or ((found.has_work or plan.request.retry_failed) and not owns_out(plan, found.batch)):
