@@ -136,6 +136,22 @@ async def test_concurrent_calls_keep_their_own_lines_as_filters_left_them(schedu
     assert found == [["a has the password ***"], ["b has the password ***"]]
 
 
+async def test_a_traceback_is_stored_as_a_filter_redacted_it(scheduler, monkeypatch):
+    def redact(record):
+        record.exc_text = logging.Formatter().formatException(record.exc_info).replace("hunter2", "***")
+        return True
+
+    monkeypatch.setattr(log, "filters", [redact])
+
+    @scheduler.handler()
+    async def login():
+        log.error("refused", exc_info=ValueError("wrong password hunter2"))
+
+    async with scheduler:
+        [line] = await (await finished(scheduler, "login")).logs()
+    assert line.message == "refused\nValueError: wrong password ***"
+
+
 async def test_the_command_shows_the_lines_until_their_task_is_pruned(scheduler, tmp_path):
     @scheduler.handler()
     async def speak(words: str):

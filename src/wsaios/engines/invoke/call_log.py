@@ -80,7 +80,8 @@ def add_record(run: LoggingCall, record: logging.LogRecord) -> None:
         if isinstance(record.msg, dict) and "event" in record.msg:
             message = _event_text(record.msg)
         else:
-            message = _with_traceback(record.getMessage(), _traceback(record.exc_info))
+            # A filter redacts a traceback by setting `exc_text`, which formatters prefer too.
+            message = _with_traceback(record.getMessage(), record.exc_text or _traceback(record.exc_info))
         _add(run, record.levelname, message, record.name)
 
 
