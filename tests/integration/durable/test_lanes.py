@@ -82,6 +82,8 @@ def test_an_approval_through_the_service_and_the_command(tmp_path):
         approval, key = {"event": "approval", "data": "yes"}, {"Idempotency-Key": "once"}
         problem(other.post(f"/tasks/{first}/signal", json=approval), 404)
         problem(viewer.post(f"/tasks/{first}/signal", json=approval), 403)
+        problem(http.post(f"/tasks/{first}/signal", json=approval | {"since": "2020-01-01T00:00:00Z"}), 409)
+        approval["since"] = waits[0]["since"]
         ok(http.post(f"/tasks/{first}/signal", json=approval, headers=key))
         assert finished(http, f"/tasks/{first}")["state"] == "failed"
         ok(http.post(f"/tasks/{first}/signal", json=approval, headers=key))

@@ -9,7 +9,8 @@ import pytest
 from tests.integration.durable.conftest import LIMIT_S, in_state, suspended, until
 from wsaios import AsyncClient, Context, Scheduler, errors
 from wsaios.bootstrap.clock import SystemClock
-from wsaios.scheduler.api.requests import ListWaits
+from wsaios.kernel.ids import decode
+from wsaios.scheduler.api.requests import ListWaits, SignalTask
 from wsaios.sdk.embedded.scheduler import view_of
 
 
@@ -224,3 +225,29 @@ async def test_why_names_the_missing_handler_of_a_function_that_could_continue(t
     async with Scheduler(url) as new:
         await new.signal_task(task.id, "approval")
         assert (await new.why(task.id)).waits_for == "handler"
+
+
+@pytest.mark.parametrize("delivery", ["at_least_once", "at_most_once"], ids=["suspended", "in memory"])
+async def test_only_one_of_several_answers_to_a_wait_is_accepted(scheduler, delivery):
+    @scheduler.handler(delivery=delivery)
+    async def ask_twice(context: Context):
+        return [await context.wait_for("approval") for _ in range(2)]
+
+    task = await scheduler.submit("ask_twice", tenant="acme")
+
+    async def answer(wait, data):
+        await view_of(scheduler).ask(SignalTask(decode(task.id), "approval", data, since=wait.since))
+        return data
+
+    [first] = await until(lambda: waits(scheduler))
+    outcomes = await asyncio.gather(*(answer(first, number) for number in range(5)), return_exceptions=True)
+    [accepted] = [each for each in outcomes if not isinstance(each, errors.NotPossible)]
+
+    async def next_wait():
+        return [each for each in await waits(scheduler) if each.since != first.since]
+
+    [second] = await until(next_wait)
+    with pytest.raises(errors.NotPossible, match="no unanswered wait"):
+        await answer(first, "late")
+    await answer(second, "second")
+    assert await task.result(LIMIT_S) == [accepted, "second"]

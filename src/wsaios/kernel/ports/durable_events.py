@@ -1,5 +1,6 @@
 """The events of durable functions. One that has a `fence` is answered with None if that attempt is over."""
 
+from datetime import datetime
 from typing import Any
 
 import msgspec
@@ -64,7 +65,8 @@ class Suspend(msgspec.Struct):
 class DeliverSignal(msgspec.Struct):
     """Keep an event for a task, and wake the task if it waits for it. `data` is JSON. The reply is None.
 
-    With `again`, a `client_token` that was accepted before does not deliver the event twice.
+    With `again`, a `client_token` that was accepted before does not deliver the event twice. With `since`, the event
+    is refused unless it answers the wait that began then; `tenant` must then be the task's.
     """
 
     token: Any
@@ -73,6 +75,8 @@ class DeliverSignal(msgspec.Struct):
     data: bytes
     client_token: str = ""
     again: bool = False
+    since: datetime | None = None
+    tenant: str = ""
 
 
 class KeepSubtask(msgspec.Struct):

@@ -148,7 +148,7 @@ class Dispatcher:
             WhyOf: lambda request: inspector.why(request.task),
             ActOn: self._act,
             SignalTask: lambda each: durable.signal(
-                each.task, each.event, each.data, ClientToken(each.token, each.again)
+                each.task, each.event, each.data, ClientToken(each.token, each.again), each.since
             ),
             TaskLogs: lambda request: task_logs(inspector, service.records, request.task),
             TaskSteps: lambda request: durable.steps(request.task),

@@ -1,6 +1,6 @@
 """The operations that a client can request, one class each."""
 
-from datetime import date
+from datetime import date, datetime
 from enum import Enum, auto
 from functools import reduce
 from operator import or_
@@ -725,7 +725,7 @@ class ScanRecords(Read[list[Record]], frozen=True, tag="records_scan"):
 
 
 class SignalTask(Write[None], frozen=True, tag="task_signal"):
-    """Deliver an event to one task, for its `Context.wait_for`."""
+    """Deliver an event to one task, for its `Context.wait_for`. With `since`, only to the wait that began then."""
 
     deduplicated: ClassVar[bool] = True
     task: Number
@@ -733,6 +733,7 @@ class SignalTask(Write[None], frozen=True, tag="task_signal"):
     data: Any
     token: Token = ""
     again: bool = False
+    since: datetime | None = None
 
     def inspects(self) -> int:
         """Return the task's id."""

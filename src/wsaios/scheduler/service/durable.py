@@ -1,6 +1,7 @@
 """Durable functions: the requests of their running calls, events for them, and views of their steps."""
 
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from functools import partial
 from typing import Any, Final, Literal
 
@@ -121,8 +122,10 @@ class DurableService:
             tenant = _KEY_SPACES[kind] + (options.get("tenant") or DEFAULT_TENANT)
             await self._post(lambda token: ev.KeepSubtask(token, parent, tenant, key))
 
-    async def signal(self, task: int, event: str, data: object, sent: ClientToken) -> None:
+    async def signal(self, task: int, event: str, data: object, sent: ClientToken, since: datetime | None) -> None:
         """Deliver an event to a task, and return once it is durable.
+
+        With `since`, the event must be the first answer to the wait that began at that time.
 
         Raises:
             InvalidInput, UnknownTask, NotPossible: nothing was delivered.
@@ -130,7 +133,10 @@ class DurableService:
         name, encoded = check_name("event", event), _WRITER.write(data, "data")
         if isinstance(encoded, Failure):
             raise InvalidInput("data", encoded.message)
-        await self._post(lambda token: ev.DeliverSignal(token, task, name, encoded, *sent), 1, len(encoded))
+        tenant = "" if since is None else (await self._inspector.view(task)).shard.tenant
+        await self._post(
+            lambda token: ev.DeliverSignal(token, task, name, encoded, *sent, since, tenant), 1, len(encoded)
+        )
 
     async def steps(self, task: int) -> list[TaskStep]:
         """Return the steps of a task in the order in which they started. Beyond 8 MiB, results are left out.

@@ -87,7 +87,12 @@ class Waits:
     def signal(self, event: DeliverSignal) -> None:
         """Store an event for a task, and wake the task if it is waiting for that event."""
         sent = IdempotencyOf(((CLIENT, event.client_token),) if event.again else (), self._table.now_us)
-        self._store.ask([self._store.tasks([event.task]), sent], partial(self._deliver, event))
+        store = self._store
+        queries: list[Query] = [store.tasks([event.task]), sent]
+        if event.since is not None:
+            queries.append(store.under(APPROVALS, approval_key(event.tenant, prefix_of(event.task))))
+            queries.append(store.under(SIGNALS, _signal_prefix(event.task, event.event), 1))
+        store.ask(queries, partial(self._deliver, event))
 
     def _holder(self, request: WatchStep) -> Task | None:
         task = self._store.running(request.task, request.fence)
@@ -230,7 +235,7 @@ class Waits:
         key = approval_key(shard.tenant, step_key(task.id, len(task.body.then), name))
         self._store.put(APPROVALS, task.id, key, value)
 
-    def _deliver(self, event: DeliverSignal, found: Answer, sent: Answer) -> None:
+    def _deliver(self, event: DeliverSignal, found: Answer, sent: Answer, *waiting: Answer) -> None:
         table, task, name = self._table, self._store.live(found, event.task), encode(event.task)
         ended = found.outcomes[0].state if found.outcomes else table.ended_now.get(event.task)
         if sent.keys or (event.again and any(row.key == event.client_token for row in table.commit.keys)):
@@ -239,12 +244,29 @@ class Waits:
             table.reply(event.token, error=UnknownTask(name))
         elif task is None:
             table.reply(event.token, error=NotPossible("signal", name, State(ended or 0).word, "it has ended"))
+        elif event.since is not None and not self._is_unanswered(event, *waiting):
+            hint = f"it has no unanswered wait for {event.event!r} that began at {event.since.isoformat()}"
+            table.reply(event.token, error=NotPossible("signal", name, State(task.state).word, hint))
         elif self._store.enrol(task).signals >= MAX_SIGNALS:
             hint = f"it has {MAX_SIGNALS} events that it has not waited for"
             table.reply(event.token, error=NotPossible("signal", name, State(task.state).word, hint))
         else:
             self._keep_signal(event, task)
             table.reply(event.token)
+
+    def _is_unanswered(self, event: DeliverSignal, waits: Answer, signals: Answer) -> bool:
+        """Return whether the wait that began at `event.since` would take this event.
+
+        It would not if it has ended, if its timeout has passed, or if an earlier event is already stored for it.
+        """
+        store, task, now = self._store, event.task, moment(self._table.now_us)
+        if store.records_in(signals, SIGNALS, task, _signal_prefix(task, event.event)):
+            return False
+        listed = store.records_in(waits, APPROVALS, task, approval_key(event.tenant, prefix_of(task)))
+        return any(
+            (wait.event, wait.since) == (event.event, event.since) and (wait.timeout_at or now) >= now
+            for wait in (msgspec.json.decode(value, type=WaitView) for _, value in listed)
+        )
 
     def _keep_signal(self, event: DeliverSignal, task: Task) -> None:
         table, durable = self._table, self._store.enrol(task)

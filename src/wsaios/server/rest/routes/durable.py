@@ -1,5 +1,6 @@
 """The steps of durable functions, and the events that they wait for."""
 
+from datetime import datetime
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -29,10 +30,14 @@ WaitCursor = Annotated[
 
 
 class TaskSignal(Body):
-    """An event for a task. `data` is what its `wait_for` returns."""
+    """An event for a task. `data` is what its `wait_for` returns.
+
+    With the `since` of an item of /waits, it answers only that wait, and is refused if that one is no longer open.
+    """
 
     event: Name
     data: Any = None
+    since: Annotated[datetime, msgspec.Meta(tz=True)] | None = None
 
 
 class Delivered(msgspec.Struct):
@@ -50,10 +55,11 @@ async def list_task_steps(call: Call, task_id: str) -> Page[TaskStep]:
 
 @routes.add("POST", "/tasks/{task_id}/signal", Role.SUBMITTER, idempotent=True)
 async def signal_task(call: Call, task_id: str, body: TaskSignal) -> Delivered:
-    """Send an event, such as an approval, to a task. It is kept until the task waits for it."""
+    """Send an event, such as an approval, to a task. Without `since`, it is kept until the task waits for it."""
     token = token_of(call, "signal", task_id, body)
     number = number_in_path(task_id, "task")
-    await call.guard.ask(requests.SignalTask(number, body.event, checked(body.data, "data"), token, again=bool(token)))
+    data = checked(body.data, "data")
+    await call.guard.ask(requests.SignalTask(number, body.event, data, token, again=bool(token), since=body.since))
     return Delivered(task_id, body.event)
 
 

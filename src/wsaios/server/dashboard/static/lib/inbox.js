@@ -12,12 +12,12 @@ export function taskWait(wait) {
   const path = `/tasks/${wait.task}`;
   const key = `${wait.task}/${wait.event}/${wait.since}`;
   async function send(data) {
-    // A task keeps an event that it does not wait for, so a late answer would decide its next question.
-    const steps = await items(`${path}/steps`);
-    const open = steps.some((step) => step.kind === "wait_for" && step.state === "waiting" && step.started_at === wait.since);
-    if (!open) throw new Error(t("This no longer waits for an answer."));
+    // Without `since`, the task would keep a late answer, and it would decide the next question.
+    const body = JSON.stringify({ event: wait.event, data, since: wait.since });
     const headers = { "Content-Type": "application/json", "Idempotency-Key": wait.since };
-    await request(`${path}/signal`, { method: "POST", headers, body: JSON.stringify({ event: wait.event, data }) });
+    await request(`${path}/signal`, { method: "POST", headers, body }).catch((error) => {
+      throw error.status === 409 ? new Error(t("This no longer waits for an answer.")) : error;
+    });
   }
   return {
     ...wait, key, send,
