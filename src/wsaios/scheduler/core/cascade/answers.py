@@ -47,7 +47,21 @@ def answers_agree(cheap: str, result: bytes, *, has_schema: bool) -> bool:
         second = second["content"]
     if not has_schema and isinstance(first, str) and isinstance(second, str):
         return first.strip().casefold() == second.strip().casefold()
-    return bool(first == second)
+    return _is_same_json(first, second)
+
+
+def _is_same_json(first: Any, second: Any) -> bool:
+    """Compare two JSON values. Unlike in Python, true does not equal 1, and false does not equal 0."""
+    pairs = [(first, second)]
+    while pairs:
+        one, other = pairs.pop()
+        if isinstance(one, dict) and isinstance(other, dict) and one.keys() == other.keys():
+            pairs += ((one[name], other[name]) for name in one)
+        elif isinstance(one, list) and isinstance(other, list) and len(one) == len(other):
+            pairs += zip(one, other, strict=True)
+        elif isinstance(one, bool) != isinstance(other, bool) or one != other:
+            return False
+    return True
 
 
 def _decoded(result: bytes) -> Any:
