@@ -63,6 +63,8 @@ class Flag:
     ONCE: Final = 8
     GROUPED: Final = 16
     TRANSIENT: Final = 32
+    LEFT_AT_PROVIDER: Final = 64
+    """An attempt was cancelled in a provider's batch, which may have answered it nevertheless."""
 
 
 class CallOptions(msgspec.Struct, frozen=True):

@@ -4,7 +4,8 @@ These rows run in a special lane, the provider lane, which groups them into *job
 provider. Their attempts take no slot, and keep running when the scheduler restarts.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 from typing import Any, Final
 
 import msgspec
@@ -15,10 +16,10 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MANY
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.job_actions import WantRows
-from wsaios.kernel.provider_batch import AT_PROVIDER, JOBS, PROVIDER_LANE, Job, Ref
+from wsaios.kernel.provider_batch import AT_PROVIDER, JOBS, PROVIDER_LANE, SHOWN, Job, Ref
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Shard, Task
+from wsaios.kernel.task import Batch, Flag, Shard, Task
 from wsaios.kernel.usage import Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, probe_rows, store_pace, switch_us
@@ -31,6 +32,8 @@ SENDING: Final = "provider batch"
 _FIRST_ROWS: Final = 16
 """How many rows are dispatched at first. After that the provider lane says how many it wants, based on their size."""
 _ASSUMED_OUTPUT_TOKENS: Final = 500
+_CHECKED_ROWS: Final = 1000
+"""How many rows at the front of a window are checked at a time for answers that an earlier job may have."""
 
 
 def at_provider(task: Task) -> bool:
@@ -45,6 +48,8 @@ class ProviderRows:
 
     Attributes:
         jobs: The open jobs, by token.
+        job_tasks: The tasks of each open job that this core created, by token.
+        look_up_answers: Gives ready tasks the answers that their earlier jobs have left, in a later step.
         inherited_jobs: The tokens of the open jobs that an earlier core created.
         used: Whether `run` has anything to do.
         again_us: When `run` has to be called again, if no event arrives.
@@ -54,9 +59,12 @@ class ProviderRows:
         self._table = table
         self._stops = stops
         self._parked: set[int] = set()
+        self._awaits_job: set[int] = set()
         self._wanted: dict[tuple[int, str], int] = {}
         self._watched: set[int] = set()
         self.jobs: dict[str, Job] = {}
+        self.job_tasks: dict[str, set[int]] = {}
+        self.look_up_answers: Callable[[Sequence[int]], None] = lambda _: None
         self.inherited_jobs: set[str] = set()
         self.used = False
         self.again_us: int | None = None
@@ -103,9 +111,12 @@ class ProviderRows:
     def online_rows(self, window: ShardWindow) -> int:
         """Return how many rows of a batch's window may start online. If none may, dispatch them and park the window."""
         shard, table = window.shard, self._table
-        if not self.sends(shard.batch, shard.handler):
-            return MANY
-        batch = table.batches[shard.batch]
+        batch = table.batches.get(shard.batch)
+        most = _CHECKED_ROWS if batch is not None and SHOWN in batch.meta else MANY
+        if most != MANY and self._may_have_answers(window):
+            return self._park(window)
+        if batch is None or not self.sends(shard.batch, shard.handler):
+            return most
         reason = why_no_batch_api(shard.handler, table.executor.handlers[shard.handler])
         if window.lane in table.executor.remote:
             reason = f"the lane {window.lane!r} is on workers"
@@ -116,14 +127,12 @@ class ProviderRows:
         if reason:
             self._stops.stop(batch, Stop("provider_batch", reason))
         elif self.is_late(batch.id):
-            return MANY
+            return most
         elif probes := self._probes(batch, shard):
             return probes
         else:
-            self._dispatch(window)
-        window.parked = SENDING
-        self._parked.add(shard.id)
-        return 0
+            self._dispatch(window, most)
+        return self._park(window)
 
     def want(self, wanted: WantRows) -> bool:
         """Record how many more rows the provider lane wants for a batch's handler, and return whether any are ready."""
@@ -132,7 +141,7 @@ class ProviderRows:
 
     def has_ready(self, number: int, handler: str | None = None) -> bool:
         """Return whether rows of a batch wait for the lane to take them."""
-        windows = filter(None, map(self._table.executor.windows.get, self._parked))
+        windows = filter(None, map(self._table.executor.windows.get, self._parked - self._awaits_job))
         own = (each for each in windows if each.shard.batch == number and handler in {None, each.shard.handler})
         return any(each.place() is not None for each in own)
 
@@ -151,9 +160,35 @@ class ProviderRows:
             if window is not None and window.parked == SENDING:
                 table.executor.unpark(window)
         self._parked.clear()
+        self._awaits_job.clear()
         self.used = bool(self._watched)
         if not self.used:
             self._wanted.clear()
+
+    def _park(self, window: ShardWindow) -> int:
+        window.parked = SENDING
+        self._parked.add(window.shard.id)
+        return 0
+
+    def _may_have_answers(self, window: ShardWindow) -> bool:
+        """Return whether the first rows must wait, because some were cancelled or paused while they were in a job.
+
+        Their answers are looked up once that job has committed its results.
+        """
+        shard, tasks = window.shard, self._table.tasks
+        first = filter(None, (tasks.get(number) for _, number in islice(window, _CHECKED_ROWS)))
+        left = [task.id for task in first if task.body.flags & Flag.LEFT_AT_PROVIDER]
+        if not left:
+            return False
+        self.used = True
+        self._watched.add(shard.batch)
+        jobs = [job for job in self.jobs.values() if job.batch == shard.batch and job.settled < job.rows]
+        # The core does not know the rows of an inherited job, so it assumes that they include these.
+        if any(job.token not in self.job_tasks or not self.job_tasks[job.token].isdisjoint(left) for job in jobs):
+            self._awaits_job.add(shard.id)
+        else:
+            self.look_up_answers(left)
+        return True
 
     def _probes(self, batch: Batch, shard: Shard) -> int:
         executor = self._table.executor
@@ -162,11 +197,11 @@ class ProviderRows:
             return 0
         return max(0, probe_rows(batch) - sum(each.id == shard.id for each in executor.slots.shards()))
 
-    def _dispatch(self, window: ShardWindow) -> None:
+    def _dispatch(self, window: ShardWindow, limit: int) -> None:
         table, shard = self._table, window.shard
         key = shard.batch, shard.handler
         most = self._wanted.get(key, _FIRST_ROWS)
-        tasks = window.run(most, None, table.now_us) if most else []
+        tasks = window.run(min(most, limit), None, table.now_us) if most else []
         table.executor.touch(window)
         if not tasks:
             return

@@ -13,6 +13,7 @@ from wsaios.kernel.ports.engine import Attempt, AttemptRef, Resumed
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.ledger import Payload, RecoveryState, StageAdvance
 from wsaios.kernel.ports.quotas import TenantQuotas
+from wsaios.kernel.provider_batch import AT_PROVIDER
 from wsaios.kernel.record import TRANSIENT_RESULT_US, TRANSIENT_RESULTS, RecordChange
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import ALLOWED, State
@@ -290,6 +291,8 @@ class TaskTable(WorkingSet):
         if task.body.history[-1][1] >= self._begun_us and self._withdraw(ref):
             return True
         self.effects.cancels.append(ref)
+        if task.body.reason == AT_PROVIDER:
+            task.body.flags |= Flag.LEFT_AT_PROVIDER
         reservation = self.executor.slots.reservation(ref)
         others = any(other is not task for other in self.served(ref))
         if reservation is not None and reservation.refs[0] in self.executor.suspended and not others:

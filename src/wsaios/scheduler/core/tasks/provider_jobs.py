@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from wsaios.kernel import provider_batch as pb
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.engine import Ended, Report, Returned
+from wsaios.kernel.ports.engine import Ended, Report, Returned, Verdict
 from wsaios.kernel.ports.events import ActOnJob
 from wsaios.kernel.ports.job_actions import (
     Admission,
@@ -30,6 +30,7 @@ from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, store_pace
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.kept_answers import KeptAnswers
 from wsaios.scheduler.core.tasks.reports import Reports
 from wsaios.scheduler.planning.provider_batch_options import NEEDS_ANSWER_LIMIT
 
@@ -51,6 +52,8 @@ class ProviderJobs:
         self._cycle = cycle
         self._rows = cycle.provider_rows
         self._reports = reports
+        self._kept = KeptAnswers(table, reports)
+        self._rows.look_up_answers = self._kept.look_up
         self._rows.load(opening.facts)
         self._inherited = [(task.id, task.fence) for task in opening.running if at_provider(task)]
         self.adopts = recover and bool(self._inherited or self._rows.jobs)
@@ -107,12 +110,14 @@ class ProviderJobs:
             reserved_nanocost=nanocost,
         )
         self._update(UpdateJob(job))
+        self._rows.job_tasks[job.token] = {rows[at].ref[0] for at in live[:count]}
         return Admission(job, live[:count], live[count:])
 
     def _update(self, update: UpdateJob) -> None:
         job, commit = update.job, self._table.commit
         if update.close:
             self._rows.jobs.pop(job.token, None)
+            self._rows.job_tasks.pop(job.token, None)
             commit.records.append(RecordChange(pb.JOB_ROWS, job.token, None))
         else:
             self._rows.jobs[job.token] = job
@@ -123,9 +128,11 @@ class ProviderJobs:
 
     def _apply(self, job: pb.Job, reports: Sequence[Report]) -> None:
         for report in reports:
-            if type(report) is Ended and report.spend and not self._rows.is_live((report.task, report.fence)):
+            if type(report) is Ended and not self._rows.is_live((report.task, report.fence)):
                 # Its task was cancelled or paused, but the answer was paid for.
-                self._reports.spending.record_obsolete(_shard_of(job), report, report.spend)
+                spend = report.spend and self._reports.spending.record_obsolete(_shard_of(job), report, report.spend)
+                if report.verdict == Verdict.SUCCEEDED:
+                    self._kept.keep(job.handler, report, spend)
         self._reports.take([each for each in reports if self._rows.is_live((each.task, each.fence))])  # type: ignore[union-attr]
 
     def _show(self, job: pb.Job, *, hide: bool) -> None:

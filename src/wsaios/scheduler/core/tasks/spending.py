@@ -66,11 +66,11 @@ class Spending:
             return
         self._book(shard, reservation, report, spend)
 
-    def record_obsolete(self, shard: Shard, report: Ended, spend: Spend) -> None:
-        """Record the usage of a row at a provider's batch API whose task was cancelled or paused. It has no slot."""
-        self._book(
-            shard, None, report, msgspec.structs.replace(self._priced(shard.handler, report, spend), truncated=0)
-        )
+    def record_obsolete(self, shard: Shard, report: Ended, spend: Spend) -> Spend:
+        """Record the usage of a row at a provider's batch API whose task was cancelled or paused. Return it, priced."""
+        spend = self._priced(shard.handler, report, spend)
+        self._book(shard, None, report, msgspec.structs.replace(spend, truncated=0))
+        return spend
 
     def _book(self, shard: Shard, reservation: Reservation | None, report: Ended, spend: Spend) -> None:
         day = self._table.now_us // DAY_US

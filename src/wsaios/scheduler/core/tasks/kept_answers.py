@@ -1,0 +1,74 @@
+"""Keep the answers that a provider's batch has for cancelled or paused rows, and use them if the rows run again."""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.ledger import Answer, RecordsByKey
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Flag, Task
+from wsaios.kernel.usage import DAY_US, NOTHING, Spend
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.reports import Reports
+
+_COLLECTION: Final = "provider_batch.answers"
+"""The record collection of the answers, by task number."""
+_KEPT_US: Final = 30 * DAY_US
+
+
+class KeptAnswer(msgspec.Struct, frozen=True):
+    """A handler's result for a row. Its `spend` has already been added to the totals, but not to the row."""
+
+    handler: str
+    result: bytes
+    thinking: str
+    spend: Spend | None
+
+
+class KeptAnswers:
+    """Stores the answers, and gives them to ready rows that have `Flag.LEFT_AT_PROVIDER`."""
+
+    def __init__(self, table: TaskTable, reports: Reports) -> None:
+        self._table = table
+        self._reports = reports
+        self._asked: set[int] = set()
+
+    def keep(self, handler: str, report: Ended, spend: Spend | None) -> None:
+        """Store the result of an obsolete attempt that has succeeded."""
+        value = msgspec.msgpack.encode(KeptAnswer(handler, report.result, report.thinking, spend))
+        expires_us = self._table.now_us + _KEPT_US
+        self._table.commit.records.append(RecordChange(_COLLECTION, str(report.task), value, expires_us))
+
+    def look_up(self, numbers: Sequence[int]) -> None:
+        """Ask the ledger for the answers of these tasks, whose jobs must have committed all their results."""
+        if new := [number for number in numbers if number not in self._asked]:
+            self._asked.update(new)
+            query = RecordsByKey(_COLLECTION, tuple(map(str, new)), self._table.now_us)
+            self._table.ask(query, partial(self._found, new))
+
+    def _found(self, numbers: list[int], answer: Answer) -> None:
+        table, stored = self._table, {int(record.key): record.value for record in answer.records}
+        self._asked.difference_update(numbers)
+        for task in filter(None, map(table.tasks.get, numbers)):
+            if task.state != State.READY or task.id in table.ended_now:
+                continue
+            task.body.flags &= ~Flag.LEFT_AT_PROVIDER
+            table.touch(task)
+            if task.id in stored:
+                table.commit.records.append(RecordChange(_COLLECTION, str(task.id), None))
+                self._use(task, msgspec.msgpack.decode(stored[task.id], type=KeptAnswer))
+
+    def _use(self, task: Task, kept: KeptAnswer) -> None:
+        """Finish the row's current stage. The history shows an attempt that took no time."""
+        table, shard = self._table, self._table.shards[task.shard]
+        if shard.handler != kept.handler:
+            return
+        if kept.spend is not None:
+            task.body.spend = (task.body.spend or NOTHING) + kept.spend
+        table.move(task, State.RUNNING, "the provider's batch had already answered it", fence=True)
+        table.stage_counts.add_incoming(shard, 1)
+        self._reports.take([Ended(task.id, task.fence, Verdict.SUCCEEDED, kept.result, thinking=kept.thinking)])
