@@ -7,6 +7,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from wsaios.kernel.chunks import tenant_key
+from wsaios.kernel.durable import SIGNALS, STEPS
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import (
@@ -290,6 +291,9 @@ class SimReads:
         )
         logs = (row for (collection, _), row in tables.records.items() if collection == LOGS)
         size += sum(len(row.value) for row in logs if row.key.startswith(tenant_key(tenant)))
+        durable = (row for (collection, _), row in tables.records.items() if collection in {STEPS, SIGNALS})
+        numbers = {row.id for row in own}
+        size += sum(len(row.value) for row in durable if int(row.key.partition("/")[0]) in numbers)
         runs = counted(run for run in tables.runs.values() if run.state < RunState.SUCCEEDED and run.tenant == tenant)
         return Totals(live, counted(row for row in own if isinstance(row, Outcome)), size if sized else 0, runs)
 

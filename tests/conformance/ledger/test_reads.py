@@ -13,8 +13,10 @@ from tests.conformance.ledger.ledger_owner import (
     stored,
     task,
 )
+from wsaios.kernel.durable import FUNCTIONS, SIGNALS, STEPS, prefix_of, step_key
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.ledger import PausedKeys, Payload, TaskView
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task_log import AttemptLog, storing
 
@@ -172,6 +174,22 @@ def test_a_tenants_size_includes_its_own_logs(owner: LedgerOwner) -> None:
     owner.write(records=storing(1, 1, AttemptLog("a", b"x" * 10)) + storing(2, 1, AttemptLog("a-b", b"x" * 7)))
     totals = owner.ledger.reads().tenant_totals
     assert [totals(tenant, False).size_bytes for tenant in ("a", "a-b", "b")] == [10, 7, 0]
+
+
+def test_a_tenants_size_includes_the_steps_and_unread_events_of_its_tasks(owner: LedgerOwner) -> None:
+    _mixed(owner)
+    totals, tenant = owner.ledger.reads().tenant_totals, shard().tenant
+    before = totals(tenant, False).size_bytes
+    live, ended, unknown = 1, 6, 999
+    for number in (live, ended, unknown):
+        owner.write(
+            records=[
+                RecordChange(FUNCTIONS, prefix_of(number), b""),
+                RecordChange(STEPS, step_key(number, 0, "pay"), b"x" * 100),
+                RecordChange(SIGNALS, f"{prefix_of(number)}approval", b"x" * 10),
+            ]
+        )
+    assert (totals(tenant, False).size_bytes - before, totals("other", False).size_bytes) == (220, 0)
 
 
 def test_totals_name_what_is_paused_as_a_whole(owner: LedgerOwner) -> None:

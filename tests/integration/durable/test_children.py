@@ -323,3 +323,20 @@ async def test_a_row_of_a_batch_with_a_cap_may_have_no_children(scheduler, paid)
     [task] = await scheduler.submit_many("row", [{}], max_cost=1)
     with pytest.raises(errors.TaskFailed, match="would not bound its children"):
         await task.result(LIMIT_S)
+
+
+@pytest.mark.parametrize("many", [False, True])
+async def test_a_child_cannot_have_the_concurrency_key_that_an_at_most_once_parent_holds(scheduler, many):
+    @scheduler.handler(concurrency_key="account")
+    async def child():
+        return 1
+
+    @scheduler.handler(concurrency_key="account", delivery="at_most_once")
+    async def parent(context: Context):
+        await context.call("other", "child", concurrency_key="other")
+        await (context.call_many("same", "child", [{}]) if many else context.call("same", "child"))
+
+    task = await scheduler.submit("parent")
+    with pytest.raises(errors.TaskFailed, match="its child needs another key"):
+        await task.result(LIMIT_S)
+    assert [step.name for step in await task.steps()] == ["other"]

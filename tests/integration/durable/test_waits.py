@@ -251,3 +251,21 @@ async def test_only_one_of_several_answers_to_a_wait_is_accepted(scheduler, deli
         await answer(first, "late")
     await answer(second, "second")
     assert await task.result(LIMIT_S) == [accepted, "second"]
+
+
+async def test_data_that_does_not_fit_the_result_type_is_refused_and_the_function_can_wait_again(scheduler):
+    @scheduler.handler()
+    async def patient(context: Context):
+        try:
+            return await context.wait_for("approval", result_type=bool)
+        except errors.InvalidInput:
+            return await context.wait_for("approval", result_type=bool)
+
+    task = await scheduler.submit("patient")
+    for data in ("no", "false"):
+        await task.signal("approval", data)
+    with pytest.raises(errors.TaskFailed, match=r"'approval#2' does not fit.*bool"):
+        await task.result(LIMIT_S)
+    await scheduler.replay(task.id, from_step="approval#2")
+    await task.signal("approval", data=False)
+    assert await task.result(LIMIT_S) is False

@@ -212,6 +212,7 @@ class Context:
         Raises:
             TaskFailed: the child did not succeed. The error's kind is ``MaxCostReached`` if the child was not started
                 because a `max_cost` had been reached.
+            InvalidInput: the result does not fit `result_type`.
         """
         return await self._steps().call(name, handler, arguments, result_type, options)
 
@@ -252,6 +253,7 @@ class Context:
 
         Raises:
             TimeoutError: the event did not come within `timeout_s` after this step first began.
+            InvalidInput: the data does not fit `result_type`. Catch this and wait again to get the next event.
         """
         return await self._steps().wait_for(event, timeout_s, show, result_type)
 

@@ -25,7 +25,7 @@ from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports import durable_events as ev
 from wsaios.kernel.retry import CALL_OUTAGE_S
-from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES, MODEL, Failure
+from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES, MODEL, Failure, Flag
 from wsaios.kernel.views import moment, moment_or_none
 from wsaios.scheduler.core.tasks.admission import RUN
 from wsaios.scheduler.core.tasks.batch_keys import BATCH
@@ -87,7 +87,7 @@ class DurableService:
             seconds("seconds" if wait.kind == "sleep" else "timeout_s", wait.seconds)
         child = None
         if wait.kind in {"call", "call_many"}:
-            inherited = self._inherited(task, fence, options)
+            inherited = self._inherited(task, fence, wait.subject, options)
             if inherited is None:
                 return None
             options = inherited
@@ -173,7 +173,7 @@ class DurableService:
             for record in await self._records.scan(APPROVALS, prefix, after, most, descending=False)
         ]
 
-    def _inherited(self, task: int, fence: int, options: Mapping[str, Any]) -> dict[str, Any] | None:
+    def _inherited(self, task: int, fence: int, handler: str, options: Mapping[str, Any]) -> dict[str, Any] | None:
         """Return the options of a child with what it inherits, or None if its parent's attempt is over."""
         core = self._loop.core
         if core is None:
@@ -195,6 +195,12 @@ class DurableService:
                 "the cap of this row's batch would not bound its children; submit single tasks with max_cost instead"
             )
             raise InvalidInput("call", reason)
+        if parent.body.flags & Flag.ONCE and (held := core.table.executor.slots.reservation((task, fence))):
+            spec = core.table.executor.handlers.get(handler)
+            key = given.get("concurrency_key") or (spec and spec.calls.get("concurrency_key"))
+            if key and key == held.shard.concurrency_key:
+                reason = f"an at_most_once function holds {key!r} while it waits, so its child needs another key"
+                raise InvalidInput("concurrency_key", reason)
         durable = parent.body.durable
         if "max_cost" in given and durable is not None and (durable.root or durable.budget):
             raise InvalidInput(

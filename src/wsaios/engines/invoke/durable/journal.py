@@ -77,7 +77,7 @@ class Journal:
             )
         if step.error is not None:
             raise self._failed(step, step.error)
-        return as_type(msgspec.json.decode(step.result), kind)
+        return self._converted(name, msgspec.json.decode(step.result), kind)
 
     async def call_many(
         self, given: str, handler: str, rows: Iterable[Mapping[str, object]], kind: Any, options: dict[str, Any]
@@ -93,7 +93,7 @@ class Journal:
             if step.error is not None and step.error.kind == MAX_COST_REACHED:
                 raise self._failed(step, step.error)
             with self._connection.working():
-                return [as_type(value, kind) for value in await self._results(step)]
+                return [self._converted(name, value, kind) for value in await self._results(step)]
 
     async def sleep(self, given: str, duration_s: float) -> None:
         """Return when `duration_s` have passed since the step first began."""
@@ -110,7 +110,7 @@ class Journal:
                 step = await self._await(StepWait(name, "wait_for", event, limit_s, _json(_SHOW, show, "show")))
         if step.error is not None:
             raise self._final(TimeoutError(step.error.message), name)
-        return as_type(msgspec.json.decode(step.result), kind)
+        return self._converted(name, msgspec.json.decode(step.result), kind)
 
     def key(self, handler: str, given: str) -> str:
         """Return a step's idempotency key: 35 letters, digits, ``_`` and ``-``, which any service accepts."""
@@ -241,6 +241,13 @@ class Journal:
                     )
                 results.append(msgspec.json.decode(row.result))
         return results
+
+    def _converted(self, name: str, value: Any, kind: Any) -> Any:
+        try:
+            return as_type(value, kind)
+        except Exception as error:  # a user's validator may raise anything
+            reason = f"the result of the step {name!r} does not fit: {error}. To get another, replay from that step"
+            raise self._final(InvalidInput("result_type", reason), "") from error
 
     def _check_kind(self, step: StepRecord, kind: StepKind) -> None:
         if step.kind != kind:

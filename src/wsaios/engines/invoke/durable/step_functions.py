@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.engines.invoke.annotations import lenient_converter, return_type
-from wsaios.kernel.codec.typed import Convert
+from wsaios.kernel.codec.typed import Convert, converter_of
 
 THREADS: Final = 64
 
@@ -29,10 +29,21 @@ async def call_step(function: Callable[..., Any], args: tuple[Any, ...], kwargs:
 def result_of(function: Callable[..., Any], data: bytes) -> Any:
     """Decode the result of a step's function."""
     value = msgspec.json.decode(data)
-    return value if value is None else as_type(value, return_type(function))
+    return value if value is None else _as_annotated(value, return_type(function))
 
 
-def as_type(value: Any, annotation: Any) -> Any:
+def as_type(value: Any, kind: Any) -> Any:
+    """Convert a decoded value to a type that the caller asked for. Raise if it does not fit."""
+    if kind is Any:
+        return value
+    try:
+        convert = _cached_strict_converter(kind)
+    except TypeError:  # the type is not hashable
+        convert = converter_of(kind)
+    return value if convert is None else convert(value)
+
+
+def _as_annotated(value: Any, annotation: Any) -> Any:
     """Convert a decoded value. As with a handler's arguments, one that does not fit is returned unchanged."""
     if annotation is Any:
         return value
@@ -55,6 +66,11 @@ def _guarded(call: Callable[[], Any]) -> Any:
 @lru_cache(maxsize=256)
 def _cached_converter(annotation: Any) -> Convert | None:
     return lenient_converter(annotation)
+
+
+@lru_cache(maxsize=256)
+def _cached_strict_converter(kind: Any) -> Convert | None:
+    return converter_of(kind)
 
 
 @cache

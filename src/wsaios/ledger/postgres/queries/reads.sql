@@ -161,9 +161,17 @@ SELECT state, tasks FROM (
 SELECT state, count(*) FROM run WHERE state < 6 AND tenant = :tenant::text GROUP BY state;
 
 -- name: tenant_bytes
--- Select the bytes of one tenant's arguments, results and logs, of its runs' data, and of its workflows' definitions.
+-- Select the bytes of one tenant's arguments, results, logs, steps and unread events, of its runs' data, and of its
+-- workflows' definitions.
 -- Parameters: tenant
-SELECT (coalesce(sum(size::bigint + coalesce(octet_length(payload.data), 0)), 0) + (
+SELECT (coalesce(sum(size::bigint + coalesce(octet_length(payload.data), 0) + CASE
+    WHEN EXISTS (SELECT 1 FROM record WHERE collection = 'durable.functions'::bytea) THEN (
+        SELECT coalesce(sum(octet_length(value)), 0) FROM record
+        WHERE collection IN ('durable.steps'::bytea, 'durable.signals'::bytea)
+        AND key >= convert_to(lpad(task.id::text, 19, '0') || '/', 'UTF8')
+        AND key < convert_to(lpad(task.id::text, 19, '0') || '0', 'UTF8')
+    ) ELSE 0
+END), 0) + (
     SELECT coalesce(sum(octet_length(input::text) + coalesce(octet_length(output::text), 0) + coalesce((
         SELECT sum(octet_length(data::text)) FROM step WHERE step.run = run.id
     ), 0)), 0) FROM run WHERE tenant = :tenant::text

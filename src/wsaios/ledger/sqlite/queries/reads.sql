@@ -227,9 +227,15 @@ SELECT json_group_array(json_array(state, runs)) FROM (
 );
 
 -- name: tenant_bytes
--- Select the bytes of one tenant's arguments, results and logs, of its runs' data, and of its workflows' definitions.
+-- Select the bytes of one tenant's arguments, results, logs, steps and unread events, of its runs' data, and of its
+-- workflows' definitions.
 -- Parameters: tenant
-SELECT coalesce(sum(size + coalesce((SELECT length(data) FROM payload WHERE payload.id = task.id), 0)), 0) + (
+SELECT coalesce(sum(size + coalesce((SELECT length(data) FROM payload WHERE payload.id = task.id), 0) + CASE
+    WHEN task.id IN (SELECT CAST(substr(key, 1, 19) AS INTEGER) FROM record WHERE collection = 'durable.functions') THEN (
+        SELECT coalesce(sum(length(value)), 0) FROM record WHERE collection IN ('durable.steps', 'durable.signals')
+        AND key >= printf('%019d/', task.id) AND key < printf('%019d0', task.id)
+    ) ELSE 0
+END), 0) + (
     SELECT coalesce(sum(octet_length(input) + coalesce(octet_length(output), 0) + coalesce((
         SELECT sum(octet_length(data)) FROM step WHERE step.run = run.id
     ), 0)), 0) FROM run WHERE tenant = :tenant
