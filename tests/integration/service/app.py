@@ -54,3 +54,4 @@ class Upper:
 
 
 scheduler.add_model("upper", Upper)
+scheduler.add_model("instructed", Upper, system="Never offer a discount above ten percent.")

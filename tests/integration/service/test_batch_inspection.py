@@ -36,6 +36,18 @@ def test_a_preview_has_the_columns_and_an_estimate_the_first_prompts(http):
     assert [each[-1]["content"] for each in estimate["first"]] == ["Say one", "Say two", "Say three"]
 
 
+def test_an_estimate_counts_the_system_text_of_the_model_and_shows_only_that_of_the_batch(served):
+    http = served.client(served.new_key(unique(), "submitter"))
+    instructed = FORM | {"handler": "model/instructed"}
+    plain, hidden, own = (
+        ok(http.post("/batches/estimate/upload", data=form, files=FILE))
+        for form in (FORM, instructed, instructed | {"options": '{"system": "Be brief."}'})
+    )
+    assert hidden["first"] == plain["first"]
+    assert hidden["input_tokens"] > plain["input_tokens"]
+    assert own["first"][0][0] == {"role": "system", "content": "Be brief."}
+
+
 def test_a_full_run_reuses_the_answers_of_a_trial(served):
     http, form = served.client(served.new_key(unique(), "submitter")), FORM | {"options": '{"reuse": true}'}
     for limit, rows, reused in (({"limit": "3"}, 3, 0), ({}, 4, 3)):
@@ -57,6 +69,7 @@ def test_only_a_submitter_sees_the_template_and_the_inputs(served):
     assert ok(http.get(f"{path}/results?keep_columns=true"))["items"][1]["input"] == {"id": "2", "text": "two"}
     assert "input" not in ok(viewer.get(f"{path}/results"))["items"][0]
     problem(viewer.get(f"{path}/results?keep_columns=true&only=failed"), 403)
+    problem(viewer.get(f"{path}/download?keep_columns=true"), 403)
     assert ok(viewer.get(f"{path}/why"))["waiting"]["waits_for"] == "time"
 
 

@@ -11,6 +11,7 @@ from wsaios.engines.turns import turn
 from wsaios.inference.formats.requests import is_request, request_input
 from wsaios.inference.serving.cost_estimates import Candidate, CostEstimator, WayEstimate
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
+from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.task import MODEL, HandlerSpec, ModelSpec
 from wsaios.scheduler.planning.cascade_options import cheap_handlers
 from wsaios.scheduler.planning.model_inputs import model_input
@@ -51,8 +52,8 @@ class BatchEstimate(msgspec.Struct):
 
     `max_output_tokens` is null unless the batch or the model limits every answer. `ways` has the cost online, as a
     provider's batch and with its cheap model, in `currency` if that is known. Attachments, later stages and answers
-    that could be reused are not taken into account. `first` has the messages of the first three rows, and
-    `notes` say how an uploaded file would be used.
+    that could be reused are not taken into account. `first` has the messages of the first three rows, without
+    the system text that the operator has configured for the model. `notes` say how an uploaded file would be used.
     """
 
     rows: int
@@ -104,6 +105,12 @@ def _preview(rows: list[dict[str, Any]]) -> FilePreview:
     return FilePreview(columns, [[text(row.get(name, "")) for name in columns] for row in rows[:_SHOWN_ROWS]])
 
 
+def _input_of(row: Mapping[str, Any], model: ModelSpec, system: str | None) -> ModelInput:
+    if is_request(row):
+        return request_input(row, system=system, params=model.token_limits)
+    return model_input(row, embeds=model.embeds, system=system, params=model.token_limits, schema=model.schema)
+
+
 def _estimate(call: Call, handler: str, rows: Iterable[Mapping[str, Any]], options: Mapping[str, Any]) -> BatchEstimate:
     def offered(name: str) -> HandlerSpec | None:
         return call.guard.specs[name] if call.guard.offers(name) else None
@@ -121,16 +128,10 @@ def _estimate(call: Call, handler: str, rows: Iterable[Mapping[str, Any]], optio
     shown: list[list[dict[str, Any]]] = []
     for count, row in enumerate(bounded_calls(first_calls(handler, rows, options, offered)), 1):
         try:
-            if is_request(row):
-                given = request_input(row, system=model.system, params=model.token_limits)
-            else:
-                given = model_input(
-                    row, embeds=model.embeds, system=model.system, params=model.token_limits, schema=model.schema
-                )
-            estimator.add(given)
+            estimator.add(_input_of(row, model, model.system))
         except InvalidInput as error:
             raise InvalidInput(f"row {count}, {error.field}", error.reason) from error
         if count <= _SHOWN_PROMPTS:
-            shown.append(given.messages)
+            shown.append(_input_of(row, model, None).messages)
     currency = None if first.price is None else first.price.currency
     return BatchEstimate(count, estimator.input_tokens, estimator.max_output_tokens, currency, estimator.ways(), shown)
