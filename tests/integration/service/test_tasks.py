@@ -145,4 +145,5 @@ def test_the_body_has_every_option_of_submit():
     from wsaios.scheduler.planning.calls import ATTEMPT_OPTIONS, CALL_OPTIONS, USAGE_OPTIONS  # noqa: PLC0415  # slow to import
     from wsaios.server.rest.routes.tasks import NewTask  # noqa: PLC0415  # slow to import
 
-    assert set(NewTask.__struct_fields__) == {"handler", "arguments", *ATTEMPT_OPTIONS, *CALL_OPTIONS, *USAGE_OPTIONS}
+    options = {*ATTEMPT_OPTIONS, *CALL_OPTIONS, *USAGE_OPTIONS, "max_cost"}
+    assert set(NewTask.__struct_fields__) == {"handler", "arguments", *options}
