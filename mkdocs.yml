@@ -15,8 +15,13 @@ theme:
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
 
 plugins:
-  # Besides the default separators, so that `timeout_s` is found in `models.chat.timeout_s` and in `[alerts]`.
-  - search: {separator: '[\s\-.,:=\[\]()"/]+'}
+  - search:
+      # Besides the default separators, so that `timeout_s` is found in `models.chat.timeout_s` and in `[alerts]`.
+      separator: '[\s\-.,:=\[\]()"/]+'
+      # The default filter drops common words, but `most` and `then` are configuration keys.
+      pipeline: []
+
+extra_javascript: [search_options.js]
 
 markdown_extensions:
   - toc: {permalink: true, toc_depth: 3}

@@ -10,6 +10,7 @@ from typing import Any
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
+from mkdocs.structure.pages import Page
 from pymdownx.slugs import slugify
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -25,13 +26,21 @@ def on_config(config: MkDocsConfig) -> None:
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Replace the files of docs/ with the repository's pages, what they link to, and llms.txt."""
+    """Replace the files of docs/ with the repository's pages, what they link to, llms.txt and the search's script."""
     pages = _pages()
     linked = {(page.parent / target).resolve() for page in pages for _, target in _LINK.findall(_read(page))}
     paths = sorted(path.relative_to(ROOT).as_posix() for path in {*pages, *linked} if path.is_file())
     ours = [File(path, str(ROOT), config.site_dir, use_directory_urls=False) for path in paths]
     theme = [file for file in files if file.src_dir != config.docs_dir]
-    return Files([*theme, *ours, File.generated(config, "llms.txt", content=_llms_txt(config))])
+    script = File.generated(config, "search_options.js", content=_read(ROOT / "tools" / "search_options.js"))
+    return Files([*theme, *ours, script, File.generated(config, "llms.txt", content=_llms_txt(config))])
+
+
+def on_page_content(html: str, page: Page, **_: Any) -> str:
+    """Rank the configuration reference higher in the search, because many of its keys are common words."""
+    if page.file.src_uri == "docs/reference/configuration.md":
+        page.meta["search"] = {"boost": 4}
+    return html
 
 
 def on_page_markdown(markdown: str, **_: Any) -> str:

@@ -10,7 +10,9 @@ from tests.integration.service.helpers import finished, ok, problem, submit, uni
 FILE = {"file": ("in.csv", b"id,text\n1,one\n2,two\n")}
 
 
-@pytest.mark.parametrize("path, kind", [("/ui", "text/html"), ("/ui/lib/api.js", "text/javascript")])
+@pytest.mark.parametrize(
+    "path, kind", [("/", "text/html"), ("/ui", "text/html"), ("/ui/lib/api.js", "text/javascript")]
+)
 def test_the_files_need_no_key_and_carry_a_strict_policy(served, path, kind):
     response = served.client(None, base_url=served.url).get(path, follow_redirects=True)
     assert response.status_code == 200

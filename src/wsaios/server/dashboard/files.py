@@ -43,9 +43,9 @@ class _Files(StaticFiles):
 
 
 def dashboard_routes() -> list[BaseRoute]:
-    """Return the routes of ``/ui/``. All addresses are relative, so the app can be mounted anywhere."""
-    return [Route("/ui", _add_slash), Mount("/ui", _Files(directory=FOLDER, html=True))]
+    """Return the routes of ``/ui/``, to which ``/`` leads. Addresses are relative, so the app can be mounted."""
+    return [Route("/", _redirect), Route("/ui", _redirect), Mount("/ui", _Files(directory=FOLDER, html=True))]
 
 
-async def _add_slash(_request: Request) -> Response:
+async def _redirect(_request: Request) -> Response:
     return RedirectResponse("ui/")

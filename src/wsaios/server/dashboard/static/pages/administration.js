@@ -14,7 +14,7 @@ const BYTE_UNITS = ["B", "kB", "MB", "GB", "TB"];
 const roles = () => [
   ["viewer", t("Reads states, results and usage.")],
   ["submitter", t("Also submits, cancels and approves work, and reads its arguments and logs.")],
-  ["operator", t("Also pauses, resumes and replays work, and publishes workflows.")],
+  ["operator", t("Also pauses, resumes and replays work, raises a batch's cap, and publishes workflows.")],
   ["admin", t("Also manages keys. An admin of the tenant “default” sees every tenant.")],
 ];
 

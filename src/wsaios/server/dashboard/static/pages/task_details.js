@@ -29,14 +29,13 @@ function outcome(step) {
 
 export const stepsCard = (steps) =>
   steps.length > 0 && card(t("Steps"), table(steps, [
-    [t("Step"), (step) => step.name],
+    [t("Step"), (step) => step.name, "name"],
     [t("Kind"), (step) => step.kind, "id"],
     [t("State"), (step) => badge(step.state)],
     [t("Started"), (step) => moment(step.started_at)],
     [t("Duration"), (step) => duration(secondsBetween(step.started_at, step.ended_at)), "number"],
     ...(steps.some((step) => step.usage) ? [[t("Cost"), (step) => step.usage && cost(step.usage), "number"]] : []),
-    ...(steps.some((step) => step.child) ? [[t("Child"), (step) => workLink(step.child)]] : []),
-    [t("Result"), outcome, "text"],
+    [t("Result"), (step) => [workLink(step.child), h("div", {}, outcome(step))], "text"],
   ]));
 
 export function logCard(lines) {

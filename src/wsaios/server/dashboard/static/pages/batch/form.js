@@ -36,7 +36,7 @@ export const steps = (models, chosen) => [
     wayFields(),
     field(t("Most tokens per answer"), "input", { type: "number", name: "max_tokens", min: 1, placeholder: t("No limit") }),
     capFields(),
-    note(t("The batch pauses when it reaches either. You can then raise it and resume.")),
+    note(t("The batch pauses when it reaches either. A key with the role operator or admin can then raise it and resume.")),
     h("label", { class: "check" }, h("input", { type: "checkbox", name: "reuse", checked: true }), t("Reuse earlier answers to the same prompts, such as those of a trial"))),
 ];
 
