@@ -13,7 +13,7 @@ from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
 HOOKS = Path(__file__).with_name("fuzz_hooks.py")
 ROLES = ["viewer", "submitter", "operator", "admin"]
-PUBLIC = {"/healthz", "/readyz", "/openapi.json", "/docs", "/docs/static", "/docs/oauth2-redirect", "/ui"}
+PUBLIC = {"/", "/healthz", "/readyz", "/openapi.json", "/docs", "/docs/static", "/docs/oauth2-redirect", "/ui"}
 GLOBAL_BODIES = {
     "update_state": {"values": {"site": 1}},
     "set_state": {"value": 1},
