@@ -4,13 +4,13 @@ import asyncio
 import base64
 import json
 import os
-import sqlite3
 import subprocess
 import sys
 import uuid
 from contextlib import closing
 from pathlib import Path
 
+import apsw
 import pytest
 
 import wsaios
@@ -132,7 +132,8 @@ async def test_the_configured_limit_applies():
 
 async def test_large_requests_and_answers_are_whole_and_pruned_with_their_task(provider):
     def chunks():
-        with closing(sqlite3.connect("work.db")) as db:
+        with closing(apsw.Connection("work.db")) as db:
+            db.set_busy_timeout(30_000)
             return db.execute("select count(*) from record where collection = 'blobs.chunks'").fetchone()[0]
 
     url, answer = data_url(photo(1_500_000)), "x" * 1_500_000

@@ -4,10 +4,10 @@ A kill is a copy of the ledger, made at that step, after which the provider hear
 """
 
 import asyncio
-import sqlite3
 from contextlib import closing
 from itertools import count
 
+import apsw
 import pytest
 
 from tests.integration.provider_batches.helpers import LEDGER, assert_paid_once, outcome, submit, until
@@ -31,8 +31,11 @@ class Killer:
     def reached(self, where):
         self._left -= 1
         if not self._left:
-            with closing(sqlite3.connect(self._ledger)) as source, closing(sqlite3.connect(self._copy)) as target:
-                source.backup(target)
+            # Not with `sqlite3`: a second copy of SQLite in this process would not see the ledger's locks.
+            with closing(apsw.Connection(self._ledger)) as source, closing(apsw.Connection(self._copy)) as target:
+                source.set_busy_timeout(30_000)
+                with target.backup("main", source, "main") as backup:
+                    backup.step()
             self.dead, self.where = True, where
         return DROP if self.dead else None
 

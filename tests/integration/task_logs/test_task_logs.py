@@ -5,9 +5,9 @@ import json
 import logging
 import secrets
 import shutil
-import sqlite3
 from contextlib import closing
 
+import apsw
 import pytest
 from typer.testing import CliRunner
 
@@ -44,7 +44,8 @@ async def check_flaky(scheduler):
 
 
 def stored(tmp_path):
-    with closing(sqlite3.connect(tmp_path / "work.db")) as database:
+    with closing(apsw.Connection(str(tmp_path / "work.db"))) as database:
+        database.set_busy_timeout(30_000)
         return database.execute("SELECT count(*) FROM record WHERE collection LIKE 'task_logs%'").fetchone()[0]
 
 

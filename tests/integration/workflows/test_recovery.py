@@ -8,6 +8,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import apsw
 import pytest
 
 from tests.integration.embedded.test_faults import Faults
@@ -169,7 +170,8 @@ async def test_a_run_that_cannot_be_read_can_be_cancelled_also_when_its_owner_di
             await second.cancel(run.id)
         totals = await second._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
         assert sum(totals.live.values()) == 0
-        with closing(sqlite3.connect(path)) as base:
+        with closing(apsw.Connection(str(path))) as base:
+            base.set_busy_timeout(30_000)
             # What is kept for the run stays for another try of it.
             assert base.execute("SELECT number FROM step WHERE state IN (3, 4)").fetchall() == [(EARLY,)]
     finally:
