@@ -94,7 +94,10 @@ async def test_a_suspended_function_keeps_its_lines(scheduler):
         assert [each.message for each in await until(task.logs)] == ["asking"]
 
 
-async def test_only_the_last_lines_of_the_last_attempts_are_kept(scheduler):
+async def test_only_the_last_lines_of_the_last_attempts_are_kept(scheduler, caplog, monkeypatch):
+    # pytest-xdist cannot send a report whose captured log has a lone surrogate.
+    monkeypatch.setattr(type(caplog.handler), "emit", lambda *_: None)
+
     @scheduler.handler()
     async def chatty(width: int):
         for number in range(300):
