@@ -32,10 +32,13 @@ def outside_sample(items):
     cases = defaultdict(list)
     for item in items:
         test = item.nodeid.partition("[")[0]
-        if mark := item.get_closest_marker("sampled"):
+        if item.get_closest_marker("exhaustive"):
+            cases[test, None, 0].append(item)
+        elif mark := item.get_closest_marker("sampled"):
             cases[test, mark.args[0], 1].append(item)
-        elif mark := item.get_closest_marker("sample"):
-            cases[test, None, mark.args[0]].append(item)
+        elif marked := next(item.iter_markers_with_node("sample"), None):
+            node, mark = marked
+            cases[node.nodeid.partition("[")[0], None, mark.args[0]].append(item)
     return [item for (_, _, n_kept), group in cases.items() for item in sorted(group, key=_rank)[n_kept:]]
 
 

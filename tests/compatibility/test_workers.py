@@ -12,13 +12,12 @@ import pytest
 
 from tests.acceptance.model_service import model_service
 from tests.integration.cluster.helpers import Cluster, joined, until
-from tests.selection import runs_all
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import ROOT, Served
 from wsaios import Client
 from wsaios.cli.config.workers import worker_lines
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not runs_all(), reason="only `make test-all` runs it")]
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 PREVIOUS = "5a31720f"
 HANDLERS = ("--handler", "model/chat", "--handler", "typed:twice")
 

@@ -9,7 +9,7 @@ from tests.selection import runs_all
 from tests.simulation.run import Result, attempt, missing, simulate
 from tests.simulation.scenario import SCENARIOS
 
-_SEEDS = range(1, 241 if runs_all() else 46)
+_SEEDS = range(1, 241 if runs_all() else 31)
 _TURNS = 300
 
 
@@ -29,7 +29,7 @@ def test_no_seed_turns_a_check_red(outcomes: list[Result | str]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
-@pytest.mark.skipif(not runs_all(), reason="the rarest transitions need all seeds; run make test-all")
+@pytest.mark.exhaustive
 def test_every_transition_fault_and_operation_occurs(outcomes: list[Result | str]) -> None:
     results = [outcome for outcome in outcomes if isinstance(outcome, Result)]
 

@@ -26,6 +26,7 @@ def command(source: str, handler: str = "work:shout", *options: str) -> list[str
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(OTHERS))
+@pytest.mark.sample(2)
 def test_another_batch_with_the_same_out_is_refused_with_the_differences(folder: Folder, name: str) -> None:
     arguments, difference = OTHERS[name]
     folder.texts("a.csv", 5)
@@ -52,6 +53,7 @@ def test_an_input_that_changed_before_the_batch_finished_is_a_different_batch(fo
 
 @pytest.mark.slow
 @pytest.mark.parametrize("out", ["wsaios.db", "wsaios.db-wal", "wsaios.db.lock", "./wsaios.db"])
+@pytest.mark.sample(2)
 def test_results_never_go_where_the_ledger_is(folder: Folder, out: str) -> None:
     folder.texts("a.csv", 5)
     for before in (0, 5):
@@ -141,8 +143,8 @@ def test_rows_run_again_with_the_command_that_is_advised_wherever_their_results_
     advice = shlex.split((done.err + done.out).splitlines()[-1])
     assert advice[-1].endswith("one.jsonl")
     folder.write("ready", "")
-    assert folder.run("batch", "replay", advice[advice.index("replay") + 1].rstrip(",")).status == 0
-    assert folder.batch("a.csv", "work:whole", "--max-attempts", "1", out=advice[-1]).status == 0
+    assert "--retry-failed" in advice
+    assert folder.batch("a.csv", "work:whole", "--max-attempts", "1", "--retry-failed", out=advice[-1]).status == 0
     assert len(folder.lines("one.jsonl")) == 3
 
 

@@ -42,6 +42,7 @@ def arguments() -> list[str]:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.sample(1)
 def test_a_batch_killed_at_random_moments_resumes(folder: Folder, undisturbed: tuple[bytes, bytes], seed: int) -> None:
     rng = random.Random(seed)
     folder.texts("in.csv", ROWS)

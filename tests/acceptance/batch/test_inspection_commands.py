@@ -13,7 +13,7 @@ from tests.acceptance.batch.folder import Folder, batch_arguments, traced
 from wsaios import Client, Scheduler
 from wsaios.kernel.ids import encode
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.sample(12)]
 
 
 @pytest.fixture(scope="module")

@@ -77,6 +77,7 @@ def receiver() -> Iterator[Receiver]:
 
 
 @pytest.mark.parametrize("place", PLACES)
+@pytest.mark.sample(3)
 def test_a_kill_between_a_task_finishing_and_its_callback(tmp_path: Path, receiver: Receiver, place: str) -> None:
     site = Site(f"sqlite:///{tmp_path}/work.db")
     assert site.live(receiver, place) == -9

@@ -18,6 +18,7 @@ BY_NAME = {scenario.name: scenario for scenario in SCENARIOS}
 @pytest.mark.parametrize(
     "name", ["server_crash", "backend_kill", "pool_exhaustion", "crash_recovery", "net_black_hole"]
 )
+@pytest.mark.sample(2)
 def test_on_postgresql_no_fault_loses_a_task(name: str, durable_postgres: PostgresServer, tmp_path: Path) -> None:
     scenario = BY_NAME[name]
     # Whether an owner is back within its lease, before one that stands by takes over, is a matter of time.

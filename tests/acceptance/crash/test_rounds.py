@@ -1,4 +1,4 @@
-"""Fifty rounds and more of real processes that die and come back: nothing is lost, nothing is there twice."""
+"""Rounds of real processes that die and come back: nothing is lost, nothing is there twice."""
 
 import shutil
 
@@ -8,9 +8,11 @@ from tests.acceptance.crash.plan import OF_A_WORKER, plan
 from tests.acceptance.crash.rounds import Round, run_rounds
 from tests.acceptance.crash.summary import Summary
 from tests.acceptance.crash.verdict import NAMES
+from tests.selection import runs_all
 
 SEED = 20_250
-ROUNDS = 52
+ROUNDS = 52 if runs_all() else 25
+"""Twenty-five rounds plan one death at each failpoint. Only all rounds are sure to meet every rare event."""
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -38,16 +40,19 @@ def test_no_round_fails_the_check(rounds: list[Round], check: str) -> None:
     assert wrong == []
 
 
+@pytest.mark.exhaustive
 def test_every_failpoint_was_reached_and_killed(summary: Summary) -> None:
     assert set(OF_A_WORKER) - summary.places == set()
     assert set(OF_A_WORKER) - set(summary.deaths) == set()
 
 
 @pytest.mark.parametrize("way", ["at random", "right behind a submit", "inside a handler"])
+@pytest.mark.exhaustive
 def test_processes_died_in_every_other_way(summary: Summary, way: str) -> None:
     assert summary.deaths[way] > 0
 
 
+@pytest.mark.exhaustive
 def test_stale_outcomes_occurred_and_were_refused(summary: Summary) -> None:
     assert summary.figures["stale"] > 0
     assert summary.problems["fence"] == 0
@@ -60,5 +65,6 @@ def test_stale_outcomes_occurred_and_were_refused(summary: Summary) -> None:
         *("succeeded", "failed", "cancelled", "expired", "lost", "cycles", "stored steps"),
     ],
 )
+@pytest.mark.exhaustive
 def test_the_rounds_met_everything_that_a_crash_could_break(summary: Summary, figure: str) -> None:
     assert summary.figures[figure] > 0

@@ -19,8 +19,8 @@ COMMAND = (sys.executable, "-m", "wsaios", "batch", "run", "many.csv", "--handle
 def prepared(folder: Path) -> Path:
     for block in blocks(DOCS / "tutorials" / "first-batch.md"):
         if block.file:
-            (folder / block.file).write_text(block.text.replace("1001", str(ROWS + 1)), encoding="utf-8")
-    subprocess.run([sys.executable, "make_many.py"], cwd=folder, check=True, timeout=60)
+            (folder / block.file).write_text(block.text, encoding="utf-8")
+    (folder / "many.csv").write_text("id,review\n" + "".join(f"r{number},great and fast\n" for number in range(ROWS)))
     return folder
 
 

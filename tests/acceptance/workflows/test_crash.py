@@ -88,6 +88,7 @@ def check(site: Site, deaths: int) -> None:
 
 
 @pytest.mark.parametrize("kind, seed", [("sqlite", 1), ("sqlite", 2), ("postgres", 1)])
+@pytest.mark.sample(1)
 def test_killed_at_random_moments_it_continues_in_the_middle(site: Site, seed: int) -> None:
     rng = random.Random(seed)
     deaths = 0
@@ -118,6 +119,7 @@ def test_an_event_that_was_kept_for_a_run_is_taken_after_a_crash(site: Site) -> 
 
 
 @pytest.mark.parametrize("place", PLACES)
+@pytest.mark.sample(3)
 def test_killed_between_two_writes_it_continues_in_the_middle(tmp_path: Path, place: str) -> None:
     site = Site(f"sqlite:///{tmp_path}/work.db", tmp_path)
     process = site.start(place)

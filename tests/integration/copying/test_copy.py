@@ -190,6 +190,7 @@ LOOKING: Final = (
 
 
 @pytest.mark.slow
+@pytest.mark.sample(1)
 def test_every_command_says_that_an_unfinished_copy_must_be_completed_first(
     ends: tuple[str, str], tmp_path: Path
 ) -> None:

@@ -8,8 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.selection import runs_all
-
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 RESULT = ["LOOK-UP", "LookupError('decline')", "PLAN", ["ROW"], None, "yes", "PAY"]
 
@@ -46,7 +44,7 @@ def test_no_finished_step_runs_again_after_a_kill_at_each_boundary(url, tmp_path
     )
 
 
-@pytest.mark.skipif(not runs_all(), reason="it starts about a hundred schedulers; run make test-all")
+@pytest.mark.exhaustive
 def test_no_finished_step_runs_again_after_a_kill_after_any_commit(url, tmp_path):
     kills, _ = crash(url, tmp_path, "commits")
     assert kills > 15

@@ -317,11 +317,13 @@ async def test_owners_die_again_and_again_and_everything_is_admitted_once(
 
     async def submit(client: AsyncClient) -> list[int]:
         numbers: list[int] = []
-        while not done.is_set():
+        # Without a bound, the work would grow with the time that an owner takes to start.
+        while not done.is_set() and len(numbers) < 5_000:
             tasks = await asyncio.gather(*(client.submit("echo", {"value": i}) for i in range(20)))
             numbers += [task.number for task in tasks]
             batch = await client.submit_many("echo", ({"value": i} for i in range(150)))
             numbers += [task.number for task in batch]
+            await asyncio.sleep(0.05)
         return numbers
 
     try:

@@ -48,7 +48,7 @@ from tests.integration.transport.test_owner_crashes import (
     test_what_was_acknowledged_survives_a_kill_with_nothing_in_between,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.sample(18)]
 
 __all__ = [
     "test_a_batch_without_an_owner_runs_when_one_comes",

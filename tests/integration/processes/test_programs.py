@@ -102,6 +102,7 @@ def logged(folder: Path, logger: str, imported: str = "", started: str = "", run
         ("'app'", "if __name__ != '__main__': hear()", ["app", "app.part"]),
     ],
 )
+@pytest.mark.sample(2)
 def test_a_handler_of_logging_that_an_import_adds_gets_each_record_once(
     tmp_path: Path, logger: str, imported: str, names: list[str]
 ) -> None:

@@ -54,6 +54,7 @@ def test_a_broken_protocol_is_noticed(monkeypatch, owner, method, broken, check)
     assert any(noticed(seed) for seed in range(0, 100, step))
 
 
+@pytest.mark.exhaustive
 def test_a_scheduler_that_isolates_no_task_is_noticed(monkeypatch):
     monkeypatch.setattr(RemoteLanes, "_describe", lambda *_: None)
     seeds = range(list(SCENARIOS).index("poison"), 100, len(SCENARIOS))
