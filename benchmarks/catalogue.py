@@ -380,7 +380,7 @@ def _noisy_neighbour(*, quick: bool) -> Measure:
         ),
     )
     size: dict[str, int | str] = {"percent": 2 if quick else 100, "calls_per_s": 4 if quick else 40}
-    return Measure("noisy_neighbour", "noisy_neighbour", figures, size, repeats_itself=True)
+    return Measure("noisy_neighbour", "noisy_neighbour", figures, size)
 
 
 def _simulator(n: int) -> Measure:

@@ -25,7 +25,7 @@ def durable_measures(*, quick: bool) -> list[Measure]:
     )
     steps: dict[str, int | str] = {"steps": 50 if quick else 1_000, "functions": 20 if quick else 1_000}
     return [
-        Measure("durable.steps", "durable_steps", speed, steps, repeats_itself=True),
+        Measure("durable.steps", "durable_steps", speed, steps),
         Measure("durable.memory", "durable_memory", memory, {"few": few, "many": many}, repeats_itself=True),
         Measure("durable.ledger", "agent_ledger", ledger, {"short": short, "long": long}, repeats_itself=True),
     ]

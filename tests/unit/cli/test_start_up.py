@@ -107,3 +107,9 @@ def test_collections_are_postponed_only_during_start_up(monkeypatch):
     during = gc.get_threshold()
     start_up.finish()
     assert (during > before, gc.get_threshold(), frozen) == (True, before, [True])
+
+
+def test_a_hosted_models_client_loads_no_second_http_library():
+    program = "import sys, wsaios.inference.openai.client; print(*sys.modules)"
+    loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60)
+    assert not set(loaded.stdout.split()) & {"httpx", "rich"}

@@ -12,7 +12,7 @@ from typing import Any, Final
 import aiohttp
 import msgspec
 
-from wsaios.engines.http.body import http_body
+from wsaios.engines.request_body import http_body
 from wsaios.inference.openai.allowance import OnAllowance, allowance_of
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.errors import (

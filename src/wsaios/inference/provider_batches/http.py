@@ -8,7 +8,7 @@ from typing import IO, Any, Final
 
 import aiohttp
 
-from wsaios.engines.http.body import http_body
+from wsaios.engines.request_body import http_body
 from wsaios.inference.openai.client import HttpClient
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.errors import ApiError

@@ -15,7 +15,7 @@ from weakref import WeakSet, finalize
 import aiohttp
 import msgspec
 
-from wsaios.engines.http.body import http_body
+from wsaios.engines.request_body import http_body
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NoOwner, Unauthenticated
 from wsaios.scheduler.api import http_frames
 from wsaios.scheduler.api.errors import decode_error
