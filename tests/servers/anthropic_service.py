@@ -21,10 +21,17 @@ PRICES = {"input": 3.0, "cached_input": 0.3, "cache_write": 3.75, "output": 15.0
 """Per million tokens. A token is a word."""
 MIN_CACHED_TOKENS = 100
 THINKING = {"type": "thinking", "thinking": "Let me see.", "signature": "c2lnbmVk"}
+_BUILDING = Lock()
+
+
+def _types() -> dict[str, TypeAdapter]:
+    # Threads must not each build their own: pydantic panics if one is dropped while its iterables are unread.
+    with _BUILDING:
+        return _build_types()
 
 
 @cache
-def _types() -> dict[str, TypeAdapter]:
+def _build_types() -> dict[str, TypeAdapter]:
     from anthropic import types  # noqa: PLC0415  # slow to import
     from anthropic.types import message_create_params as params  # noqa: PLC0415
 
