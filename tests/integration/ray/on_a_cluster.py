@@ -248,7 +248,9 @@ def test_a_server_that_uses_ray_client_stops_without_a_traceback(tmp_path, clien
         posted = served.http.post("/tasks", json={"handler": "jobs:files"}).raise_for_status()
         while not (task := served.http.get(f"/tasks/{posted.json()['id']}?wait=30").json()).get("result"):
             assert task["state"] in {"ready", "running"}
-    assert "Traceback" not in served.output
+    # On a busy machine Ray's proxy can fail to start. The lane then tries again, with a warning that quotes Ray.
+    own_lines = [line for line in served.output.splitlines() if not line.startswith("wsaios warning: ")]
+    assert [line for line in own_lines if "Traceback" in line] == []
 
 
 class TestHandlerFeatures(suite.EveryLane, suite.OutsideTheScheduler):
