@@ -14,7 +14,7 @@ def failing_once(done, name):
         raise ConnectionError("the bank is away")
 
 
-async def costs(task, cost):
+async def assert_cost_reaches(task, cost):
     async def check():
         usage = (await task.status()).usage
         return usage is not None and usage.cost == cost
@@ -103,7 +103,7 @@ async def test_what_cancelled_children_cost_counts_once_and_against_max_cost(sch
     await asyncio.wait_for(stuck.wait(), LIMIT_S)
     await task.cancel()
     await in_state(task, "cancelled")
-    await costs(task, 2)
+    await assert_cost_reaches(task, 2)
     await scheduler.replay(task.id)
     with pytest.raises(errors.TaskFailed, match="MaxCostReached"):
         await task.result(LIMIT_S)
@@ -126,4 +126,4 @@ async def test_the_children_of_rows_add_to_the_usage_of_the_function_above(sched
 
     task = await scheduler.submit("top")
     await task.result(LIMIT_S)
-    await costs(task, 33)
+    await assert_cost_reaches(task, 33)

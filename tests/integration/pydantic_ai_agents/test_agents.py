@@ -144,7 +144,7 @@ async def test_a_call_that_nobody_approves_in_time_is_denied(scheduler):
     agent = agent_with(Approvals(timeout_s=0.01))
     agent.tool_plain(name="refund", requires_approval=True)(lambda order: f"paid {order}")
 
-    assert "NOBODY APPROVED" in await (await start(scheduler, agent, "Please refund A17")).result(LIMIT_S)
+    assert "NOT APPROVED IN TIME" in await (await start(scheduler, agent, "Please refund A17")).result(LIMIT_S)
 
 
 async def test_a_resume_token_names_the_task_and_the_event_and_is_handed_out_once(scheduler):

@@ -47,7 +47,7 @@ class Approvals(AbstractCapability[AgentDepsT]):
                 event, timeout_s=self.timeout_s, show={"tool": call.tool_name, "arguments": shown}
             )
         except TimeoutError:
-            return ToolDenied("Nobody approved the tool call in time.")
+            return ToolDenied("The tool call was not approved in time.")
         fields = answer if isinstance(answer, dict) else {"approved": answer}
         if fields.get("approved") is True:
             return True
