@@ -12,6 +12,7 @@ READY := $(VENV)/.ready
 PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
 PARALLEL := --numprocesses auto --dist loadfile --no-loadscope-reorder --durations 10
 PYTEST := $(PY) -m pytest tests $(PARALLEL)
+BIOME := tools/biome.sh $(VENV)
 OPENAI_2 := $(VENV)/openai-2
 OPENAI_2_PINS := openai==2.54.0 distro==1.9.0 sniffio==1.3.1
 ROUNDS ?= 200
@@ -21,7 +22,7 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-setup lint types arch pins reference generated proto check format
+.PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-setup lint lint-js types arch pins reference generated proto check format
 .PHONY: crash chaos simulate bench soak growth docs site clean FORCE
 
 help: ## show this list
@@ -94,6 +95,9 @@ lint: $(READY) ## check rules and formatting with ruff
 	$(PY) -m ruff check $(CODE)
 	$(PY) -m ruff format --check $(CODE)
 
+lint-js: $(READY) ## check the JavaScript's rules and formatting with Biome; needs Node.js
+	$(BIOME) check --error-on-warnings
+
 types: $(READY) ## check the types in src with mypy
 	$(PY) -m mypy
 
@@ -112,11 +116,12 @@ generated: $(READY) ## check that the generated gRPC code matches its .proto fil
 proto: $(READY) ## generate the gRPC code from its .proto file
 	$(PY) -m tools.proto
 
-check: lint types arch pins reference generated site ## run all static checks
+check: lint lint-js types arch pins reference generated site ## run all static checks
 
-format: $(READY) ## apply ruff's fixes and formatting
+format: $(READY) ## apply the fixes and the formatting of ruff and Biome
 	$(PY) -m ruff check --fix-only $(CODE)
 	$(PY) -m ruff format $(CODE)
+	$(BIOME) check --write
 
 crash: $(READY) ## kill a scheduler ROUNDS times and look for lost or repeated work; LEDGER=sqlite or postgres
 	$(PY) -m tests.acceptance.crash --rounds $(ROUNDS) --ledger $(or $(LEDGER),sqlite)

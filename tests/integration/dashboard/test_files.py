@@ -11,7 +11,7 @@ def scripts():
 
 def test_every_text_has_a_chinese_translation_with_the_same_placeholders():
     chinese = dict(re.findall(r'^  "(.+)": "(.+)",$', (FOLDER / "lib/chinese.js").read_text("utf-8"), re.MULTILINE))
-    used = set(re.findall(r'\bt\("([^"]+)"', scripts()))
+    used = set(re.findall(r'\bt\(\s*"([^"]+)"', scripts()))
     assert "Overview" in used
     assert used - chinese.keys() == set()
     for english, translated in chinese.items():

@@ -57,16 +57,23 @@ function applyTheme() {
 }
 
 function preferences() {
-  const onclick = () => (switchLanguage(), show());
-  return h("div", { class: "preferences" },
+  const onclick = () => {
+    switchLanguage();
+    show();
+  };
+  return h(
+    "div",
+    { class: "preferences" },
     h("button", { onclick }, language() === "zh" ? "English" : "中文"),
     h("button", { onclick: switchTheme }, t("Theme")),
-    credential.get() && h("button", { onclick: credential.forget }, t("Sign out")));
+    credential.get() && h("button", { onclick: credential.forget }, t("Sign out")),
+  );
 }
 
 function navigation(current) {
   const links = sections().map(({ path, title }) =>
-    h("a", { href: `#/${path}`, "aria-current": path === current && "page" }, title));
+    h("a", { href: `#/${path}`, "aria-current": path === current && "page" }, title),
+  );
   const brand = h("div", { class: "brand" }, h("img", { src: "icon.svg", alt: "" }), "WSAIOS");
   return h("aside", {}, brand, h("nav", {}, links), preferences());
 }
@@ -98,7 +105,10 @@ async function show() {
   }
 }
 
-addEventListener("hashchange", () => (hideNotice(), show()));
+addEventListener("hashchange", () => {
+  hideNotice();
+  show();
+});
 addEventListener("wsaios:refresh", show);
 applyTheme();
 show();

@@ -34,9 +34,11 @@ export async function request(path, { query = {}, key = credential.get(), header
   for (const [name, values] of Object.entries(query)) {
     for (const value of [values].flat()) if (value) url.searchParams.append(name, value);
   }
-  const response = await fetch(url, { ...options, headers: { ...headers, Authorization: `Bearer ${key}` } }).catch(() => {
-    throw new ApiError(0, t("The server does not answer."));
-  });
+  const response = await fetch(url, { ...options, headers: { ...headers, Authorization: `Bearer ${key}` } }).catch(
+    () => {
+      throw new ApiError(0, t("The server does not answer."));
+    },
+  );
   if (response.ok) return response;
   const problem = await response.json().catch(() => ({}));
   if (response.status === 401 && key === credential.get()) credential.forget();

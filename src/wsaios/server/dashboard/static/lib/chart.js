@@ -45,15 +45,21 @@ function plot(series, formatX, formatY, span) {
     ];
   };
   const lines = series.map(({ state, points }) => svg("g", { "data-state": state }, stretches(points).map(stretch)));
-  return svg("svg", { class: "chart", viewBox: `0 0 ${WIDTH} ${HEIGHT}`, "aria-hidden": "true" }, grid, lines,
+  return svg(
+    "svg",
+    { class: "chart", viewBox: `0 0 ${WIDTH} ${HEIGHT}`, "aria-hidden": "true" },
+    grid,
+    lines,
     svg("text", { x: LEFT, y: HEIGHT - 5 }, formatX(first)),
-    svg("text", { x: RIGHT, y: HEIGHT - 5, "text-anchor": "end" }, formatX(last)));
+    svg("text", { x: RIGHT, y: HEIGHT - 5, "text-anchor": "end" }, formatX(last)),
+  );
 }
 
 /** Return a card with a line for each {label, state, points}. The state gives the colour; a null value leaves a gap. */
 export function chart(title, series, { formatX = clock, formatY = number, span, otherwise }) {
   if (series.every(({ points }) => !stretches(points).length)) return card(title, empty(otherwise));
   const legend = series.map(({ label, state, points }) =>
-    h("span", { "data-state": state }, label, h("b", {}, formatY(points.at(-1)?.[1]))));
+    h("span", { "data-state": state }, label, h("b", {}, formatY(points.at(-1)?.[1]))),
+  );
   return card(title, h("div", { class: "legend" }, legend), plot(series, formatX, formatY, span));
 }

@@ -28,7 +28,8 @@ export function update(parent, ...children) {
     const old = parent.childNodes[index];
     if (!old) parent.append(next);
     else if (old.isEqualNode(next)) return;
-    else if (CONTAINERS.has(old.nodeName) && old.cloneNode().isEqualNode(next.cloneNode())) update(old, [...next.childNodes]);
+    else if (CONTAINERS.has(old.nodeName) && old.cloneNode().isEqualNode(next.cloneNode()))
+      update(old, [...next.childNodes]);
     else old.replaceWith(next);
   });
   while (parent.childNodes.length > wanted.length) parent.lastChild.remove();

@@ -4,10 +4,13 @@ import { h } from "./dom.js";
 /** Return a control under its label, and above an optional hint. `tag` is input, select or textarea. */
 export function field(label, tag, attributes, hint, ...options) {
   const id = `field-${attributes.name}`;
-  return h("div", { class: "field" },
+  return h(
+    "div",
+    { class: "field" },
     h("label", { for: id }, label),
     h(tag, { id, "aria-describedby": hint && `${id}-hint`, ...attributes }, options),
-    hint && h("small", { id: `${id}-hint` }, hint));
+    hint && h("small", { id: `${id}-hint` }, hint),
+  );
 }
 
 export const fieldRow = (...fields) => h("div", { class: "field-row" }, fields);

@@ -4,7 +4,12 @@ import { language } from "./language.js";
 const NONE = "–";
 
 export const number = (value, digits = 2) =>
-  value == null ? NONE : value.toLocaleString(language(), Math.abs(value) < 1 ? { maximumSignificantDigits: 3 } : { maximumFractionDigits: digits });
+  value == null
+    ? NONE
+    : value.toLocaleString(
+        language(),
+        Math.abs(value) < 1 ? { maximumSignificantDigits: 3 } : { maximumFractionDigits: digits },
+      );
 
 export const percent = (share) => (share == null ? NONE : `${Math.round(share * 100)}%`);
 
@@ -26,7 +31,10 @@ export const text = (value, indent) => (typeof value === "string" ? value : JSON
 
 export const shortened = (words, length = 200) => (words.length > length ? `${words.slice(0, length)}…` : words);
 
-export const pairs = (object) => Object.entries(object ?? {}).map(([name, value]) => `${name}=${text(value)}`).join(", ");
+export const pairs = (object) =>
+  Object.entries(object ?? {})
+    .map(([name, value]) => `${name}=${text(value)}`)
+    .join(", ");
 
 export const failure = (error) => (error ? `${error.kind}: ${error.message}` : "");
 

@@ -20,7 +20,9 @@ export function taskWait(wait) {
     });
   }
   return {
-    ...wait, key, send,
+    ...wait,
+    key,
+    send,
     title: wait.handler,
     source: [t("Task"), link("tasks", wait.task)],
     approval: { approved: true },
@@ -33,15 +35,20 @@ async function earlierResults(path, id) {
   const steps = await items(`${path}/steps`);
   const { depends_on } = steps.find((step) => step.id === id);
   const earlier = steps.filter((step) => depends_on.includes(step.id) && step.task?.startsWith("task_"));
-  return Object.fromEntries(await Promise.all(earlier.map(async (step) => [step.id, (await get(`/tasks/${step.task}`)).result])));
+  return Object.fromEntries(
+    await Promise.all(earlier.map(async (step) => [step.id, (await get(`/tasks/${step.task}`)).result])),
+  );
 }
 
 /** Describe an item of /waiting-steps for `inbox`. */
 export function stepWait(wait) {
   const path = `/runs/${wait.run}`;
-  const stillWaits = async () => (await items(`${path}/steps`)).some((step) => step.id === wait.step && step.state === "waiting");
+  const stillWaits = async () =>
+    (await items(`${path}/steps`)).some((step) => step.id === wait.step && step.state === "waiting");
   async function send(data) {
-    const answer = await post(`${path}/signal`, { step: wait.step, data }).catch((error) => (error.status === 409 ? {} : Promise.reject(error)));
+    const answer = await post(`${path}/signal`, { step: wait.step, data }).catch((error) =>
+      error.status === 409 ? {} : Promise.reject(error),
+    );
     if (answer.count) return;
     const waits = await stillWaits();
     if (waits && wait.filter) throw new Error(t("The step's filter did not accept this data. Use “Send other data”."));
@@ -55,7 +62,9 @@ export function stepWait(wait) {
     return true;
   }
   return {
-    ...wait, send, reject,
+    ...wait,
+    send,
+    reject,
     earlierResults: () => earlierResults(path, wait.step),
     key: `${wait.run}/${wait.step}/${wait.since}`,
     title: `${wait.workflow} / ${wait.step}`,
@@ -76,7 +85,10 @@ function parsed(words) {
 /** Return a section that loads the results when it is opened, so that a long inbox stays cheap. */
 function resultsSection(load) {
   const content = h("div");
-  const draw = (results) => content.replaceChildren(Object.keys(results).length ? valueView(results) : note(t("It follows no single task. See the run.")));
+  const draw = (results) =>
+    content.replaceChildren(
+      Object.keys(results).length ? valueView(results) : note(t("It follows no single task. See the run.")),
+    );
   const ontoggle = (event) => event.target.open && load().then(draw, showError);
   return h("details", { ontoggle }, h("summary", {}, t("Results of the steps before it")), content);
 }
@@ -93,13 +105,26 @@ function waitCard(wait) {
     answers.inert = true;
   }
   const sending = (value, outcome) => busy(async () => wait.send(value()).then(() => close(outcome, true)));
-  const answers = h("div", { class: "answers" },
+  const answers = h(
+    "div",
+    { class: "answers" },
     h("button", { class: "primary", onclick: sending(() => wait.approval, "approved") }, t("Approve")),
-    h("button", { class: "danger", onclick: busy(async () => (await wait.reject()) && close("rejected", true)) }, t("Reject")),
-    h("details", {}, h("summary", {}, t("Send other data")),
+    h(
+      "button",
+      { class: "danger", onclick: busy(async () => (await wait.reject()) && close("rejected", true)) },
+      t("Reject"),
+    ),
+    h(
+      "details",
+      {},
+      h("summary", {}, t("Send other data")),
       h("label", {}, t("Event data (JSON)"), data),
-      h("button", { onclick: sending(() => parsed(data.value), "answered") }, t("Send"))));
-  const element = h("article", { class: "card approval" },
+      h("button", { onclick: sending(() => parsed(data.value), "answered") }, t("Send")),
+    ),
+  );
+  const element = h(
+    "article",
+    { class: "card approval" },
     h("h2", {}, wait.title, status),
     facts(
       wait.source,
@@ -107,11 +132,13 @@ function waitCard(wait) {
       [t("Tenant"), wait.tenant],
       [t("Since"), moment(wait.since)],
       [t("Times out"), wait.timeout_at && moment(wait.timeout_at)],
-      [t("Filter"), wait.filter && h("code", {}, wait.filter)]),
+      [t("Filter"), wait.filter && h("code", {}, wait.filter)],
+    ),
     wait.show !== null && valueView(wait.show),
     wait.earlierResults && resultsSection(wait.earlierResults),
     wait.kept > 0 && note(t("Events that its filter has rejected: {0}", wait.kept)),
-    answers);
+    answers,
+  );
   return { element, close };
 }
 

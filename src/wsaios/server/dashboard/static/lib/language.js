@@ -1,7 +1,8 @@
 // Translate the dashboard's own text. The English text is the key.
 import { CHINESE } from "./chinese.js";
 
-export const language = () => localStorage.getItem("wsaios.language") ?? (navigator.language.startsWith("zh") ? "zh" : "en");
+export const language = () =>
+  localStorage.getItem("wsaios.language") ?? (navigator.language.startsWith("zh") ? "zh" : "en");
 
 export const switchLanguage = () => localStorage.setItem("wsaios.language", language() === "zh" ? "en" : "zh");
 

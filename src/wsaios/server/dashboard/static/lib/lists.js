@@ -12,29 +12,52 @@ export function address(query, changes) {
 }
 
 export const pager = (query, next) =>
-  (next || query.get("cursor")) && h("div", { class: "pager" },
+  (next || query.get("cursor")) &&
+  h(
+    "div",
+    { class: "pager" },
     query.get("cursor") && h("a", { class: "button", href: address(query, { cursor: "" }) }, t("First page")),
-    next && h("a", { class: "button", href: address(query, { cursor: next }) }, t("Next page")));
+    next && h("a", { class: "button", href: address(query, { cursor: next }) }, t("Next page")),
+  );
 
 /** Return a field for each [parameter, label, choices]. */
 function filterFields(query, filters) {
-  return h("div", { class: "filters" }, filters.map(([name, label, choices]) => {
-    const onchange = (event) => (location.hash = address(query, { [name]: event.target.value.trim(), cursor: "" }));
-    // A link can ask for several states at once.
-    const offered = choices && [...new Set([...choices, query.get(name) || choices[0]])];
-    const option = (value) => h("option", { value }, value.split(",").map((state) => t(state)).join(", "));
-    const field = choices
-      ? h("select", { onchange, "aria-label": label }, h("option", { value: "" }, t("All states")), offered.map(option))
-      : h("input", { onchange, type: "search", placeholder: label, "aria-label": label });
-    field.value = query.get(name) ?? "";
-    return field;
-  }));
+  return h(
+    "div",
+    { class: "filters" },
+    filters.map(([name, label, choices]) => {
+      const onchange = (event) => (location.hash = address(query, { [name]: event.target.value.trim(), cursor: "" }));
+      // A link can ask for several states at once.
+      const offered = choices && [...new Set([...choices, query.get(name) || choices[0]])];
+      const option = (value) =>
+        h(
+          "option",
+          { value },
+          value
+            .split(",")
+            .map((state) => t(state))
+            .join(", "),
+        );
+      const field = choices
+        ? h(
+            "select",
+            { onchange, "aria-label": label },
+            h("option", { value: "" }, t("All states")),
+            offered.map(option),
+          )
+        : h("input", { onchange, type: "search", placeholder: label, "aria-label": label });
+      field.value = query.get(name) ?? "";
+      return field;
+    }),
+  );
 }
 
 /** Show one page of the list at `path`, and keep it current. */
 export function pagedList({ root, query, signal }, { head, path, filters, columns, otherwise, paged = true }) {
   const list = card(null, empty(t("Loading…")));
-  const wanted = Object.fromEntries(filters.map(([name, , choices]) => [name, choices ? query.get(name)?.split(",") : query.get(name)]));
+  const wanted = Object.fromEntries(
+    filters.map(([name, , choices]) => [name, choices ? query.get(name)?.split(",") : query.get(name)]),
+  );
   const nothing = () => (Object.values(wanted).some(Boolean) ? empty(t("Nothing matches these filters.")) : otherwise);
   root.append(head, filterFields(query, filters), list);
   return poll(signal, async () => {

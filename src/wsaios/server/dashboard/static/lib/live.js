@@ -9,7 +9,8 @@ export const PAUSE_FACTOR = 10;
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 async function visible() {
-  while (document.hidden) await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
+  while (document.hidden)
+    await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
 }
 
 /** Run `step` until it returns true or the page is left. A temporary error is shown, and the step is tried again. */
@@ -22,7 +23,8 @@ async function repeat(signal, step) {
     } catch (error) {
       if (signal.aborted) return;
       if (!error.temporary) throw error;
-      showError((shownError = error));
+      shownError = error;
+      showError(error);
       await sleep(Math.max(POLL_MS, error.retryAfterS * 1000));
     }
     await visible();
@@ -69,8 +71,13 @@ export function follow(path, signal, draw) {
     if (finished) return true;
     const tookMs = performance.now() - began;
     // A broken stream is opened again after the next drawing, which also reports the error.
-    stream ??= readUpdates(`${path}/updates`, signal, () => wake()).catch(() => {}).finally(() => (stream = null));
-    await Promise.all([sleep(Math.max(250, tookMs * 2)), Promise.race([changed, sleep(Math.max(5000, tookMs * PAUSE_FACTOR))])]);
+    stream ??= readUpdates(`${path}/updates`, signal, () => wake())
+      .catch(() => {})
+      .finally(() => (stream = null));
+    await Promise.all([
+      sleep(Math.max(250, tookMs * 2)),
+      Promise.race([changed, sleep(Math.max(5000, tookMs * PAUSE_FACTOR))]),
+    ]);
     return false;
   });
 }

@@ -9,23 +9,43 @@ const SHOWN_CHARS = 20_000;
 function attachment(part) {
   const url = text(part.image_url?.url ?? part.file?.file_data ?? part.type ?? part);
   const stored = /^wsaios-blob:\w+:(\d+):(.+)$/.exec(url);
-  const what = stored ? `${stored[2]}, ${number(stored[1] / 1024, 0)} KiB` : shortened(url.replace(/^data:([^;,]*).*/s, "$1"), 80);
+  const what = stored
+    ? `${stored[2]}, ${number(stored[1] / 1024, 0)} KiB`
+    : shortened(url.replace(/^data:([^;,]*).*/s, "$1"), 80);
   return `[${[part.file?.filename, what].filter(Boolean).join(", ")}]`;
 }
 
 export const contentText = (content) =>
-  Array.isArray(content) ? content.map((part) => text(part?.text ?? attachment(part ?? {}))).join("\n") : text(content ?? "");
+  Array.isArray(content)
+    ? content.map((part) => text(part?.text ?? attachment(part ?? {}))).join("\n")
+    : text(content ?? "");
 
 /** Return the messages in a task's arguments, or null if they are not those of a model. */
 export function messagesOf(given) {
   const request = given?.body ?? given ?? {};
   const prompt = request.prompt ?? request.text ?? request.input;
-  const messages = Array.isArray(request.messages) ? request.messages : prompt != null && [{ role: "user", content: text(prompt) }];
+  const messages = Array.isArray(request.messages)
+    ? request.messages
+    : prompt != null && [{ role: "user", content: text(prompt) }];
   return messages ? [...(request.system ? [{ role: "system", content: request.system }] : []), ...messages] : null;
 }
 
 export function conversation(messages) {
-  const roles = new Map([["system", t("System")], ["user", t("User")], ["assistant", t("Assistant")]]);
-  return h("div", { class: "conversation" }, messages.map((message) =>
-    h("div", {}, h("span", {}, roles.get(message?.role) ?? text(message?.role ?? "")), h("p", {}, shortened(contentText(message?.content), SHOWN_CHARS)))));
+  const roles = new Map([
+    ["system", t("System")],
+    ["user", t("User")],
+    ["assistant", t("Assistant")],
+  ]);
+  return h(
+    "div",
+    { class: "conversation" },
+    messages.map((message) =>
+      h(
+        "div",
+        {},
+        h("span", {}, roles.get(message?.role) ?? text(message?.role ?? "")),
+        h("p", {}, shortened(contentText(message?.content), SHOWN_CHARS)),
+      ),
+    ),
+  );
 }

@@ -14,23 +14,37 @@ function places(steps) {
     heights[column] = (heights[column] ?? 0) + 1;
     found.set(step.id, { column, x: 1 + column * COLUMN, y: 1 + (heights[column] - 1) * ROW });
   }
-  return { found, width: (heights.length - 1) * COLUMN + WIDTH + 2, height: (Math.max(...heights) - 1) * ROW + HEIGHT + 2 };
+  return {
+    found,
+    width: (heights.length - 1) * COLUMN + WIDTH + 2,
+    height: (Math.max(...heights) - 1) * ROW + HEIGHT + 2,
+  };
 }
 
 export function graph(steps) {
   const { found, width, height } = places(steps);
-  const edges = steps.map((step) => step.depends_on.map((id) => {
-    const [from, to] = [found.get(id), found.get(step.id)];
-    const [x, y, endY] = [from.x + WIDTH, from.y + HEIGHT / 2, to.y + HEIGHT / 2];
-    return svg("path", { d: `M${x},${y} C${x + 24},${y} ${to.x - 24},${endY} ${to.x},${endY} m-6,-4 l6,4 l-6,4` });
-  }));
+  const edges = steps.map((step) =>
+    step.depends_on.map((id) => {
+      const [from, to] = [found.get(id), found.get(step.id)];
+      const [x, y, endY] = [from.x + WIDTH, from.y + HEIGHT / 2, to.y + HEIGHT / 2];
+      return svg("path", { d: `M${x},${y} C${x + 24},${y} ${to.x - 24},${endY} ${to.x},${endY} m-6,-4 l6,4 l-6,4` });
+    }),
+  );
   const nodes = steps.map((step) => {
     const { x, y } = found.get(step.id);
-    return svg("g", { "data-state": step.state, transform: `translate(${x} ${y})` },
+    return svg(
+      "g",
+      { "data-state": step.state, transform: `translate(${x} ${y})` },
       svg("title", {}, `${step.id}: ${step.does}`),
       svg("rect", { width: WIDTH, height: HEIGHT, rx: 8 }),
       svg("text", { x: 12, y: 22 }, shortened(step.id, 18)),
-      svg("text", { x: 12, y: 40, class: "state" }, t(step.state), step.items !== null && ` ${step.done}/${step.items}`));
+      svg(
+        "text",
+        { x: 12, y: 40, class: "state" },
+        t(step.state),
+        step.items !== null && ` ${step.done}/${step.items}`,
+      ),
+    );
   });
   return h("div", { class: "scroll" }, svg("svg", { class: "graph", width, height }, edges, nodes));
 }
@@ -39,14 +53,23 @@ export function timeline(run, steps) {
   const time = (at) => (at ? Date.parse(at) : Date.now());
   const start = time(run.created_at);
   const share = (ms) => `${(100 * ms) / Math.max(time(run.ended_at) - start, 1)}%`;
-  const marks = [0, 0.25, 0.5, 0.75, 1].map((part) => h("span", {}, part ? `+${duration((part * (time(run.ended_at) - start)) / 1000)}` : clock(start)));
-  return h("div", { class: "timeline" }, h("span"), h("div", { class: "axis" }, marks), h("span"), steps.map((step) => {
-    const ms = Math.max(time(step.ended_at ?? run.ended_at) - time(step.began_at), 0);
-    const style = { left: share(time(step.began_at) - start), width: share(ms) };
-    return [
-      h("span", {}, step.id),
-      h("div", { class: "track" }, step.began_at && h("span", { "data-state": step.state, style })),
-      h("span", { class: "number" }, duration(step.began_at && ms / 1000)),
-    ];
-  }));
+  const marks = [0, 0.25, 0.5, 0.75, 1].map((part) =>
+    h("span", {}, part ? `+${duration((part * (time(run.ended_at) - start)) / 1000)}` : clock(start)),
+  );
+  return h(
+    "div",
+    { class: "timeline" },
+    h("span"),
+    h("div", { class: "axis" }, marks),
+    h("span"),
+    steps.map((step) => {
+      const ms = Math.max(time(step.ended_at ?? run.ended_at) - time(step.began_at), 0);
+      const style = { left: share(time(step.began_at) - start), width: share(ms) };
+      return [
+        h("span", {}, step.id),
+        h("div", { class: "track" }, step.began_at && h("span", { "data-state": step.state, style })),
+        h("span", { class: "number" }, duration(step.began_at && ms / 1000)),
+      ];
+    }),
+  );
 }

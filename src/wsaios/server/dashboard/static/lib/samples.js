@@ -12,7 +12,8 @@ export function sampleReader() {
   let samples = [];
   return async () => {
     samples.push(...(await items("/activity", { after_s: samples.at(-1)?.at_s })));
-    return (samples = samples.filter((each) => each.at_s > samples.at(-1).at_s - KEPT_S));
+    samples = samples.filter((each) => each.at_s > samples.at(-1).at_s - KEPT_S);
+    return samples;
   };
 }
 
@@ -20,4 +21,6 @@ export const points = (samples, name) => samples.map((sample) => [sample.at_s * 
 
 /** Return the first and the last time of the charts in ms, so that all have the same axis. */
 export const span = (samples) =>
-  samples.length ? [Math.min(samples[0].at_s, samples.at(-1).at_s - SHORTEST_SPAN_S) * 1000, samples.at(-1).at_s * 1000] : null;
+  samples.length
+    ? [Math.min(samples[0].at_s, samples.at(-1).at_s - SHORTEST_SPAN_S) * 1000, samples.at(-1).at_s * 1000]
+    : null;

@@ -16,10 +16,15 @@ const ownCurrency = () => [...currencies.values()].find((code) => code !== "USD"
 
 /** Return the currency of a model's handler. Other costs are in that of the models, as all prices must share one. */
 export const currencyOf = (handler = "") =>
-  handler.startsWith("model/") ? (currencies.get(handler) ?? ownCurrency() ?? null) : (ownCurrency() ?? [...currencies.values()][0]);
+  handler.startsWith("model/")
+    ? (currencies.get(handler) ?? ownCurrency() ?? null)
+    : (ownCurrency() ?? [...currencies.values()][0]);
 
 export function money(amount, currency = currencyOf()) {
-  const digits = amount >= 1 || !amount ? { minimumFractionDigits: 2, maximumFractionDigits: 2 } : { minimumSignificantDigits: 2, maximumSignificantDigits: 3 };
+  const digits =
+    amount >= 1 || !amount
+      ? { minimumFractionDigits: 2, maximumFractionDigits: 2 }
+      : { minimumSignificantDigits: 2, maximumSignificantDigits: 3 };
   const shown = amount.toLocaleString(language(), digits);
   return currency ? `${shown} ${currency}` : amount ? t("{0} (no currency set)", shown) : "0";
 }
@@ -29,13 +34,16 @@ export function cost(usage) {
   if (usage.calls <= usage.unpriced) return number(null);
   if (!usage.cost) return money(0);
   const other = usage.cost - usage.cost_usd;
-  return [usage.cost_usd && money(usage.cost_usd, "USD"), other > 1e-10 && money(other, ownCurrency() ?? null)].filter(Boolean).join(" + ");
+  return [usage.cost_usd && money(usage.cost_usd, "USD"), other > 1e-10 && money(other, ownCurrency() ?? null)]
+    .filter(Boolean)
+    .join(" + ");
 }
 
 /** Return the field and the label of each count that most usage lacks, if this one has it. */
-export const details = (usage) => [
-  ["cached_input_tokens", t("Cached input tokens")],
-  ["cache_write_tokens", t("Cache write tokens")],
-  ["reasoning_tokens", t("Reasoning tokens")],
-  ["estimated", t("Estimated calls")],
-].filter(([name]) => usage?.[name]);
+export const details = (usage) =>
+  [
+    ["cached_input_tokens", t("Cached input tokens")],
+    ["cache_write_tokens", t("Cache write tokens")],
+    ["reasoning_tokens", t("Reasoning tokens")],
+    ["estimated", t("Estimated calls")],
+  ].filter(([name]) => usage?.[name]);

@@ -10,7 +10,9 @@ export const heading = (title, state, ...actions) =>
 
 /** Return the heading of one item, after a link to the list at `section`. */
 export const itemHeading = (section, label, title, state, ...actions) =>
-  h("header", {}, h("a", { class: "breadcrumb", href: `#/${section}` }, label), [...heading(title, state, ...actions).children]);
+  h("header", {}, h("a", { class: "breadcrumb", href: `#/${section}` }, label), [
+    ...heading(title, state, ...actions).children,
+  ]);
 
 export const card = (title, ...content) => h("section", { class: "card" }, title && h("h2", {}, title), content);
 
@@ -24,29 +26,55 @@ export const link = (section, id, label) =>
   id && h("a", { href: `#/${section}/${encodeURIComponent(id)}`, class: label ? null : "id" }, label ?? id);
 
 export const tiles = (...entries) =>
-  h("div", { class: "tiles" }, entries.map(([label, value, href]) =>
-    h(href ? "a" : "div", { class: "card tile", href }, h("span", {}, label), h("strong", {}, value))));
+  h(
+    "div",
+    { class: "tiles" },
+    entries.map(([label, value, href]) =>
+      h(href ? "a" : "div", { class: "card tile", href }, h("span", {}, label), h("strong", {}, value)),
+    ),
+  );
 
 /** List [label, value] entries, without those that have no value. */
 export const facts = (...entries) =>
-  h("dl", {}, entries.filter(([, value]) => value || value === 0).map(([label, value]) =>
-    h("div", {}, h("dt", {}, label), h("dd", {}, value))));
+  h(
+    "dl",
+    {},
+    entries
+      .filter(([, value]) => value || value === 0)
+      .map(([label, value]) => h("div", {}, h("dt", {}, label), h("dd", {}, value))),
+  );
 
 export const failureCard = (error) =>
-  error && card(t("Error"), h("pre", { class: "error" }, failure(error)), error.traceback && h("pre", {}, error.traceback));
+  error &&
+  card(t("Error"), h("pre", { class: "error" }, failure(error)), error.traceback && h("pre", {}, error.traceback));
 
 /** Show `rows` in columns of [label, cell, class], or `otherwise` if there are none. */
 export function table(rows, columns, otherwise) {
   if (!rows.length) return otherwise;
-  const head = h("tr", {}, columns.map(([label, , kind]) => h("th", { class: kind, scope: "col" }, label)));
-  const body = rows.map((row) => h("tr", {}, columns.map(([, cell, kind]) => h("td", { class: kind }, cell(row)))));
+  const head = h(
+    "tr",
+    {},
+    columns.map(([label, , kind]) => h("th", { class: kind, scope: "col" }, label)),
+  );
+  const body = rows.map((row) =>
+    h(
+      "tr",
+      {},
+      columns.map(([, cell, kind]) => h("td", { class: kind }, cell(row))),
+    ),
+  );
   return h("div", { class: "scroll" }, h("table", {}, h("thead", {}, head), h("tbody", {}, body)));
 }
 
 /** Show counts by state as parts of one bar. */
 export const bar = (counts, total) =>
-  h("div", { class: "bar" }, Object.entries(counts).map(([state, count]) =>
-    h("span", { "data-state": state, title: t(state), style: { width: `${(100 * count) / (total || 1)}%` } })));
+  h(
+    "div",
+    { class: "bar" },
+    Object.entries(counts).map(([state, count]) =>
+      h("span", { "data-state": state, title: t(state), style: { width: `${(100 * count) / (total || 1)}%` } }),
+    ),
+  );
 
 /** Return a listener that disables the button while `work` runs, and shows its error. */
 export const busy = (work) => async (event) => {

@@ -25,13 +25,24 @@ export async function zip(files) {
   for (const file of files) {
     const name = new TextEncoder().encode(file.name);
     const crc = crc32(new Uint8Array(await file.arrayBuffer()));
-    const shared = [[20, UTF8_NAMES, 0, 0, FIRST_DAY].map(short), [crc, file.size, file.size].map(long), [name.length, 0].map(short)].flat(2);
+    const shared = [
+      [20, UTF8_NAMES, 0, 0, FIRST_DAY].map(short),
+      [crc, file.size, file.size].map(long),
+      [name.length, 0].map(short),
+    ].flat(2);
     const header = Uint8Array.of(...long(0x04034b50), ...shared, ...name);
     content.push(header, file);
-    directory.push(Uint8Array.of(...long(0x02014b50), ...short(20), ...shared, ...Array(10).fill(0), ...long(offset), ...name));
+    directory.push(
+      Uint8Array.of(...long(0x02014b50), ...short(20), ...shared, ...Array(10).fill(0), ...long(offset), ...name),
+    );
     offset += header.length + file.size;
   }
   const listing = new Blob(directory);
-  const end = [long(0x06054b50), [0, 0, files.length, files.length].map(short), [listing.size, offset].map(long), short(0)].flat(2);
+  const end = [
+    long(0x06054b50),
+    [0, 0, files.length, files.length].map(short),
+    [listing.size, offset].map(long),
+    short(0),
+  ].flat(2);
   return new Blob([...content, listing, Uint8Array.from(end)]);
 }

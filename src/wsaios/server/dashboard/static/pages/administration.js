@@ -26,53 +26,110 @@ function size(bytes) {
 function secretBox(key) {
   const field = h("input", { readonly: "", value: key, "aria-label": t("New key"), onfocus: () => field.select() });
   // Browsers offer the clipboard only over TLS and on loopback.
-  const copy = navigator.clipboard && h("button", { onclick: busy(async () => {
-    await navigator.clipboard.writeText(key);
-    copy.textContent = t("Copied");
-  }) }, t("Copy"));
-  return h("div", { class: "secret", role: "status" }, h("strong", {}, t("Copy this key now. It cannot be shown again.")), field, copy);
+  const copy =
+    navigator.clipboard &&
+    h(
+      "button",
+      {
+        onclick: busy(async () => {
+          await navigator.clipboard.writeText(key);
+          copy.textContent = t("Copied");
+        }),
+      },
+      t("Copy"),
+    );
+  return h(
+    "div",
+    { class: "secret", role: "status" },
+    h("strong", {}, t("Copy this key now. It cannot be shown again.")),
+    field,
+    copy,
+  );
 }
 
 function newKeyForm(onCreated) {
   const name = h("input", { maxlength: 200, placeholder: t("What it is for") });
   const tenant = h("input", { maxlength: 64, placeholder: t("Your own") });
   const hint = note("");
-  const describe = () => (hint.textContent = roles().slice(0, role.selectedIndex + 1).map(([, words]) => words).join(" "));
-  const role = h("select", { onchange: describe }, roles().map(([value]) => h("option", { value, selected: value === "submitter" && "" }, t(value))));
-  const days = h("select", {}, h("option", { value: "" }, t("Never")), [7, 30, 90, 365].map((value) => h("option", { value }, t("In {0} days", value))));
+  const describe = () =>
+    (hint.textContent = roles()
+      .slice(0, role.selectedIndex + 1)
+      .map(([, words]) => words)
+      .join(" "));
+  const role = h(
+    "select",
+    { onchange: describe },
+    roles().map(([value]) => h("option", { value, selected: value === "submitter" && "" }, t(value))),
+  );
+  const days = h(
+    "select",
+    {},
+    h("option", { value: "" }, t("Never")),
+    [7, 30, 90, 365].map((value) => h("option", { value }, t("In {0} days", value))),
+  );
   const secret = h("div");
   const onsubmit = busy(async () => {
     const { key } = await post("/keys", {
-      role: role.value, name: name.value.trim(), tenant: tenant.value.trim() || null, expires_in_s: days.value * DAY_S || null,
+      role: role.value,
+      name: name.value.trim(),
+      tenant: tenant.value.trim() || null,
+      expires_in_s: days.value * DAY_S || null,
     });
     secret.replaceChildren(secretBox(key));
     name.value = "";
     await onCreated();
   });
   describe();
-  return card(t("Create a key"),
-    h("form", { class: "inline", onsubmit },
-      [[t("Name"), name], [t("Tenant"), tenant], [t("Role"), role], [t("Expires"), days]].map((each) => h("label", {}, each)),
-      h("button", { class: "primary" }, t("Create key"))),
-    hint, secret);
+  return card(
+    t("Create a key"),
+    h(
+      "form",
+      { class: "inline", onsubmit },
+      [
+        [t("Name"), name],
+        [t("Tenant"), tenant],
+        [t("Role"), role],
+        [t("Expires"), days],
+      ].map((each) => h("label", {}, each)),
+      h("button", { class: "primary" }, t("Create key")),
+    ),
+    hint,
+    secret,
+  );
 }
 
 function keyTable(keys, onRevoked) {
-  const revoke = (key) => busy(async () => {
-    if (!confirm(t("Revoke {0}? Everything that uses it is refused at once.", key.name || key.id))) return;
-    await request(`/keys/${key.id}`, { method: "DELETE" });
-    await onRevoked();
-  });
-  return table(keys.toReversed(), [
-    [t("Key"), (key) => key.id, "id"],
-    [t("Name"), (key) => key.name, "text"],
-    [t("Tenant"), (key) => key.tenant],
-    [t("Role"), (key) => t(key.role)],
-    [t("State"), (key) => badge(key.state)],
-    [t("Created"), (key) => moment(key.created_at)],
-    [t("Expires"), (key) => (key.expires_at ? new Date(key.expires_at).toLocaleDateString(document.documentElement.lang, { dateStyle: "medium" }) : t("Never"))],
-    ["", (key) => key.state === "active" && h("button", { class: "danger", "data-key": key.id, onclick: revoke(key) }, t("Revoke"))],
-  ], empty(t("No keys yet"), t("A key from the server's environment is not listed.")));
+  const revoke = (key) =>
+    busy(async () => {
+      if (!confirm(t("Revoke {0}? Everything that uses it is refused at once.", key.name || key.id))) return;
+      await request(`/keys/${key.id}`, { method: "DELETE" });
+      await onRevoked();
+    });
+  return table(
+    keys.toReversed(),
+    [
+      [t("Key"), (key) => key.id, "id"],
+      [t("Name"), (key) => key.name, "text"],
+      [t("Tenant"), (key) => key.tenant],
+      [t("Role"), (key) => t(key.role)],
+      [t("State"), (key) => badge(key.state)],
+      [t("Created"), (key) => moment(key.created_at)],
+      [
+        t("Expires"),
+        (key) =>
+          key.expires_at
+            ? new Date(key.expires_at).toLocaleDateString(document.documentElement.lang, { dateStyle: "medium" })
+            : t("Never"),
+      ],
+      [
+        "",
+        (key) =>
+          key.state === "active" &&
+          h("button", { class: "danger", "data-key": key.id, onclick: revoke(key) }, t("Revoke")),
+      ],
+    ],
+    empty(t("No keys yet"), t("A key from the server's environment is not listed.")),
+  );
 }
 
 function meter({ used, quota }, format = number, formatUsed = format) {
@@ -104,9 +161,18 @@ export async function administrationPage({ root, query }) {
   }
   await drawKeys();
   root.append(
-    heading(t("Administration"), null, h("button", { onclick: busy(() => Promise.all([drawKeys(), drawTenants()])) }, t("Refresh"))),
+    heading(
+      t("Administration"),
+      null,
+      h("button", { onclick: busy(() => Promise.all([drawKeys(), drawTenants()])) }, t("Refresh")),
+    ),
     newKeyForm(() => drawKeys().then(() => void drawTenants().catch(showError))),
     card(t("Keys"), keys),
-    card(t("Tenants and quotas"), tenants, note(t("Tokens and cost are those of the period. Quotas are set under [access.quotas] in wsaios.toml."))));
+    card(
+      t("Tenants and quotas"),
+      tenants,
+      note(t("Tokens and cost are those of the period. Quotas are set under [access.quotas] in wsaios.toml.")),
+    ),
+  );
   await drawTenants();
 }

@@ -8,19 +8,20 @@ import { badge, card, empty, facts, heading, note, table } from "../lib/widgets.
 
 const HISTORY = 50;
 
-const names = () => new Map([
-  ["queue_length", t("Queue length")],
-  ["backlog", t("Batch backlog")],
-  ["utilization", t("Utilization")],
-  ["latency", t("Latency")],
-  ["overdue", t("Overdue task")],
-  ["failures", t("Failures in a row")],
-  ["cpu", "CPU"],
-  ["memory", t("Memory")],
-  ["queue_length_forecast", t("Queue length above its forecast")],
-  ["latency_forecast", t("Latency above its forecast")],
-  ["scale_hook", t("Scaling failed")],
-]);
+const names = () =>
+  new Map([
+    ["queue_length", t("Queue length")],
+    ["backlog", t("Batch backlog")],
+    ["utilization", t("Utilization")],
+    ["latency", t("Latency")],
+    ["overdue", t("Overdue task")],
+    ["failures", t("Failures in a row")],
+    ["cpu", "CPU"],
+    ["memory", t("Memory")],
+    ["queue_length_forecast", t("Queue length above its forecast")],
+    ["latency_forecast", t("Latency above its forecast")],
+    ["scale_hook", t("Scaling failed")],
+  ]);
 
 const kinds = () => ({
   scale_out: t("Scale out"),
@@ -36,36 +37,57 @@ const titleOf = (alert) => [names().get(alert.name) ?? alert.name, alert.subject
 const degrades = (alert) => alert.actions.some((action) => action.kind === "degrade" && !action.undone_at);
 
 const alertCard = (alert) =>
-  h("section", { class: "card alert", "data-state": alert.state },
+  h(
+    "section",
+    { class: "card alert", "data-state": alert.state },
     h("h2", {}, titleOf(alert), badge(alert.state)),
     facts(
       [t("Details"), alert.message],
       [t("Fired"), moment(alert.fired_at)],
-      [t("Duration"), alert.resolved_at && duration(secondsBetween(alert.fired_at, alert.resolved_at))]),
+      [t("Duration"), alert.resolved_at && duration(secondsBetween(alert.fired_at, alert.resolved_at))],
+    ),
     table(alert.actions, [
       [t("Time"), (action) => moment(action.at)],
       [t("Action"), (action) => kinds()[action.kind] ?? action.kind],
       [t("Applies to"), (action) => action.target],
       [t("Change"), (action) => action.detail],
       [t("Cause"), (action) => action.cause, "text"],
-      [t("Undone"), (action) => (action.undone_at || action.kind === "scale_in" ? moment(action.undone_at) : t("Still in force"))],
-    ]));
+      [
+        t("Undone"),
+        (action) => (action.undone_at || action.kind === "scale_in" ? moment(action.undone_at) : t("Still in force")),
+      ],
+    ]),
+  );
 
 export const alertList = ({ root, signal }) =>
   poll(signal, async () => {
     const { active, history } = await get("/alerts", { limit: HISTORY });
-    update(root,
+    update(
+      root,
       heading(t("Alerts")),
-      h("div", {}, active.length ? active.map(alertCard) : card(null, empty(t("No alert is firing"), t("Thresholds and responses are set under [alerts] in wsaios.toml.")))),
+      h(
+        "div",
+        {},
+        active.length
+          ? active.map(alertCard)
+          : card(
+              null,
+              empty(t("No alert is firing"), t("Thresholds and responses are set under [alerts] in wsaios.toml.")),
+            ),
+      ),
       history.length > 0 && h("div", {}, h("h2", {}, t("History")), history.map(alertCard)),
-      history.length === HISTORY && note(t("These are the last {0} resolved alerts.", HISTORY)));
+      history.length === HISTORY && note(t("These are the last {0} resolved alerts.", HISTORY)),
+    );
   });
 
 const notice = (active) =>
-  h("a", { href: "#/alerts" },
+  h(
+    "a",
+    { href: "#/alerts" },
     h("strong", {}, t("Alerts firing: {0}", active.length)),
     active.some(degrades) && h("strong", {}, t("Degraded mode is on.")),
-    h("span", {}, shortened(active.map(titleOf).join(", "), 120)));
+    h("span", {}, shortened(active.map(titleOf).join(", "), 120)),
+  );
 
 /** Keep the notice in `banner` current. It stays empty for a key that may not read alerts. */
 export const watchAlerts = (banner, signal) =>

@@ -16,7 +16,8 @@ async function firstItems(path) {
   for (let pages = 0; pages < MAX_PAGES && found.length < SHOWN; pages++) {
     const page = await get(path, { cursor, limit: SHOWN });
     found.push(...page.items);
-    if (!(cursor = page.next)) break;
+    cursor = page.next;
+    if (!cursor) break;
   }
   return { found, cursor };
 }
@@ -28,9 +29,18 @@ export function approvalsPage({ root, signal }) {
     const [tasks, steps] = await Promise.all([firstItems("/waits"), firstItems("/waiting-steps")]);
     const waits = [...tasks.found.map(taskWait), ...steps.found.map(stepWait)];
     list.show(waits.sort((one, other) => new Date(one.since) - new Date(other.since)));
-    update(rest,
-      !list.element.childElementCount && card(null, empty(t("Nothing waits for approval"), t("Durable functions and workflow steps appear here while they wait for an event."))),
-      (tasks.cursor || steps.cursor) && note(t("More may be waiting. They appear as these are answered.")));
+    update(
+      rest,
+      !list.element.childElementCount &&
+        card(
+          null,
+          empty(
+            t("Nothing waits for approval"),
+            t("Durable functions and workflow steps appear here while they wait for an event."),
+          ),
+        ),
+      (tasks.cursor || steps.cursor) && note(t("More may be waiting. They appear as these are answered.")),
+    );
     if (!root.childElementCount) root.append(heading(t("Approvals")), list.element, rest);
   });
 }

@@ -6,8 +6,22 @@ import { t } from "../lib/language.js";
 import { address, pagedList, pager } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { unsuccessful } from "../lib/samples.js";
-import { action, badge, bar, busy, card, controls, empty, facts, heading, itemHeading, link, note, tiles } from "../lib/widgets.js";
 import { cost, currencyOf, details, money } from "../lib/usage.js";
+import {
+  action,
+  badge,
+  bar,
+  busy,
+  card,
+  controls,
+  empty,
+  facts,
+  heading,
+  itemHeading,
+  link,
+  note,
+  tiles,
+} from "../lib/widgets.js";
 import { cascadeCard, errorsCard, GROUPED_ERRORS, providerCard, statusCard, templateCard } from "./batch/cards.js";
 import { rowReader, rowTable } from "./batch/rows.js";
 
@@ -26,7 +40,8 @@ const nameOf = (batch) => text(batch.meta.name ?? batch.id);
 
 export const newBatchButton = () => h("a", { class: "button primary", href: "#/upload" }, t("New batch"));
 
-export const noBatches = () => empty(t("No batches yet"), t("Choose “New batch” to run a file of prompts through a model."));
+export const noBatches = () =>
+  empty(t("No batches yet"), t("Choose “New batch” to run a file of prompts through a model."));
 
 export const batchColumns = () => [
   [t("Batch"), (batch) => link("batches", batch.id, shortened(nameOf(batch), 48))],
@@ -41,7 +56,10 @@ export const batchList = (page) =>
   pagedList(page, {
     head: heading(t("Batches"), null, newBatchButton()),
     path: "/batches",
-    filters: [["handler", t("Handler")], ["tenant", t("Tenant")]],
+    filters: [
+      ["handler", t("Handler")],
+      ["tenant", t("Tenant")],
+    ],
     columns: batchColumns(),
     otherwise: noBatches(),
   });
@@ -49,10 +67,17 @@ export const batchList = (page) =>
 function downloads(batch, hasInputs) {
   // The page is redrawn while the batch runs, and keeps the elements that have not changed. So look the box up.
   const keepColumns = () => document.getElementById("keep-columns").checked;
-  const save = (format) => busy(() => download(`/batches/${batch.id}/download`, { format, keep_columns: keepColumns() }, `${batch.id}.${format}`));
-  return h("div", { class: "downloads" },
+  const save = (format) =>
+    busy(() =>
+      download(`/batches/${batch.id}/download`, { format, keep_columns: keepColumns() }, `${batch.id}.${format}`),
+    );
+  return h(
+    "div",
+    { class: "downloads" },
     h("label", {}, h("input", { type: "checkbox", id: "keep-columns", checked: hasInputs }), t("With input columns")),
-    t("Download"), FORMATS.map((format) => h("button", { onclick: save(format) }, format.toUpperCase())));
+    t("Download"),
+    FORMATS.map((format) => h("button", { onclick: save(format) }, format.toUpperCase())),
+  );
 }
 
 function resultsCard(batch, rows, query, failed) {
@@ -60,25 +85,43 @@ function resultsCard(batch, rows, query, failed) {
   const tab = (value, label) =>
     h("a", { href: address(query, { only: value, cursor: "" }), "aria-current": value === only && "true" }, label);
   const nothing = rows.next ? t("No such rows up to row {0}.", number(Number(rows.next))) : t("No such rows.");
-  return card(null,
-    h("header", {}, h("h2", {}, t("Results")),
-      h("div", { class: "tabs" }, tab("", t("All")), tab("failed", t("Failed ({0})", number(failed))), tab("truncated", t("Cut off"))),
-      downloads(batch, rows.hasInputs)),
+  return card(
+    null,
+    h(
+      "header",
+      {},
+      h("h2", {}, t("Results")),
+      h(
+        "div",
+        { class: "tabs" },
+        tab("", t("All")),
+        tab("failed", t("Failed ({0})", number(failed))),
+        tab("truncated", t("Cut off")),
+      ),
+      downloads(batch, rows.hasInputs),
+    ),
     rows.items.length ? rowTable(batch, rows) : empty(nothing),
-    pager(query, rows.next));
+    pager(query, rows.next),
+  );
 }
 
 function summaryCard(batch) {
   const { max_cost, token_budget } = batch.definition;
-  return card(null, bar(batch.ended, batch.rows),
+  return card(
+    null,
+    bar(batch.ended, batch.rows),
     facts(
       [t("Batch"), batch.id],
-      batch.handler.startsWith("model/") ? [t("Model"), batch.handler.slice("model/".length)] : [t("Handler"), batch.handler],
+      batch.handler.startsWith("model/")
+        ? [t("Model"), batch.handler.slice("model/".length)]
+        : [t("Handler"), batch.handler],
       [t("Tenant"), batch.tenant],
       [t("Submitted"), moment(batch.created_at)],
       [t("Maximum cost"), max_cost && money(max_cost, currencyOf(batch.handler))],
-      [t("Token budget"), token_budget && number(token_budget)]),
-    Array.isArray(batch.meta.notes) && batch.meta.notes.map((each) => note(text(each))));
+      [t("Token budget"), token_budget && number(token_budget)],
+    ),
+    Array.isArray(batch.meta.notes) && batch.meta.notes.map((each) => note(text(each))),
+  );
 }
 
 export function batchPage({ root, id, query, signal }) {
@@ -95,14 +138,22 @@ export function batchPage({ root, id, query, signal }) {
       readRows({ only: query.get("only"), cursor: query.get("cursor"), limit: 25 }),
       isStill && get(`${path}/why`),
       // Finding a few failed rows can take a scan of the batch, so ask only when their number has changed.
-      failed === counted.failed ? counted.errors : items("/tasks", { batch: id, state: ["failed", "lost", "expired"], limit: GROUPED_ERRORS }),
+      failed === counted.failed
+        ? counted.errors
+        : items("/tasks", { batch: id, state: ["failed", "lost", "expired"], limit: GROUPED_ERRORS }),
     ]);
     const isFirst = doneBefore === null;
     [counted, doneBefore] = [{ failed, errors }, batch.done];
-    update(root,
-      itemHeading("batches", t("Batches"), nameOf(batch), stateOf(batch),
+    update(
+      root,
+      itemHeading(
+        "batches",
+        t("Batches"),
+        nameOf(batch),
+        stateOf(batch),
         failed > 0 && action(t("Replay failed rows"), `${path}/replay`),
-        !batch.finished && batch.state === "sealed" && controls(path, batch.paused)),
+        !batch.finished && batch.state === "sealed" && controls(path, batch.paused),
+      ),
       summaryCard(batch),
       h("div", {}, statusCard(batch, hold)),
       tiles(
@@ -112,9 +163,18 @@ export function batchPage({ root, id, query, signal }) {
         ...(batch.reused ? [[t("Reused"), number(batch.reused)]] : []),
         [t("Tokens"), number(usage.tokens)],
         ...details(usage).map(([name, label]) => [label, number(usage[name])]),
-        [t("Cost"), cost(usage)]),
-      h("div", {}, templateCard(batch), cascadeCard(batch), providerCard(batch), errors.length > 0 && errorsCard(errors, failed)),
-      resultsCard(batch, rows, query, failed));
+        [t("Cost"), cost(usage)],
+      ),
+      h(
+        "div",
+        {},
+        templateCard(batch),
+        cascadeCard(batch),
+        providerCard(batch),
+        errors.length > 0 && errorsCard(errors, failed),
+      ),
+      resultsCard(batch, rows, query, failed),
+    );
     // A filter or another page of rows draws the page anew, which would leave the rows out of sight.
     if (isFirst && location.hash.includes("?")) root.lastChild.scrollIntoView({ block: "nearest" });
     return batch.finished || batch.state === "aborted";

@@ -32,26 +32,40 @@ export function goalPage({ root, id, signal }) {
   return poll(signal, async () => {
     const [goal, cycles] = await Promise.all([get(path), items(`${path}/cycles`, { limit: 200 })]);
     const curve = (label, state, name) =>
-      chart(label, [{ label: t("Latest"), state, points: cycles.map((cycle) => [cycle.number, cycle[name]]).reverse() }],
-        { formatX: (cycle) => t("Cycle {0}", cycle), otherwise: t("Nothing has been measured yet.") });
-    const toggle = goal.state === "paused" ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`);
-    update(root,
+      chart(
+        label,
+        [{ label: t("Latest"), state, points: cycles.map((cycle) => [cycle.number, cycle[name]]).reverse() }],
+        { formatX: (cycle) => t("Cycle {0}", cycle), otherwise: t("Nothing has been measured yet.") },
+      );
+    const toggle =
+      goal.state === "paused" ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`);
+    update(
+      root,
       itemHeading("goals", t("Goals"), shortened(goal.desc), goal.state, !goal.done && toggle),
-      card(null, facts(
-        [t("Metric"), goal.metric],
-        [t("Target"), goal.target],
-        [t("Cycles"), goal.cycles],
-        [t("Tokens"), number(goal.spent.tokens)],
-        [t("Cost"), money(goal.spent.cost)],
-        [t("Best setting"), goal.best && setting(goal.best)],
-        [t("Details"), goal.reason])),
+      card(
+        null,
+        facts(
+          [t("Metric"), goal.metric],
+          [t("Target"), goal.target],
+          [t("Cycles"), goal.cycles],
+          [t("Tokens"), number(goal.spent.tokens)],
+          [t("Cost"), money(goal.spent.cost)],
+          [t("Best setting"), goal.best && setting(goal.best)],
+          [t("Details"), goal.reason],
+        ),
+      ),
       h("div", { class: "columns" }, curve(t("Metric"), "running", "value"), curve(t("Reward"), "succeeded", "reward")),
-      cycles.length > 0 && card(t("Cycles"), table(cycles.slice(0, 25), [
-        ["#", (cycle) => cycle.number, "number"],
-        [t("Setting"), setting],
-        [t("Value"), (cycle) => number(cycle.value), "number"],
-        [t("Reward"), (cycle) => number(cycle.reward), "number"],
-        [t("Details"), (cycle) => shortened(cycle.error || cycle.why), "text"],
-      ])));
+      cycles.length > 0 &&
+        card(
+          t("Cycles"),
+          table(cycles.slice(0, 25), [
+            ["#", (cycle) => cycle.number, "number"],
+            [t("Setting"), setting],
+            [t("Value"), (cycle) => number(cycle.value), "number"],
+            [t("Reward"), (cycle) => number(cycle.reward), "number"],
+            [t("Details"), (cycle) => shortened(cycle.error || cycle.why), "text"],
+          ]),
+        ),
+    );
   });
 }

@@ -4,8 +4,8 @@ import { h, update } from "../lib/dom.js";
 import { duration, moment, number, pairs, percent } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
-import { action, badge, bar, card, empty, heading, table, tiles } from "../lib/widgets.js";
 import { cost, details } from "../lib/usage.js";
+import { action, badge, bar, card, empty, heading, table, tiles } from "../lib/widgets.js";
 
 const USAGE_DAYS = 30;
 
@@ -13,60 +13,116 @@ const listPage = ({ root, signal }, title, path, columns, otherwise) =>
   poll(signal, async () => update(root, heading(title), card(null, table(await items(path), columns, otherwise))));
 
 export const workerList = (page) =>
-  listPage(page, t("Workers"), "/workers", [
-    [t("Worker"), (worker) => worker.id],
-    [t("State"), (worker) => badge(worker.state)],
-    [t("Lane"), (worker) => worker.lane],
-    [t("Running"), (worker) => `${worker.running} / ${worker.slots}`, "number"],
-    ["CPU", (worker) => percent(worker.cpu), "number"],
-    [t("Memory"), (worker) => percent(worker.memory), "number"],
-    ["GPU", (worker) => percent(worker.gpu), "number"],
-    [t("Handlers"), (worker) => worker.handlers.join(", "), "text"],
-    [t("Labels"), (worker) => pairs(worker.labels)],
-    [t("Heartbeat"), (worker) => moment(worker.heartbeat_at)],
-    ["", (worker) => worker.state === "active" && action(t("Drain"), `/workers/${encodeURIComponent(worker.id)}/drain`, { question: t("Stop this worker once its tasks have finished?") })],
-  ], empty(t("No remote workers"), t("Tasks run on the server itself. “wsaios worker start” adds a worker to a remote lane.")));
+  listPage(
+    page,
+    t("Workers"),
+    "/workers",
+    [
+      [t("Worker"), (worker) => worker.id],
+      [t("State"), (worker) => badge(worker.state)],
+      [t("Lane"), (worker) => worker.lane],
+      [t("Running"), (worker) => `${worker.running} / ${worker.slots}`, "number"],
+      ["CPU", (worker) => percent(worker.cpu), "number"],
+      [t("Memory"), (worker) => percent(worker.memory), "number"],
+      ["GPU", (worker) => percent(worker.gpu), "number"],
+      [t("Handlers"), (worker) => worker.handlers.join(", "), "text"],
+      [t("Labels"), (worker) => pairs(worker.labels)],
+      [t("Heartbeat"), (worker) => moment(worker.heartbeat_at)],
+      [
+        "",
+        (worker) =>
+          worker.state === "active" &&
+          action(t("Drain"), `/workers/${encodeURIComponent(worker.id)}/drain`, {
+            question: t("Stop this worker once its tasks have finished?"),
+          }),
+      ],
+    ],
+    empty(
+      t("No remote workers"),
+      t("Tasks run on the server itself. “wsaios worker start” adds a worker to a remote lane."),
+    ),
+  );
 
 export const noModels = () => empty(t("No models yet"), t("Declare one under [models.NAME] in wsaios.toml."));
 
 export const modelList = (page) =>
-  listPage(page, t("Models"), "/models", [
-    [t("Model"), (model) => model.name],
-    [t("Handler"), (model) => h("a", { href: `#/tasks?${new URLSearchParams({ handler: model.handler })}` }, model.handler), "text"],
-    [t("Endpoints"), (model) => (model.endpoints.length ? model.endpoints.map(badge) : "–")],
-    [t("Batch size"), (model) => model.batch_size, "number"],
-    ["", (model) => h("a", { class: "button", href: `#/upload?${new URLSearchParams({ model: model.name })}` }, t("New batch"))],
-  ], noModels());
+  listPage(
+    page,
+    t("Models"),
+    "/models",
+    [
+      [t("Model"), (model) => model.name],
+      [
+        t("Handler"),
+        (model) => h("a", { href: `#/tasks?${new URLSearchParams({ handler: model.handler })}` }, model.handler),
+        "text",
+      ],
+      [t("Endpoints"), (model) => (model.endpoints.length ? model.endpoints.map(badge) : "–")],
+      [t("Batch size"), (model) => model.batch_size, "number"],
+      [
+        "",
+        (model) =>
+          h("a", { class: "button", href: `#/upload?${new URLSearchParams({ model: model.name })}` }, t("New batch")),
+      ],
+    ],
+    noModels(),
+  );
 
 function bounds({ limit, running, used, allowed }) {
-  const meter = (label, value = 0, most) => h("div", { class: "meter" }, `${number(value)} / ${number(most)} ${label}`, bar({ running: value }, most));
+  const meter = (label, value = 0, most) =>
+    h("div", { class: "meter" }, `${number(value)} / ${number(most)} ${label}`, bar({ running: value }, most));
   return [
     Object.entries(limit.running).map(([unit, most]) => meter(t("{0} at once", t(unit)), running[unit], most)),
-    Object.entries(limit.rates).map(([unit, rate]) => meter(t("{0} per {1}", t(unit), duration(rate.per_s)), used[unit], rate.amount)),
+    Object.entries(limit.rates).map(([unit, rate]) =>
+      meter(t("{0} per {1}", t(unit), duration(rate.per_s)), used[unit], rate.amount),
+    ),
     allowed !== null && meter(t("calls at once (adaptive)"), running.tasks, allowed),
   ];
 }
 
 export const limitList = (page) =>
-  listPage(page, t("Limits"), "/limits", [
-    [t("Applies to"), (view) => view.limit.on],
-    [t("In use"), bounds, "text"],
-    [t("Blocked queues"), (view) => view.waiting, "number"],
-    [t("Paused for"), (view) => duration(view.closed_s || null), "number"],
-  ], empty(t("No limits"), t("Set one with “wsaios limit set”.")));
+  listPage(
+    page,
+    t("Limits"),
+    "/limits",
+    [
+      [t("Applies to"), (view) => view.limit.on],
+      [t("In use"), bounds, "text"],
+      [t("Blocked queues"), (view) => view.waiting, "number"],
+      [t("Paused for"), (view) => duration(view.closed_s || null), "number"],
+    ],
+    empty(t("No limits"), t("Set one with “wsaios limit set”.")),
+  );
 
 export const usagePage = ({ root, signal }) =>
   poll(signal, async () => {
     const since = new Date(Date.now() - (USAGE_DAYS - 1) * 86_400_000).toISOString().slice(0, 10);
-    const groups = [["model", t("Model")], ["tenant", t("Tenant")], ["day", t("Day (UTC)")]];
-    const [[total], ...grouped] = await Promise.all([null, ...groups].map((group) => items("/usage", { by: group?.[0], since })));
-    const measures = [["calls", t("Calls")], ["input_tokens", t("Input tokens")], ["output_tokens", t("Output tokens")], ...details(total), ["cost", t("Cost")], ["unpriced", t("Calls without a price")]];
+    const groups = [
+      ["model", t("Model")],
+      ["tenant", t("Tenant")],
+      ["day", t("Day (UTC)")],
+    ];
+    const [[total], ...grouped] = await Promise.all(
+      [null, ...groups].map((group) => items("/usage", { by: group?.[0], since })),
+    );
+    const measures = [
+      ["calls", t("Calls")],
+      ["input_tokens", t("Input tokens")],
+      ["output_tokens", t("Output tokens")],
+      ...details(total),
+      ["cost", t("Cost")],
+      ["unpriced", t("Calls without a price")],
+    ];
     const text = (row, name) => (name === "cost" ? cost(row) : number(row[name]));
     const columns = measures.map(([name, label]) => [label, (row) => text(row, name), "number"]);
-    update(root,
+    update(
+      root,
       heading(t("Usage in the last {0} days", USAGE_DAYS)),
       tiles(...measures.map(([name, label]) => [label, text(total, name)])),
       total.calls
-        ? groups.map(([name, label], index) => card(null, table(grouped[index], [[label, (row) => row[name], "text"], ...columns])))
-        : card(null, empty(t("No model calls yet"), t("Tokens and cost appear here once a model has answered."))));
+        ? groups.map(([name, label], index) =>
+            card(null, table(grouped[index], [[label, (row) => row[name], "text"], ...columns])),
+          )
+        : card(null, empty(t("No model calls yet"), t("Tokens and cost appear here once a model has answered."))),
+    );
   });

@@ -1,23 +1,44 @@
 // The list of workflow runs, and one run.
 import { get, items } from "../lib/api.js";
-import { h, refresh, update } from "../lib/dom.js";
+import { h, update } from "../lib/dom.js";
 import { duration, failure, moment, secondsBetween, shortened, text } from "../lib/format.js";
 import { inbox, stepWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { graph, timeline } from "../lib/run_diagrams.js";
-import { action, badge, card, controls, empty, facts, failureCard, heading, itemHeading, link, table } from "../lib/widgets.js";
+import {
+  action,
+  badge,
+  card,
+  controls,
+  empty,
+  facts,
+  failureCard,
+  heading,
+  itemHeading,
+  link,
+  table,
+} from "../lib/widgets.js";
 
 const STATES = ["running", "paused", "cancelling", "succeeded", "failed", "cancelled"];
 const lengthOf = (run) => duration(secondsBetween(run.created_at, run.ended_at ?? Date.now()));
-const childLinks = (step) => h("div", { class: "links" }, step.children.map((id) => link("runs", id)));
+const childLinks = (step) =>
+  h(
+    "div",
+    { class: "links" },
+    step.children.map((id) => link("runs", id)),
+  );
 
 export const runList = (page) =>
   pagedList(page, {
     head: heading(t("Workflow runs")),
     path: "/runs",
-    filters: [["state", t("State"), STATES], ["workflow", t("Workflow")], ["tenant", t("Tenant")]],
+    filters: [
+      ["state", t("State"), STATES],
+      ["workflow", t("Workflow")],
+      ["tenant", t("Tenant")],
+    ],
     columns: [
       [t("Workflow"), (run) => link("runs", run.id, run.workflow)],
       [t("State"), (run) => badge(run.state)],
@@ -34,7 +55,14 @@ function waitOf(run, step, definition) {
   const { filter = "", timeout_s } = definition.steps.find((each) => each.id === step.id).wait_for;
   const timeout_at = timeout_s && !run.tries && new Date(step.began_at).getTime() + timeout_s * 1000;
   return stepWait({
-    run: run.id, workflow: run.workflow, step: step.id, event: step.event, filter, since: step.began_at, timeout_at, kept: step.kept,
+    run: run.id,
+    workflow: run.workflow,
+    step: step.id,
+    event: step.event,
+    filter,
+    since: step.began_at,
+    timeout_at,
+    kept: step.kept,
   });
 }
 
@@ -45,33 +73,50 @@ export function runPage({ root, id, signal }) {
   return follow(path, signal, async () => {
     const run = await get(path);
     const steps = await items(`${path}/steps`);
-    const actions = run.ended_at ? run.state !== "succeeded" && action(t("Retry"), `${path}/retry`) : controls(path, run.state === "paused");
+    const actions = run.ended_at
+      ? run.state !== "succeeded" && action(t("Retry"), `${path}/retry`)
+      : controls(path, run.state === "paused");
     const waiting = steps.filter((step) => step.state === "waiting");
     if (waiting.length) definition ??= await get(`${path}/definition`);
     if (!root.childElementCount) root.append(top, approvals.element, rest);
-    update(top,
+    update(
+      top,
       itemHeading("runs", t("Workflow runs"), run.workflow, run.state, actions),
-      card(null, facts(
-        [t("Run"), run.id],
-        [t("Tenant"), run.tenant],
-        [t("Submitted"), moment(run.created_at)],
-        [t("Duration"), lengthOf(run)],
-        [t("Retries"), run.tries],
-        [t("Input"), Object.keys(run.input ?? {}).length > 0 && shortened(text(run.input))])));
+      card(
+        null,
+        facts(
+          [t("Run"), run.id],
+          [t("Tenant"), run.tenant],
+          [t("Submitted"), moment(run.created_at)],
+          [t("Duration"), lengthOf(run)],
+          [t("Retries"), run.tries],
+          [t("Input"), Object.keys(run.input ?? {}).length > 0 && shortened(text(run.input))],
+        ),
+      ),
+    );
     approvals.show(waiting.map((step) => waitOf(run, step, definition)));
-    update(rest,
+    update(
+      rest,
       card(t("Graph"), graph(steps)),
       card(t("Timeline"), timeline(run, steps)),
-      card(t("Steps"), table(steps, [
-        [t("Step"), (step) => step.id],
-        [t("State"), (step) => badge(step.state)],
-        [t("Task"), (step) => link("tasks", step.task)],
-        ...(steps.some((step) => step.children.length) ? [[t("Child runs"), childLinks]] : []),
-        [t("Attempts"), (step) => step.attempts, "number"],
-        [t("Details"), (step) => shortened(failure(step.failure) || (step.event ? t("waits for {0}", step.event) : step.does)), "text"],
-      ])),
+      card(
+        t("Steps"),
+        table(steps, [
+          [t("Step"), (step) => step.id],
+          [t("State"), (step) => badge(step.state)],
+          [t("Task"), (step) => link("tasks", step.task)],
+          ...(steps.some((step) => step.children.length) ? [[t("Child runs"), childLinks]] : []),
+          [t("Attempts"), (step) => step.attempts, "number"],
+          [
+            t("Details"),
+            (step) => shortened(failure(step.failure) || (step.event ? t("waits for {0}", step.event) : step.does)),
+            "text",
+          ],
+        ]),
+      ),
       run.state === "succeeded" && card(t("Result"), h("pre", {}, shortened(text(run.result, 2), 100_000))),
-      failureCard(run.failure));
+      failureCard(run.failure),
+    );
     return Boolean(run.ended_at);
   });
 }

@@ -13,10 +13,12 @@ const FORBIDDEN = Symbol("forbidden");
 export const workLink = (id) => id && link(SECTIONS[id.split("_")[0]], id);
 
 /** Return the answer of a request that needs the role submitter, or a mark that the cards understand. */
-export const ifAllowed = (answer) => answer.catch((error) => (error.status === 403 ? FORBIDDEN : Promise.reject(error)));
+export const ifAllowed = (answer) =>
+  answer.catch((error) => (error.status === 403 ? FORBIDDEN : Promise.reject(error)));
 
 export function argumentsCard(answer) {
-  if (answer === FORBIDDEN) return card(t("Arguments"), note(t("Arguments and logs need a key with the role submitter.")));
+  if (answer === FORBIDDEN)
+    return card(t("Arguments"), note(t("Arguments and logs need a key with the role submitter.")));
   if (answer.arguments === null) return card(t("Arguments"), note(t("The arguments of this task are not kept.")));
   return Object.keys(answer.arguments).length > 0 && card(t("Arguments"), valueView(answer.arguments));
 }
@@ -28,24 +30,38 @@ function outcome(step) {
 }
 
 export const stepsCard = (steps) =>
-  steps.length > 0 && card(t("Steps"), table(steps, [
-    [t("Step"), (step) => step.name, "name"],
-    [t("Kind"), (step) => step.kind, "id"],
-    [t("State"), (step) => badge(step.state)],
-    [t("Started"), (step) => moment(step.started_at)],
-    [t("Duration"), (step) => duration(secondsBetween(step.started_at, step.ended_at)), "number"],
-    ...(steps.some((step) => step.usage) ? [[t("Cost"), (step) => step.usage && cost(step.usage), "number"]] : []),
-    [t("Result"), (step) => [workLink(step.child), h("div", {}, outcome(step))], "text"],
-  ]));
+  steps.length > 0 &&
+  card(
+    t("Steps"),
+    table(steps, [
+      [t("Step"), (step) => step.name, "name"],
+      [t("Kind"), (step) => step.kind, "id"],
+      [t("State"), (step) => badge(step.state)],
+      [t("Started"), (step) => moment(step.started_at)],
+      [t("Duration"), (step) => duration(secondsBetween(step.started_at, step.ended_at)), "number"],
+      ...(steps.some((step) => step.usage) ? [[t("Cost"), (step) => step.usage && cost(step.usage), "number"]] : []),
+      [t("Result"), (step) => [workLink(step.child), h("div", {}, outcome(step))], "text"],
+    ]),
+  );
 
 export function logCard(lines) {
   if (lines === FORBIDDEN || !lines.length) return null;
   const several = lines.some((line) => line.attempt !== 1);
-  return card(t("Log"), h("div", { class: "log", tabindex: 0 }, lines.map((line, index) => [
-    several && line.attempt !== lines[index - 1]?.attempt && h("h3", {}, t("Attempt {0}", line.attempt)),
-    h("div", { "data-level": line.level },
-      h("time", { title: moment(line.at) }, clock(line.at)),
-      h("b", {}, line.level),
-      h("span", {}, line.logger && h("i", {}, `${line.logger}: `), line.message)),
-  ])));
+  return card(
+    t("Log"),
+    h(
+      "div",
+      { class: "log", tabindex: 0 },
+      lines.map((line, index) => [
+        several && line.attempt !== lines[index - 1]?.attempt && h("h3", {}, t("Attempt {0}", line.attempt)),
+        h(
+          "div",
+          { "data-level": line.level },
+          h("time", { title: moment(line.at) }, clock(line.at)),
+          h("b", {}, line.level),
+          h("span", {}, line.logger && h("i", {}, `${line.logger}: `), line.message),
+        ),
+      ]),
+    ),
+  );
 }

@@ -6,18 +6,46 @@ import { inbox, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
-import { action, badge, card, controls, empty, facts, failureCard, heading, itemHeading, link, table } from "../lib/widgets.js";
 import { cost, details } from "../lib/usage.js";
+import {
+  action,
+  badge,
+  card,
+  controls,
+  empty,
+  facts,
+  failureCard,
+  heading,
+  itemHeading,
+  link,
+  table,
+} from "../lib/widgets.js";
 import { argumentsCard, ifAllowed, logCard, stepsCard, workLink } from "./task_details.js";
 
-const STATES = ["pending", "ready", "running", "retrying", "paused", "succeeded", "failed", "cancelled", "expired", "lost"];
+const STATES = [
+  "pending",
+  "ready",
+  "running",
+  "retrying",
+  "paused",
+  "succeeded",
+  "failed",
+  "cancelled",
+  "expired",
+  "lost",
+];
 const latency = (task) => duration(secondsBetween(task.accepted_at, task.ended_at));
 
 export const taskList = (page) =>
   pagedList(page, {
     head: heading(t("Tasks")),
     path: "/tasks",
-    filters: [["state", t("State"), STATES], ["handler", t("Handler")], ["batch", t("Batch")], ["tenant", t("Tenant")]],
+    filters: [
+      ["state", t("State"), STATES],
+      ["handler", t("Handler")],
+      ["batch", t("Batch")],
+      ["tenant", t("Tenant")],
+    ],
     columns: [
       [t("Task"), (task) => link("tasks", task.id)],
       [t("State"), (task) => badge(task.state)],
@@ -31,10 +59,15 @@ export const taskList = (page) =>
   });
 
 const whyCard = (why) =>
-  card(why.state === "running" ? t("Now") : t("Why it waits"), h("p", {}, why.detail), facts(
-    [t("Since"), moment(why.since)],
-    [t("Ahead of it"), why.ahead],
-    [t("Starts in about"), why.starts_in_s !== null && duration(why.starts_in_s)]));
+  card(
+    why.state === "running" ? t("Now") : t("Why it waits"),
+    h("p", {}, why.detail),
+    facts(
+      [t("Since"), moment(why.since)],
+      [t("Ahead of it"), why.ahead],
+      [t("Starts in about"), why.starts_in_s !== null && duration(why.starts_in_s)],
+    ),
+  );
 
 const taskFacts = (task) =>
   facts(
@@ -53,7 +86,8 @@ const taskFacts = (task) =>
     [t("Tokens"), task.usage && number(task.usage.tokens)],
     ...details(task.usage).map(([name, label]) => [label, number(task.usage[name])]),
     [t("Cost"), task.usage && cost(task.usage)],
-    [t("Finish reason"), task.finish_reason]);
+    [t("Finish reason"), task.finish_reason],
+  );
 
 export function taskPage({ root, id, signal }) {
   const path = `/tasks/${id}`;
@@ -62,29 +96,40 @@ export function taskPage({ root, id, signal }) {
   return follow(path, signal, async () => {
     const task = await get(path);
     // Arguments can be large, and change only when the task moves on to another handler.
-    if (asked?.handler !== task.handler) asked = { handler: task.handler, answer: await ifAllowed(get(`${path}/arguments`)) };
+    if (asked?.handler !== task.handler)
+      asked = { handler: task.handler, answer: await ifAllowed(get(`${path}/arguments`)) };
     const [history, steps, lines, why] = await Promise.all([
-      items(`${path}/history`), items(`${path}/steps`), ifAllowed(items(`${path}/logs`)), !task.ended_at && get(`${path}/why`),
+      items(`${path}/history`),
+      items(`${path}/steps`),
+      ifAllowed(items(`${path}/logs`)),
+      !task.ended_at && get(`${path}/why`),
     ]);
     const waiting = steps.some((step) => step.kind === "wait_for" && step.state === "waiting");
     const waits = waiting ? await items("/waits", { task: task.id }) : [];
     const succeeded = task.state === "succeeded";
-    const actions = task.ended_at ? !succeeded && action(t("Replay"), `${path}/replay`) : controls(path, task.state === "paused");
+    const actions = task.ended_at
+      ? !succeeded && action(t("Replay"), `${path}/replay`)
+      : controls(path, task.state === "paused");
     if (!root.childElementCount) root.append(top, approvals.element, rest);
     update(top, itemHeading("tasks", t("Tasks"), task.id, task.state, actions), card(null, taskFacts(task)));
     approvals.show(waits.map((wait) => taskWait({ ...wait, tenant: null })));
-    update(rest,
+    update(
+      rest,
       why && why.waits_for !== "event" && whyCard(why),
       argumentsCard(asked.answer),
       succeeded && card(t("Result"), h("pre", {}, shortened(text(task.result, 2), 100_000))),
       failureCard(task.failure),
       stepsCard(steps),
       logCard(lines),
-      card(t("History"), table(history, [
-        [t("Time"), (change) => moment(change.at)],
-        [t("State"), (change) => badge(change.to_state)],
-        [t("Details"), (change) => change.reason, "text"],
-      ])));
+      card(
+        t("History"),
+        table(history, [
+          [t("Time"), (change) => moment(change.at)],
+          [t("State"), (change) => badge(change.to_state)],
+          [t("Details"), (change) => change.reason, "text"],
+        ]),
+      ),
+    );
     return Boolean(task.ended_at);
   });
 }

@@ -15,7 +15,19 @@ import { noModels } from "./resources.js";
 // Each estimate uploads everything, so a larger upload is estimated only on request.
 const AUTOMATIC_BYTES = 4 << 20;
 const TYPING_MS = 500;
-const ESTIMATED_FIELDS = ["file", "attachments", "handler", "prompt", "system", "schema", "params", "max_tokens", "id", "attach", "cheap_model"];
+const ESTIMATED_FIELDS = [
+  "file",
+  "attachments",
+  "handler",
+  "prompt",
+  "system",
+  "schema",
+  "params",
+  "max_tokens",
+  "id",
+  "attach",
+  "cheap_model",
+];
 
 /** The server's advice for a missing template names options of the command line. */
 function rethrowPlainly(error) {
@@ -33,13 +45,30 @@ async function showColumns(form) {
   const [file] = form.elements.file.files;
   const body = new FormData();
   body.set("file", file ?? "");
-  const { columns = [], rows = [], error } = file ? await post("/batches/preview/upload", body).catch((error) => ({ error })) : {};
+  const {
+    columns = [],
+    rows = [],
+    error,
+  } = file ? await post("/batches/preview/upload", body).catch((error) => ({ error })) : {};
   if (file !== form.elements.file.files[0]) return;
-  update(form.querySelector("#first-rows"),
-    table(rows, columns.map((name, index) => [name, (row) => shortened(row[index], 60)]), error && h("p", { class: "error" }, error.message)));
-  update(form.querySelector("#columns"), columns.map((value) => h("option", { value })));
-  update(form.querySelector("#placeholders"), columns.map((name) =>
-    h("button", { type: "button", onclick: () => insertPlaceholder(form.elements.prompt, name) }, `{${name}}`)));
+  update(
+    form.querySelector("#first-rows"),
+    table(
+      rows,
+      columns.map((name, index) => [name, (row) => shortened(row[index], 60)]),
+      error && h("p", { class: "error" }, error.message),
+    ),
+  );
+  update(
+    form.querySelector("#columns"),
+    columns.map((value) => h("option", { value })),
+  );
+  update(
+    form.querySelector("#placeholders"),
+    columns.map((name) =>
+      h("button", { type: "button", onclick: () => insertPlaceholder(form.elements.prompt, name) }, `{${name}}`),
+    ),
+  );
 }
 
 const firstPrompts = ({ first, notes }) => [
@@ -51,7 +80,8 @@ const firstPrompts = ({ first, notes }) => [
 function livePreview(form, panel, signal) {
   let [version, timer, estimate] = [0, null, null];
   function show(found, ...content) {
-    showEstimate(form, (estimate = found));
+    estimate = found;
+    showEstimate(form, found);
     panel.removeAttribute("aria-busy");
     update(panel, content);
   }
@@ -62,7 +92,8 @@ function livePreview(form, panel, signal) {
       const found = await post("/batches/estimate/upload", body).catch(rethrowPlainly);
       if (asked === version) show(found, firstPrompts(found));
     } catch (error) {
-      if (asked === version) show(null, error.isHint ? empty(error.message) : h("p", { class: "error" }, error.message));
+      if (asked === version)
+        show(null, error.isHint ? empty(error.message) : h("p", { class: "error" }, error.message));
     }
   }
   function outdate() {
@@ -71,9 +102,13 @@ function livePreview(form, panel, signal) {
     const { file, attachments } = form.elements;
     if (!file.files.length) return show(null, empty(t("Choose a file to see its first prompts and the cost.")));
     if ([...file.files, ...attachments.files].reduce((total, each) => total + each.size, 0) > AUTOMATIC_BYTES) {
-      return show(null, h("div", { class: "empty" }, h("button", { type: "button", onclick: busy(load) }, t("Preview and estimate"))));
+      return show(
+        null,
+        h("div", { class: "empty" }, h("button", { type: "button", onclick: busy(load) }, t("Preview and estimate"))),
+      );
     }
-    showEstimate(form, (estimate = null));
+    estimate = null;
+    showEstimate(form, null);
     panel.setAttribute("aria-busy", "true");
     timer = setTimeout(() => signal.aborted || load(), TYPING_MS);
   }
@@ -102,18 +137,27 @@ export async function uploadPage({ root, query, signal }) {
     // A batch that starts before the trial has ended would pay for the trial's rows again.
     start.disabled = true;
     try {
-      await runTrial(trial, await uploadOf(form, options(data, t("{0} (trial)", nameOf(data)))), preview.rows, signal).catch(rethrowPlainly);
+      await runTrial(
+        trial,
+        await uploadOf(form, options(data, t("{0} (trial)", nameOf(data)))),
+        preview.rows,
+        signal,
+      ).catch(rethrowPlainly);
     } finally {
       start.disabled = false;
     }
   });
   const start = h("button", { class: "primary" }, t("Start batch"));
   // Enter in a field must not spend money.
-  const onkeydown = (event) => event.key === "Enter" && event.target.matches("input:not([type=file])") && event.preventDefault();
-  const form = h("form", { class: "new-batch", onsubmit, onkeydown },
+  const onkeydown = (event) =>
+    event.key === "Enter" && event.target.matches("input:not([type=file])") && event.preventDefault();
+  const form = h(
+    "form",
+    { class: "new-batch", onsubmit, onkeydown },
     h("div", { class: "steps" }, h("div", {}, steps(models, query.get("model"))), card(t("First prompts"), prompts)),
     trial,
-    h("footer", {}, h("button", { type: "button", onclick: tryRows }, t("Try {0} rows", TRIAL_ROWS)), start));
+    h("footer", {}, h("button", { type: "button", onclick: tryRows }, t("Try {0} rows", TRIAL_ROWS)), start),
+  );
   const preview = livePreview(form, prompts, signal);
 
   function adapt() {
@@ -127,7 +171,8 @@ export async function uploadPage({ root, query, signal }) {
     adapt();
     if (target.name === "file") showColumns(form);
     // A cheap model that the server refuses must not block the estimate of the other ways.
-    const dropsCheap = target.name === "way" && form.elements.cheap.disabled && form.elements.cheap_model.value && !preview.rows();
+    const dropsCheap =
+      target.name === "way" && form.elements.cheap.disabled && form.elements.cheap_model.value && !preview.rows();
     if (dropsCheap) form.elements.cheap_model.value = "";
     if (dropsCheap || ESTIMATED_FIELDS.includes(target.name)) preview.outdate();
   });

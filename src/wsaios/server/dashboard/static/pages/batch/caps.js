@@ -9,8 +9,22 @@ export const costLabel = (currency) => (currency ? t("Maximum cost in {0}", curr
 
 export const capFields = (currency, { max_cost, token_budget } = {}) =>
   fieldRow(
-    field(costLabel(currency), "input", { type: "number", name: "max_cost", min: 0, step: "any", value: max_cost, placeholder: t("No limit") }),
-    field(t("Token budget"), "input", { type: "number", name: "token_budget", min: 1, value: token_budget, placeholder: t("No limit") }));
+    field(costLabel(currency), "input", {
+      type: "number",
+      name: "max_cost",
+      min: 0,
+      step: "any",
+      value: max_cost,
+      placeholder: t("No limit"),
+    }),
+    field(t("Token budget"), "input", {
+      type: "number",
+      name: "token_budget",
+      min: 1,
+      value: token_budget,
+      placeholder: t("No limit"),
+    }),
+  );
 
 export const capsIn = (data) => numbersIn(data, "max_cost", "token_budget");
 
@@ -21,7 +35,12 @@ export function raiseCapsForm(batch, currency) {
     await post(`/batches/${batch.id}/resume`);
     refresh();
   });
-  const form = h("form", { class: "caps", onsubmit }, capFields(currency, batch.definition), h("button", { class: "primary" }, t("Save and resume")));
+  const form = h(
+    "form",
+    { class: "caps", onsubmit },
+    capFields(currency, batch.definition),
+    h("button", { class: "primary" }, t("Save and resume")),
+  );
   // A PATCH can raise a cap but not remove it, so an emptied field would have no effect.
   for (const input of form.querySelectorAll("input[value]")) input.required = true;
   return form;

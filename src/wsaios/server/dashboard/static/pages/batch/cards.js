@@ -30,15 +30,27 @@ export function statusCard(batch, hold, { changeable = true } = {}) {
     const raisable = changeable && reason === "cap" && !batch.finished;
     // The page has these amounts already, with their currency.
     const repeatsAmounts = raisable && message.includes("which reaches its");
-    return attention(t("Why it stopped"), h("p", {}, stopReasons()[reason]), !repeatsAmounts && h("pre", {}, message), raisable && raiseCapsForm(batch, currencyOf(batch.handler)));
+    return attention(
+      t("Why it stopped"),
+      h("p", {}, stopReasons()[reason]),
+      !repeatsAmounts && h("pre", {}, message),
+      raisable && raiseCapsForm(batch, currencyOf(batch.handler)),
+    );
   }
   if (!hold || batch.paused) return null;
   if (hold.outage) {
-    const words = t("The provider is down. The rows are held for up to {0}, and go on when it answers.", duration(batch.definition.outage_timeout_s));
+    const words = t(
+      "The provider is down. The rows are held for up to {0}, and go on when it answers.",
+      duration(batch.definition.outage_timeout_s),
+    );
     return attention(t("Why it waits"), h("p", {}, words), h("pre", {}, hold.outage));
   }
   if (hold.retry) return attention(t("Some rows will be retried"), h("pre", {}, hold.retry));
-  return hold.waiting && hold.waiting.waits_for !== "nothing" && attention(t("Why it waits"), h("p", {}, hold.waiting.detail));
+  return (
+    hold.waiting &&
+    hold.waiting.waits_for !== "nothing" &&
+    attention(t("Why it waits"), h("p", {}, hold.waiting.detail))
+  );
 }
 
 /** Return what a batch asks. The server leaves it out for a viewer. */
@@ -50,42 +62,76 @@ export function templateCard({ definition: { prompt, system, schema, params, the
     [t("Schema"), schema && text(schema)],
     [t("Parameters"), pairs(params)],
   ].filter(([, value]) => value);
-  return parts.length > 0 && card(null, h("div", { class: "template" }, parts.map(([label, value]) => h("div", {}, h("h3", {}, label), h("pre", {}, value)))));
+  return (
+    parts.length > 0 &&
+    card(
+      null,
+      h(
+        "div",
+        { class: "template" },
+        parts.map(([label, value]) => h("div", {}, h("h3", {}, label), h("pre", {}, value))),
+      ),
+    )
+  );
 }
 
 function cascadeStatus({ cascade, rows }) {
   const { phase, cheap_model: cheap } = cascade;
   if (cascade.abandoned) return t("{0} was dropped, because {1}.", cheap, cascade.abandoned);
   if (cascade.kept) {
-    return t("With a confidence of {0}, at least {1} of all answers equal those of the main model.", exactPercent(cascade.confidence), exactPercent(cascade.agreement));
+    return t(
+      "With a confidence of {0}, at least {1} of all answers equal those of the main model.",
+      exactPercent(cascade.confidence),
+      exactPercent(cascade.agreement),
+    );
   }
   if (phase === "decided") return t("No answer of {0} was kept.", cheap);
   if (phase === "sampling") return t("The two models are being compared on a random sample.");
-  return t("{0} has answered {1} of {2} rows. No row finishes until the models have been compared.", cheap, number(cascade.asked), number(rows));
+  return t(
+    "{0} has answered {1} of {2} rows. No row finishes until the models have been compared.",
+    cheap,
+    number(cascade.asked),
+    number(rows),
+  );
 }
 
 export function cascadeCard(batch) {
   const { cascade, rows } = batch;
   if (!cascade) return null;
   const amount = (cost) => cost !== null && money(cost, cascade.usd ? "USD" : currencyOf(batch.handler));
-  const status = batch.finished && !cascade.asked ? t("No answer of {0} was kept.", cascade.cheap_model) : cascadeStatus(batch);
-  return card(t("Cheap model: {0}", cascade.cheap_model), facts(
-    [t("Answers kept"), `${number(cascade.kept)} / ${number(rows)} (${percent(cascade.kept / rows)})`],
-    [t("Agreement in the sample"), cascade.sampled > 0 && `${number(cascade.agreed)} / ${number(cascade.sampled)} (${percent(cascade.agreed / cascade.sampled)})`],
-    [t("Its cost"), amount(cascade.cheap_cost)],
-    [cascade.saved < 0 ? t("Extra cost (estimated)") : t("Saved (estimated)"), cascade.phase === "decided" && cascade.saved !== null && amount(Math.abs(cascade.saved))]),
-    note(status));
+  const status =
+    batch.finished && !cascade.asked ? t("No answer of {0} was kept.", cascade.cheap_model) : cascadeStatus(batch);
+  return card(
+    t("Cheap model: {0}", cascade.cheap_model),
+    facts(
+      [t("Answers kept"), `${number(cascade.kept)} / ${number(rows)} (${percent(cascade.kept / rows)})`],
+      [
+        t("Agreement in the sample"),
+        cascade.sampled > 0 &&
+          `${number(cascade.agreed)} / ${number(cascade.sampled)} (${percent(cascade.agreed / cascade.sampled)})`,
+      ],
+      [t("Its cost"), amount(cascade.cheap_cost)],
+      [
+        cascade.saved < 0 ? t("Extra cost (estimated)") : t("Saved (estimated)"),
+        cascade.phase === "decided" && cascade.saved !== null && amount(Math.abs(cascade.saved)),
+      ],
+    ),
+    note(status),
+  );
 }
 
 /** The label and the colour of each state that a provider's batch can have. */
-const providerStates = () => new Map([
-  [["preparing", "unconfirmed"], t("uploading"), "pending"],
-  [["validating"], t("validating"), "pending"],
-  [["in_progress"], t("running"), "running"],
-  [["finalizing"], t("finishing"), "running"],
-  [["completed", "ended"], t("finished"), "succeeded"],
-  [["cancelling", "canceling"], t("cancelling"), "waiting"],
-].flatMap(([states, ...shown]) => states.map((state) => [state, shown])));
+const providerStates = () =>
+  new Map(
+    [
+      [["preparing", "unconfirmed"], t("uploading"), "pending"],
+      [["validating"], t("validating"), "pending"],
+      [["in_progress"], t("running"), "running"],
+      [["finalizing"], t("finishing"), "running"],
+      [["completed", "ended"], t("finished"), "succeeded"],
+      [["cancelling", "canceling"], t("cancelling"), "waiting"],
+    ].flatMap(([states, ...shown]) => states.map((state) => [state, shown])),
+  );
 
 export function providerCard({ provider_batches: batches, definition }) {
   if (!definition.provider_batch && !batches.length) return null;
@@ -93,14 +139,21 @@ export function providerCard({ provider_batches: batches, definition }) {
     const [label, colour] = providerStates().get(each.state) ?? [t(each.state), each.state];
     return h("span", { class: "badge", "data-state": colour, title: each.state }, label);
   };
-  return card(t("Batches at the provider"),
-    table(batches, [
-      ["ID", (each) => each.id || "–", "id"],
-      [t("State"), state],
-      [t("Progress"), (each) => bar({ running: each.done }, each.rows), "wide"],
-      [t("Rows"), (each) => `${number(each.done)} / ${number(each.rows)}`, "number"],
-    ], note(t("No rows have been sent to the provider's batch API."))),
-    definition.finish_within_s && note(t("Rows are sent online if that is needed to finish within {0}.", duration(definition.finish_within_s))));
+  return card(
+    t("Batches at the provider"),
+    table(
+      batches,
+      [
+        ["ID", (each) => each.id || "–", "id"],
+        [t("State"), state],
+        [t("Progress"), (each) => bar({ running: each.done }, each.rows), "wide"],
+        [t("Rows"), (each) => `${number(each.done)} / ${number(each.rows)}`, "number"],
+      ],
+      note(t("No rows have been sent to the provider's batch API.")),
+    ),
+    definition.finish_within_s &&
+      note(t("Rows are sent online if that is needed to finish within {0}.", duration(definition.finish_within_s))),
+  );
 }
 
 /**
@@ -111,7 +164,9 @@ function causes(tasks) {
   const groups = new Map();
   for (const task of tasks) {
     const message = failure(task.failure) || task.reason || task.state;
-    const cause = message.replace(/[\w-]*\d[\w-]*/g, (word) => (/^[45]\d\d$/.test(word) && /HTTP|status|code/i.test(message) ? word : "#"));
+    const cause = message.replace(/[\w-]*\d[\w-]*/g, (word) =>
+      /^[45]\d\d$/.test(word) && /HTTP|status|code/i.test(message) ? word : "#",
+    );
     if (!groups.has(cause)) groups.set(cause, { message, example: task, count: 0 });
     groups.get(cause).count += 1;
   }
@@ -119,10 +174,13 @@ function causes(tasks) {
 }
 
 export const errorsCard = (tasks, total) =>
-  card(t("Errors by cause"),
+  card(
+    t("Errors by cause"),
     table(causes(tasks).slice(0, 20), [
       [t("Rows"), (group) => number(group.count), "number"],
       [t("Error"), (group) => shortened(group.message), "text"],
       [t("Example"), ({ example }) => link("tasks", example.id, t("Row {0}", number(example.row)))],
     ]),
-    tasks.length === GROUPED_ERRORS && note(t("Counted over the last {0} of {1} failed rows.", number(tasks.length), number(total))));
+    tasks.length === GROUPED_ERRORS &&
+      note(t("Counted over the last {0} of {1} failed rows.", number(tasks.length), number(total))),
+  );

@@ -7,37 +7,100 @@ import { zip } from "../../lib/zip.js";
 import { capFields } from "./caps.js";
 import { wayFields } from "./ways.js";
 
-const SCHEMA_EXAMPLE = '{"type": "object", "required": ["label"],\n "properties": {"label": {"enum": ["positive", "negative"]}}}';
+const SCHEMA_EXAMPLE =
+  '{"type": "object", "required": ["label"],\n "properties": {"label": {"enum": ["positive", "negative"]}}}';
 const archives = new WeakMap();
 
-const step = (index, title, ...content) => h("section", { class: "card step" }, h("h2", {}, h("span", {}, index), title), content);
+const step = (index, title, ...content) =>
+  h("section", { class: "card step" }, h("h2", {}, h("span", {}, index), title), content);
 const more = (title, ...content) => h("details", {}, h("summary", {}, title), content);
 
 export const steps = (models, chosen) => [
-  step("1", t("Rows to run"),
-    field(t("File"), "input", { type: "file", name: "file", required: true },
-      t("CSV, Excel, JSON Lines, Parquet, or text with one prompt on each line. Each row becomes one task.")),
+  step(
+    "1",
+    t("Rows to run"),
+    field(
+      t("File"),
+      "input",
+      { type: "file", name: "file", required: true },
+      t("CSV, Excel, JSON Lines, Parquet, or text with one prompt on each line. Each row becomes one task."),
+    ),
     h("div", { id: "first-rows" }),
-    more(t("IDs and attachments"),
-      field(t("ID column"), "input", { name: "id", list: "columns" }, t("The download has this column's values as “input_id”. They must be unique.")),
+    more(
+      t("IDs and attachments"),
+      field(
+        t("ID column"),
+        "input",
+        { name: "id", list: "columns" },
+        t("The download has this column's values as “input_id”. They must be unique."),
+      ),
       fieldRow(
-        field(t("Attachment column"), "input", { name: "attach", list: "columns" }, t("It has the names or URLs of images or PDFs.")),
-        field(t("Images or PDFs"), "input", { type: "file", name: "attachments", multiple: true }, t("Choose them all, or one ZIP archive."))),
-      h("datalist", { id: "columns" }))),
-  step("2", t("What to ask"),
-    field(t("Model"), "select", { name: "handler" }, null, models.map(({ name, handler }) => h("option", { value: handler, selected: name === chosen }, name))),
-    field(t("Prompt template"), "textarea", { name: "prompt", rows: 4 }, t("Put a column's name in braces, as in “Summarize: {text}”.")),
+        field(
+          t("Attachment column"),
+          "input",
+          { name: "attach", list: "columns" },
+          t("It has the names or URLs of images or PDFs."),
+        ),
+        field(
+          t("Images or PDFs"),
+          "input",
+          { type: "file", name: "attachments", multiple: true },
+          t("Choose them all, or one ZIP archive."),
+        ),
+      ),
+      h("datalist", { id: "columns" }),
+    ),
+  ),
+  step(
+    "2",
+    t("What to ask"),
+    field(
+      t("Model"),
+      "select",
+      { name: "handler" },
+      null,
+      models.map(({ name, handler }) => h("option", { value: handler, selected: name === chosen }, name)),
+    ),
+    field(
+      t("Prompt template"),
+      "textarea",
+      { name: "prompt", rows: 4 },
+      t("Put a column's name in braces, as in “Summarize: {text}”."),
+    ),
     h("div", { id: "placeholders" }),
-    more(t("System text, schema and parameters"),
+    more(
+      t("System text, schema and parameters"),
       field(t("System text"), "textarea", { name: "system", rows: 2 }),
-      field(t("Schema"), "textarea", { name: "schema", rows: 4, placeholder: SCHEMA_EXAMPLE }, t("A JSON Schema for the answer. Its fields become columns.")),
-      field(t("Parameters"), "input", { name: "params", placeholder: '{"temperature": 0}' }))),
-  step("3", t("How to run it"),
+      field(
+        t("Schema"),
+        "textarea",
+        { name: "schema", rows: 4, placeholder: SCHEMA_EXAMPLE },
+        t("A JSON Schema for the answer. Its fields become columns."),
+      ),
+      field(t("Parameters"), "input", { name: "params", placeholder: '{"temperature": 0}' }),
+    ),
+  ),
+  step(
+    "3",
+    t("How to run it"),
     wayFields(),
-    field(t("Most tokens per answer"), "input", { type: "number", name: "max_tokens", min: 1, placeholder: t("No limit") }),
+    field(t("Most tokens per answer"), "input", {
+      type: "number",
+      name: "max_tokens",
+      min: 1,
+      placeholder: t("No limit"),
+    }),
     capFields(),
-    note(t("The batch pauses when it reaches either. A key with the role operator or admin can then raise it and resume.")),
-    h("label", { class: "check" }, h("input", { type: "checkbox", name: "reuse", checked: true }), t("Reuse earlier answers to the same prompts, such as those of a trial"))),
+    note(
+      t("The batch pauses when it reaches either. A key with the role operator or admin can then raise it and resume."),
+    ),
+    h(
+      "label",
+      { class: "check" },
+      h("input", { type: "checkbox", name: "reuse", checked: true }),
+      t("Reuse earlier answers to the same prompts, such as those of a trial"),
+    ),
+  ),
 ];
 
 function jsonIn(data, name, label) {
@@ -63,7 +126,8 @@ function archiveOf([...files]) {
 export async function uploadOf(form, options) {
   const [data, body] = [new FormData(form), new FormData()];
   body.set("file", data.get("file"));
-  for (const name of ["handler", "prompt", "system", "id", "attach"]) if (data.get(name).trim()) body.set(name, data.get(name));
+  for (const name of ["handler", "prompt", "system", "id", "attach"])
+    if (data.get(name).trim()) body.set(name, data.get(name));
   const { files } = form.elements.attachments;
   if (files.length && !body.has("attach")) throw new Error(t("Name the column that lists the attachments."));
   if (files.length) body.set("attachments", await archiveOf(files), "attachments.zip");

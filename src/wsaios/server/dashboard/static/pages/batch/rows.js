@@ -38,17 +38,23 @@ export function rowReader(id) {
   };
 }
 
-const valueOf = (object, name) => (object !== null && typeof object === "object" && Object.hasOwn(object, name) ? object[name] : null);
+const fieldOf = (object, name) =>
+  object !== null && typeof object === "object" && Object.hasOwn(object, name) ? object[name] : null;
 const clamped = (value, kind = "") => h("div", { class: `clamp ${kind}` }, shortened(text(value ?? ""), 400));
 const isModel = (batch) => batch.handler.startsWith("model/");
 const errorOf = (row) => row.failure && (row.failure.kind ? failure(row.failure) : row.failure.message);
-const marks = (row) => [badge(row.state), row.truncated && h("span", { class: "badge", "data-state": "waiting" }, t("cut off"))];
+const marks = (row) => [
+  badge(row.state),
+  row.truncated && h("span", { class: "badge", "data-state": "waiting" }, t("cut off")),
+];
 
 /** Return the names of all inputs: the id, then those in the template, then the others. */
 function inputNames(batch, rows) {
   const isUsed = (name) => ["}", ".", "["].some((end) => batch.definition.prompt?.includes(`{${name}${end}`));
   const rank = (name) => (name === batch.meta.id_column ? 0 : isUsed(name) ? 1 : 2);
-  const names = new Set([batch.meta.id_column ?? [], rows.map((row) => Object.keys(row.input ?? {}))].flat(2).map(String));
+  const names = new Set(
+    [batch.meta.id_column ?? [], rows.map((row) => Object.keys(row.input ?? {}))].flat(2).map(String),
+  );
   return [...names].sort((a, b) => rank(a) - rank(b));
 }
 
@@ -57,14 +63,32 @@ async function showRow(batch, row) {
   const messages = isModel(batch) && messagesOf(given);
   const part = (title, content) => content && h("section", {}, h("h3", {}, title), content);
   const block = (value, kind) => h("pre", { class: kind }, shortened(text(value, 2), 100_000));
-  const dialog = h("dialog", { class: "row", "aria-label": t("Row {0}", number(row.row)), onclose: () => dialog.remove() },
-    h("header", {}, h("h2", {}, t("Row {0}", number(row.row))), marks(row),
-      h("div", { class: "actions" }, h("a", { class: "button", href: `#/tasks/${row.id}` }, t("Open task")), h("button", { onclick: () => dialog.close() }, t("Close")))),
+  const dialog = h(
+    "dialog",
+    { class: "row", "aria-label": t("Row {0}", number(row.row)), onclose: () => dialog.remove() },
+    h(
+      "header",
+      {},
+      h("h2", {}, t("Row {0}", number(row.row))),
+      marks(row),
+      h(
+        "div",
+        { class: "actions" },
+        h("a", { class: "button", href: `#/tasks/${row.id}` }, t("Open task")),
+        h("button", { onclick: () => dialog.close() }, t("Close")),
+      ),
+    ),
     part(t("Error"), row.failure && block(errorOf(row), "error")),
     messages ? part(t("Prompt"), conversation(messages)) : part(t("Arguments"), given && block(given)),
     part(t("Thinking"), row.thinking && block(row.thinking)),
     part(row.model ? t("Answer of {0}", row.model) : t("Answer"), row.state === "succeeded" && block(row.result)),
-    part(t("Input"), batch.stores_columns && row.input && facts(...Object.entries(row.input).map(([name, value]) => [name, shortened(text(value), 2000)]))));
+    part(
+      t("Input"),
+      batch.stores_columns &&
+        row.input &&
+        facts(...Object.entries(row.input).map(([name, value]) => [name, shortened(text(value), 2000)])),
+    ),
+  );
   document.body.append(dialog);
   addEventListener("hashchange", () => dialog.close(), { once: true });
   dialog.showModal();
@@ -74,32 +98,74 @@ function answerCells(batch, row, fields) {
   const whole = (...content) => h("td", { class: "value answer", colspan: fields.length || 1 }, content);
   if (row.state !== "succeeded") {
     const prompt = isModel(batch) && messagesOf(row.asked)?.at(-1);
-    return whole(clamped(errorOf(row), "error"), prompt && clamped(t("Prompt: {0}", contentText(prompt.content)), "asked"));
+    return whole(
+      clamped(errorOf(row), "error"),
+      prompt && clamped(t("Prompt: {0}", contentText(prompt.content)), "asked"),
+    );
   }
   if (!fields.length || typeof row.result !== "object" || Array.isArray(row.result)) return whole(clamped(row.result));
-  return fields.map((name, index) => h("td", { class: index ? "value" : "value answer" }, clamped(valueOf(row.result, name))));
+  return fields.map((name, index) =>
+    h("td", { class: index ? "value" : "value answer" }, clamped(fieldOf(row.result, name))),
+  );
 }
 
 /** Return the table of a page that `rowReader` has read. */
 export function rowTable(batch, { items: rows, fields }) {
   const all = inputNames(batch, rows);
   const inputs = all.slice(0, INPUT_COLUMNS);
-  const input = (row, name) => valueOf(row.input, name) ?? (name === batch.meta.id_column ? row.input_id : null);
+  const input = (row, name) => fieldOf(row.input, name) ?? (name === batch.meta.id_column ? row.input_id : null);
   const column = (label, kind) => h("th", { scope: "col", class: kind }, label);
   // The table keeps unchanged elements when it is redrawn, so the button changes with the state that its listener knows.
-  const details = (row) => h("button", { class: "quiet", "data-row": `${row.id} ${row.state}`, onclick: busy(() => showRow(batch, row)) }, t("Details"));
-  return h("div", {},
-    h("div", { class: "scroll" }, h("table", { class: "rows" },
-      h("thead", {}, h("tr", {},
-        column(t("Row"), "number"), inputs.map((name) => column(name)),
-        (fields.length ? fields : [t("Answer")]).map((name, index) => column(name, index ? "field-name" : "field-name answer")),
-        batch.cascade && column(t("Answered by")), column(t("State")), h("td"))),
-      h("tbody", {}, rows.map((row) => h("tr", {},
-        h("td", { class: "number fit" }, link("tasks", row.id, number(row.row))),
-        inputs.map((name) => h("td", { class: "value" }, clamped(input(row, name)))),
-        answerCells(batch, row, fields),
-        batch.cascade && h("td", { class: "fit" }, row.model),
-        h("td", { class: "fit" }, marks(row)),
-        h("td", { class: "fit" }, details(row))))))),
-    all.length > inputs.length && note(t("The details of a row and the download have all {0} input columns.", all.length)));
+  const details = (row) =>
+    h(
+      "button",
+      { class: "quiet", "data-row": `${row.id} ${row.state}`, onclick: busy(() => showRow(batch, row)) },
+      t("Details"),
+    );
+  return h(
+    "div",
+    {},
+    h(
+      "div",
+      { class: "scroll" },
+      h(
+        "table",
+        { class: "rows" },
+        h(
+          "thead",
+          {},
+          h(
+            "tr",
+            {},
+            column(t("Row"), "number"),
+            inputs.map((name) => column(name)),
+            (fields.length ? fields : [t("Answer")]).map((name, index) =>
+              column(name, index ? "field-name" : "field-name answer"),
+            ),
+            batch.cascade && column(t("Answered by")),
+            column(t("State")),
+            h("td"),
+          ),
+        ),
+        h(
+          "tbody",
+          {},
+          rows.map((row) =>
+            h(
+              "tr",
+              {},
+              h("td", { class: "number fit" }, link("tasks", row.id, number(row.row))),
+              inputs.map((name) => h("td", { class: "value" }, clamped(input(row, name)))),
+              answerCells(batch, row, fields),
+              batch.cascade && h("td", { class: "fit" }, row.model),
+              h("td", { class: "fit" }, marks(row)),
+              h("td", { class: "fit" }, details(row)),
+            ),
+          ),
+        ),
+      ),
+    ),
+    all.length > inputs.length &&
+      note(t("The details of a row and the download have all {0} input columns.", all.length)),
+  );
 }

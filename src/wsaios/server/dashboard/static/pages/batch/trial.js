@@ -15,7 +15,13 @@ export const TRIAL_ROWS = 10;
 /** Return what `rows` rows would cost online at the trial's cost per row, if that is known. */
 function projected(batch, usage, rows) {
   const paid = (batch.ended.succeeded ?? 0) - batch.reused;
-  return batch.finished && rows && paid > 0 && !usage.unpriced && `≈ ${money((usage.cost / paid) * rows, currencyOf(batch.handler))}`;
+  return (
+    batch.finished &&
+    rows &&
+    paid > 0 &&
+    !usage.unpriced &&
+    `≈ ${money((usage.cost / paid) * rows, currencyOf(batch.handler))}`
+  );
 }
 
 /** Submit the first rows of an upload, and show them in `panel` until they have finished or paused. */
@@ -26,18 +32,38 @@ export async function runTrial(panel, upload, allRows, signal) {
   let shown = false;
   await follow(path, signal, async () => {
     const batch = await get(path);
-    const [[usage], rows, hold] = await Promise.all([items("/usage", { batch: id }), readRows({ limit: TRIAL_ROWS }), !batch.finished && get(`${path}/why`)]);
-    const cancel = h("button", { class: "danger", "data-path": path, onclick: busy(() => post(`${path}/cancel`)) }, t("Cancel"));
-    update(panel, h("div", {}, statusCard(batch, hold, { changeable: false })), card(null,
-      h("header", {}, h("h2", {}, t("Trial")), h("div", { class: "actions" }, !batch.finished && !batch.paused && cancel)),
-      facts(
-        [t("Succeeded"), `${number(batch.ended.succeeded ?? 0)} / ${number(batch.rows)}`],
-        [t("Failed"), unsuccessful(batch.ended) || null],
-        [t("Reused"), batch.reused || null],
-        [t("Cost"), cost(usage)],
-        [t("All {0} rows online, at this rate", number(allRows())), projected(batch, usage, allRows())],
-        [t("Batch"), link("batches", id)]),
-      rowTable(batch, rows)));
+    const [[usage], rows, hold] = await Promise.all([
+      items("/usage", { batch: id }),
+      readRows({ limit: TRIAL_ROWS }),
+      !batch.finished && get(`${path}/why`),
+    ]);
+    const cancel = h(
+      "button",
+      { class: "danger", "data-path": path, onclick: busy(() => post(`${path}/cancel`)) },
+      t("Cancel"),
+    );
+    update(
+      panel,
+      h("div", {}, statusCard(batch, hold, { changeable: false })),
+      card(
+        null,
+        h(
+          "header",
+          {},
+          h("h2", {}, t("Trial")),
+          h("div", { class: "actions" }, !batch.finished && !batch.paused && cancel),
+        ),
+        facts(
+          [t("Succeeded"), `${number(batch.ended.succeeded ?? 0)} / ${number(batch.rows)}`],
+          [t("Failed"), unsuccessful(batch.ended) || null],
+          [t("Reused"), batch.reused || null],
+          [t("Cost"), cost(usage)],
+          [t("All {0} rows online, at this rate", number(allRows())), projected(batch, usage, allRows())],
+          [t("Batch"), link("batches", id)],
+        ),
+        rowTable(batch, rows),
+      ),
+    );
     if (!shown) panel.scrollIntoView({ block: "start", behavior: "smooth" });
     shown = true;
     return batch.finished || batch.paused;

@@ -15,20 +15,56 @@ const isBatched = (way) => way.endsWith("provider_batch");
 const isCheap = (way) => way.startsWith("cheap_model");
 
 export const wayFields = () => [
-  h("div", { class: "ways", role: "radiogroup", "aria-label": t("How to run it") }, ways().map(([way, title, hint]) =>
-    h("label", {},
-      h("input", { type: "radio", name: "way", value: way, checked: way === "online" && "" }),
-      h("span", {}, h("strong", {}, title), h("small", {}, hint)),
-      h("span", { class: "price", "data-way": way })))),
+  h(
+    "div",
+    { class: "ways", role: "radiogroup", "aria-label": t("How to run it") },
+    ways().map(([way, title, hint]) =>
+      h(
+        "label",
+        {},
+        h("input", { type: "radio", name: "way", value: way, checked: way === "online" && "" }),
+        h("span", {}, h("strong", {}, title), h("small", {}, hint)),
+        h("span", { class: "price", "data-way": way }),
+      ),
+    ),
+  ),
   h("p", { class: "note", id: "tokens" }),
-  h("fieldset", { name: "batched" },
-    field(t("Finish within (hours)"), "input", { type: "number", name: "hours", min: 0.01, step: "any", placeholder: t("No limit") },
-      t("Rows that the provider is too slow for are then sent online, at the full price."))),
-  h("fieldset", { name: "cheap" }, fieldRow(
-    field(t("Cheap model"), "select", { name: "cheap_model" }),
-    field(t("Agreement (%)"), "input", { type: "number", name: "agreement", value: 95, min: 1, max: 99.99, step: "any", required: true }),
-    field(t("Confidence (%)"), "input", { type: "number", name: "confidence", value: 90, min: 1, max: 99.99, step: "any", required: true })),
-    h("small", {}, t("With this confidence, at least this share of the answers equal those of the main model."))),
+  h(
+    "fieldset",
+    { name: "batched" },
+    field(
+      t("Finish within (hours)"),
+      "input",
+      { type: "number", name: "hours", min: 0.01, step: "any", placeholder: t("No limit") },
+      t("Rows that the provider is too slow for are then sent online, at the full price."),
+    ),
+  ),
+  h(
+    "fieldset",
+    { name: "cheap" },
+    fieldRow(
+      field(t("Cheap model"), "select", { name: "cheap_model" }),
+      field(t("Agreement (%)"), "input", {
+        type: "number",
+        name: "agreement",
+        value: 95,
+        min: 1,
+        max: 99.99,
+        step: "any",
+        required: true,
+      }),
+      field(t("Confidence (%)"), "input", {
+        type: "number",
+        name: "confidence",
+        value: 90,
+        min: 1,
+        max: 99.99,
+        step: "any",
+        required: true,
+      }),
+    ),
+    h("small", {}, t("With this confidence, at least this share of the answers equal those of the main model.")),
+  ),
 ];
 
 /** Offer the ways that `model` has, and show only the fields of the chosen one. */
@@ -37,7 +73,10 @@ export function offerWays(form, model, models) {
   const others = model.embeds ? [] : models.filter((each) => each !== model && !each.embeds);
   if (select.dataset.beside !== model.name) {
     select.dataset.beside = model.name;
-    select.replaceChildren(h("option", { value: "" }, t("Choose…")), ...others.map(({ name }) => h("option", { value: name }, name)));
+    select.replaceChildren(
+      h("option", { value: "" }, t("Choose…")),
+      ...others.map(({ name }) => h("option", { value: name }, name)),
+    );
   }
   for (const radio of way) {
     radio.disabled = (isBatched(radio.value) && !model.batch_api) || (isCheap(radio.value) && !others.length);
@@ -53,7 +92,11 @@ export function wayOptions(data) {
   const { hours, agreement, confidence } = numbersIn(data, "hours", "agreement", "confidence");
   return {
     ...(isBatched(data.get("way")) && { provider_batch: true, finish_within_s: hours && hours * 3600 }),
-    ...(isCheap(data.get("way")) && { cheap_model: data.get("cheap_model"), agreement: agreement / 100, confidence: confidence / 100 }),
+    ...(isCheap(data.get("way")) && {
+      cheap_model: data.get("cheap_model"),
+      agreement: agreement / 100,
+      confidence: confidence / 100,
+    }),
   };
 }
 
@@ -64,16 +107,23 @@ function priceOf(form, way, estimate) {
   const { input_cost: read, max_output_cost: written } = estimate.ways.find((each) => each.way === way) ?? {};
   if (read == null) return h("small", {}, t("No price"));
   const what = written === null ? t("plus the answers") : t("with the longest answers");
-  return h("span", {}, h("strong", {}, `≈ ${money(read + (written ?? 0), currencyOf(form.elements.handler.value))}`), h("small", {}, what));
+  return h(
+    "span",
+    {},
+    h("strong", {}, `≈ ${money(read + (written ?? 0), currencyOf(form.elements.handler.value))}`),
+    h("small", {}, what),
+  );
 }
 
 /** Show the costs in an estimate, or none if it is null. */
 export function showEstimate(form, estimate) {
   for (const cell of form.querySelectorAll(".price")) cell.replaceChildren(priceOf(form, cell.dataset.way, estimate));
-  const lines = estimate ? [
-    t("Rows: {0}. Input tokens: about {1}.", number(estimate.rows), number(estimate.input_tokens)),
-    estimate.max_output_tokens === null && t("Limit the tokens of each answer to see the whole cost."),
-    form.elements.attach.value && t("The estimate leaves out the attachments."),
-  ] : [];
+  const lines = estimate
+    ? [
+        t("Rows: {0}. Input tokens: about {1}.", number(estimate.rows), number(estimate.input_tokens)),
+        estimate.max_output_tokens === null && t("Limit the tokens of each answer to see the whole cost."),
+        form.elements.attach.value && t("The estimate leaves out the attachments."),
+      ]
+    : [];
   form.querySelector("#tokens").textContent = lines.filter(Boolean).join(" ");
 }
