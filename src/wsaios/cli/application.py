@@ -10,7 +10,6 @@ import typer
 
 from wsaios.cli.exit_codes import UNEXPECTED
 from wsaios.cli.help import GroupedCommands, Groups
-from wsaios.cli.plain_values import accept_plain_values
 from wsaios.cli.terminal.streams import prepare
 
 COMMANDS: Final = {
@@ -89,7 +88,6 @@ def run() -> NoReturn:
     """Run the command line and exit with its status. Only the command that it names is imported."""
     prepare()
     try:
-        accept_plain_values()
         build_app([name for name in sys.argv[1:2] if name in COMMANDS] or COMMANDS)(prog_name="wsaios")
     except Exception:  # noqa: BLE001  # any unexpected exception gets a full traceback
         traceback.print_exc()

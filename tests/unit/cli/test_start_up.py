@@ -3,15 +3,11 @@
 import gc
 import subprocess
 import sys
-from typing import Annotated
 
 import pytest
 import typer
-import typer.core
-from typer.testing import CliRunner
 
 from wsaios.cli.application import COMMANDS, build_app
-from wsaios.cli.plain_values import accept_plain_values
 from wsaios.cli.start_up import StartUp
 
 # Prints the loaded modules after the command's own output.
@@ -29,26 +25,6 @@ class Notes:
 def note(text):
     Notes.file.write(text)
 """
-VALUES = [
-    "",
-    "0",
-    "1",
-    "007",
-    "10",
-    "11",
-    "-1",
-    "+1",
-    " 1",
-    "1.0",
-    "2.5",
-    "1e1",
-    "1_0",
-    "nan",
-    "٣",
-    "9" * 30,
-    "ä",
-    "\udcff",
-]
 
 
 def run_batch(folder, handler):
@@ -62,40 +38,13 @@ def test_a_batch_loads_no_other_command_and_still_closes_its_handlers_files(tmp_
     (tmp_path / "notes.py").write_text(BUFFERING_HANDLER)
     loaded = set(run_batch(tmp_path, "notes:note"))
     assert "wsaios.cli.batch.run" in loaded
-    assert not loaded & {"wsaios.cli.serve", "wsaios.sdk.embedded.scheduler", "pydantic", "rich", "httpx", "aiohttp"}
+    assert not loaded & {"wsaios.cli.serve", "wsaios.sdk.embedded.scheduler", "rich", "httpx", "aiohttp"}
     assert (tmp_path / "notes.txt").read_text() == "kept"
 
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_each_command_has_the_name_under_which_it_is_listed(name):
     assert list(typer.main.get_command(build_app([name])).commands) == [name]
-
-
-def test_plain_values_are_read_and_refused_as_typer_does_it(monkeypatch):
-    app = typer.Typer()
-
-    @app.command()
-    def show(
-        *,
-        text: str | None = None,
-        texts: list[str] | None = None,
-        count: Annotated[int, typer.Option(min=1, max=10)] = 1,
-        share: float = 2,
-        switch: bool | None = None,
-    ):
-        typer.echo(ascii((text, texts, count, share, switch)))
-
-    def outcomes():
-        lines = [[flag, value] for flag in ("--text", "--texts", "--count", "--share") for value in VALUES]
-        results = [CliRunner().invoke(app, line) for line in ([], ["--switch"], ["--texts", "a"] * 2, *lines)]
-        return [(result.exit_code, result.output) for result in results]
-
-    expected = outcomes()
-    assert {status for status, _ in expected} == {0, 2}
-    # Setting it to itself makes pytest restore it.
-    monkeypatch.setattr(typer.core, "build_runtime_param", typer.core.build_runtime_param)
-    accept_plain_values()
-    assert outcomes() == expected
 
 
 def test_collections_are_postponed_only_during_start_up(monkeypatch):
