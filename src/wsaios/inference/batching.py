@@ -7,6 +7,7 @@ urgent task waits only for a call that has already started.
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final
 
+from wsaios.inference.backend import Instance, Relay
 from wsaios.kernel.ports.model import Model, ModelInput, ModelOutput
 from wsaios.scheduler.planning.model_inputs import estimate_tokens
 
@@ -48,10 +49,11 @@ def padded_batches(
     return batches_by_length(lengths, fits)
 
 
-class TokenLimited:
+class TokenLimited(Instance):
     """Implements `Model` with a server's model, and keeps each embeddings request within `max_tokens`."""
 
-    def __init__(self, model: Model, max_tokens: int) -> None:
+    def __init__(self, model: Model, max_tokens: int, relay: Relay) -> None:
+        self.relay = relay
         self._model = model
         self._max_tokens = max_tokens
 

@@ -4,52 +4,33 @@ import asyncio
 import inspect
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from functools import cached_property, partial
+from functools import partial
 from typing import Any
 
-from wsaios.config.models import Api, ModelConfig
+from wsaios.config.models import ModelConfig
+from wsaios.inference.backend import Instance
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 
 
-class CustomModel:
+class CustomModel(Instance):
     """Implements `Model` with a class, or an instance, that has `generate` or `embed`.
 
     Its `load` and `unload` are optional, and it may return bare texts or vectors. Its constructor and any plain methods
-    run in up to `threads` threads; coroutines run on the event loop. `find` returns the class or the instance.
+    run in up to `threads` threads; coroutines run on the event loop.
     """
 
-    def __init__(self, name: str, config: ModelConfig, find: Callable[[], Any], threads: int) -> None:
+    def __init__(self, name: str, config: ModelConfig, source: Any, threads: int) -> None:
         self._name = name
         self._config = config
-        self._find = find
+        self._source = source
         self._new_threads = partial(ThreadPoolExecutor, threads, "wsaios-model")
         self._threads = self._new_threads()
         self._busy: set[Future[Any]] = set()
         self._instance: Any = None
 
-    @cached_property
-    def source(self) -> Any:
-        """The class or instance. It is looked up on first use, so that unused models import nothing."""
-        return self._find()
-
-    @cached_property
-    def api(self) -> Api:
-        """As configured; by default ``chat`` if there is a `generate` method, and otherwise ``embeddings``.
-
-        Raises:
-            ModelUnavailable: the method for that API is missing.
-        """
-        api = self._config.api or ("chat" if hasattr(self.source, "generate") else "embeddings")
-        method = "embed" if api == "embeddings" else "generate"
-        if not callable(getattr(self.source, method, None)):
-            wanted = method if self._config.api else "generate or embed"
-            raise ModelUnavailable(self._name, f"{self._config.backend} has no method {wanted}")
-        return api
-
     async def load(self) -> None:
         """Create the instance and call its `load`. Raises `ModelUnavailable` if either fails."""
-        _ = self.source  # an import error keeps its own type
         try:
             await self.create()
         except Exception as error:
@@ -57,7 +38,7 @@ class CustomModel:
 
     async def create(self) -> None:
         """Create the instance and call its `load`, passing on their exceptions."""
-        source = self.source
+        source = self._source
         created = inspect.isclass(source)
         self._instance = await self._call(partial(source, **self._config.options)) if created else source
         if hasattr(self._instance, "load"):

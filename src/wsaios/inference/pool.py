@@ -7,13 +7,13 @@ from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanage
 from functools import partial
 
 from wsaios.config.models import ModelConfig
+from wsaios.inference.backend import Instance
 from wsaios.inference.memory_budget import MemoryBudget
 from wsaios.inference.openai.failover import Warn
-from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.errors import ModelUnavailable
-from wsaios.kernel.ports.model import Model, ModelInput, ModelOutput
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
-Create = Callable[[int], Awaitable[Model]]
+Create = Callable[[int], Awaitable[Instance]]
 """Takes the index of an instance, and returns a model that is not loaded."""
 
 
@@ -29,7 +29,7 @@ class Pool:
         self.budget = budget
         self.warn = warn
         self.size_mib = config.memory_mib or 0
-        self._instances = [_Instance(self, partial(create, index)) for index in range(config.pool_size)]
+        self._instances = [_Member(self, partial(create, index)) for index in range(config.pool_size)]
 
     @property
     def loaded(self) -> int:
@@ -67,7 +67,7 @@ class Pool:
         """Compute a vector for each input."""
         return await self._call(inputs, embeds=True)
 
-    def use(self) -> AbstractAsyncContextManager[Model]:
+    def use(self) -> AbstractAsyncContextManager[Instance]:
         """Lend the least busy instance for a block, after loading it if necessary."""
         return self._least_busy().use()
 
@@ -89,28 +89,28 @@ class Pool:
             # If a failed load were raised, the engine would bisect the rows and load again for each half.
             return [error] * len(inputs)
 
-    def _least_busy(self) -> "_Instance":
+    def _least_busy(self) -> "_Member":
         return min(self._instances, key=lambda each: (each.calls, not each.ready))
 
 
-class _Instance:
-    def __init__(self, pool: Pool, create: Callable[[], Awaitable[Model]]) -> None:
+class _Member:
+    def __init__(self, pool: Pool, create: Callable[[], Awaitable[Instance]]) -> None:
         self.calls = 0
         self.used_s = 0.0
         self._pool = pool
         self._create = create
-        self._model: Model | None = None
-        self._loading: asyncio.Task[Model] | None = None
+        self._model: Instance | None = None
+        self._loading: asyncio.Task[Instance] | None = None
         self._evicting: asyncio.Task[None] | None = None
         self._idle = asyncio.Event()
 
     @property
     def ready(self) -> bool:
         model = self._model
-        return model is not None and self._evicting is None and not (isinstance(model, WorkerModel) and model.crashed)
+        return model is not None and self._evicting is None and not model.crashed
 
     @asynccontextmanager
-    async def use(self) -> AsyncIterator[Model]:
+    async def use(self) -> AsyncIterator[Instance]:
         while self._evicting is not None:
             await asyncio.shield(self._evicting)
         self.calls += 1
@@ -142,7 +142,7 @@ class _Instance:
         await self._drop()
         self._pool.budget.release(self)
 
-    async def _load(self) -> Model:
+    async def _load(self) -> Instance:
         pool = self._pool
         try:
             await self._drop()
@@ -151,7 +151,7 @@ class _Instance:
             model = await self._create()
             await model.load()
             self._model = model
-            if isinstance(model, WorkerModel) and (size_mib := pool.size_mib or model.memory_mib):
+            if model.memory_mib is not None and (size_mib := pool.size_mib or model.memory_mib):
                 pool.size_mib = size_mib
                 pool.check_fit()
                 pool.budget.record(self, size_mib)

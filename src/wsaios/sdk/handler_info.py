@@ -13,7 +13,6 @@ from wsaios.engines.invoke.annotations import arguments_taken
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.handlers import Handler
-from wsaios.inference.custom import CustomModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import UnknownHandler
@@ -52,7 +51,7 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
     if served is None and offer is not None and offer.info is not None and offer.info.model is not None:
         settings["params"] = offer.info.model.get("params", {})
     # The revision of a user's class covers only its file, and neither a notebook's cell nor an instance's attributes.
-    if served is None or isinstance(served.backend, CustomModel):
+    if served is None or served.backend.user_code:
         revision = next(iter(spec.fingerprints), "")
     else:
         revision = fingerprint([model_identity(served), model_revision(served)])

@@ -13,11 +13,7 @@ from wsaios.config.lanes import remote_lanes, routes_of
 from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
-from wsaios.inference.anthropic.model import AnthropicModel
-from wsaios.inference.anthropic.requests import unsupported_params
-from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.models import resolve
-from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.rate_limits import announced_in
@@ -291,14 +287,14 @@ class Registry:
 
 def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
     if isinstance(model := handler.function, ServedModel):
-        if isinstance(model.backend, TransformersBackend) and not model.backend.found:
+        if not model.backend.found:
             # Looking the model up may wait for the network, or fail. That must not happen as a scheduler starts.
             return None
         schema = model.config.schema if isinstance(model.config.schema, dict) else None
-        unsupported = unsupported_params() if isinstance(model.backend, AnthropicModel) else {}
-        batch_api = isinstance(model.backend, OpenAiModel) and not on_workers
+        unsupported = model.backend.unsupported_params()
+        batch_api = model.backend.batch_api and not on_workers
         limits = {name: limit for name in ANSWER_LIMITS if (limit := model.config.params.get(name))}
-        limited = isinstance(model.backend, AnthropicModel) or bool(limits) or model.embeds
+        limited = model.backend.limits_answers or bool(limits) or model.embeds
         return ModelSpec(model.embeds, schema, unsupported, batch_api, limited, model.config.system, limits)
     return ModelSpec(embeds=True) if handler.name == MODEL + MINILM else None
 

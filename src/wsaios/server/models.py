@@ -1,9 +1,10 @@
 """Prepare a scheduler's models for online calls."""
 
 from wsaios.config.models import ModelConfig
+from wsaios.inference.backend import BATCH_SIZE
 from wsaios.inference.minilm_model import MiniLmModel
 from wsaios.inference.models import downloaded
-from wsaios.inference.serving.registry import BATCH_SIZE, Models, declaration
+from wsaios.inference.serving.registry import Models, declaration
 from wsaios.inference.weights import MINILM
 from wsaios.kernel.task import MODEL
 from wsaios.sdk.registry import Registry

@@ -70,7 +70,7 @@ async def test_new_weights_in_the_same_folder_are_loaded_and_asked(tmp_path, mon
     weights.parent.mkdir()
 
     async def create(_backend, _index):
-        return CustomModel("tuned", ModelConfig(), lambda: Labeller(weights.read_text()), 1)
+        return CustomModel("tuned", ModelConfig(), Labeller(weights.read_text()), 1)
 
     monkeypatch.setattr(TransformersBackend, "_kind", "generator")
     monkeypatch.setattr(TransformersBackend, "create", create)

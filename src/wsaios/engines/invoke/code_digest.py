@@ -4,6 +4,7 @@ import dis
 import functools
 import hashlib
 import inspect
+import sys
 from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import suppress
@@ -11,7 +12,7 @@ from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from itertools import pairwise
-from pathlib import PurePath
+from pathlib import Path, PurePath
 from re import Pattern
 from types import BuiltinMethodType, CodeType, FunctionType, SimpleNamespace
 from typing import Any, Final
@@ -43,6 +44,16 @@ _MUTATORS: Final = frozenset(
     | {"appendleft", "popleft"}
 )
 _MAX_DEPTH: Final = 20
+
+
+def source_digests(name: str, function: object) -> list[str]:
+    """Return the sorted digests of the files of the module in ``MODULE:FUNCTION`` and of the one that defines it."""
+    modules = [sys.modules.get(name.partition(":")[0]), inspect.getmodule(function)]
+    digests = set()
+    for file in filter(None, (getattr(module, "__file__", None) for module in modules)):
+        with suppress(OSError):
+            digests.add(hashlib.sha256(Path(file).read_bytes()).hexdigest())
+    return sorted(digests)
 
 
 def code_digest(function: object) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from wsaios.inference.openai.allowance import OnAllowance
+from wsaios.inference.backend import OnAllowance
 from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.usage import TOKENS
 

@@ -12,8 +12,8 @@ from wsaios.inference.anthropic.allowance import Allowance
 from wsaios.inference.anthropic.prompt_cache import PromptCache
 from wsaios.inference.anthropic.requests import messages_request
 from wsaios.inference.anthropic.responses import ChatChunks, chat_response
+from wsaios.inference.backend import OnAllowance
 from wsaios.inference.errors import InvalidRequest
-from wsaios.inference.openai.allowance import OnAllowance
 from wsaios.inference.openai.client import HttpClient
 from wsaios.inference.openai.server import Server
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from wsaios.config.models import TRANSFORMERS, Api, ModelConfig
+from wsaios.inference.backend import BATCH_SIZE, Backend, Revision
 from wsaios.inference.huggingface.kinds import SUPPORTED, Kind, UnsupportedModel, kind_of
 from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.errors import MissingExtra, ModelUnavailable
@@ -18,16 +19,19 @@ _SENTENCE_CONFIG: Final = "config_sentence_transformers.json"
 _BATCH_TOKENS: Final = 32_768
 
 
-class TransformersBackend:
+class TransformersBackend(Backend):
     """A model that transformers or sentence-transformers can load. A relative folder starts at `folder`.
 
     Attributes:
         model: The model's folder or its name on the Hub, as the user gave it.
-        found: Whether the model has been looked up, so that `api` needs no network.
     """
+
+    text_only = True
+    batch_size = BATCH_SIZE
 
     def __init__(self, name: str, config: ModelConfig, folder: Path) -> None:
         self.model = config.model or name
+        self.names = [self.model]
         self.found = False
         self._name = name
         self._config = config
@@ -35,11 +39,7 @@ class TransformersBackend:
 
     @cached_property
     def api(self) -> Api:
-        """The result of `find`. The first use may wait for the network."""
-        return self.find()
-
-    def find(self) -> Api:
-        """Look the model up. Returns its configured API, else ``embeddings`` for an embedding model, else ``chat``.
+        """As configured, else ``embeddings`` for an embedding model, else ``chat``. The first use looks the model up.
 
         Raises:
             MissingExtra, ModelUnavailable: the libraries or the model are missing, or its kind is not supported.
@@ -48,12 +48,18 @@ class TransformersBackend:
         self.found = True
         return self._config.api or ("embeddings" if kind == "embedder" else "chat")
 
-    def version(self) -> list[object]:
-        """Return values that change with the weights: the Hub's commit, or the sizes and times of a folder's files."""
-        if not self._folder.is_dir():
-            return [self._description.parent.name]
-        files = sorted(file for kind in ("safetensors", "bin") for file in self._folder.glob(f"*.{kind}"))
-        return [(file.name, file.stat().st_size, file.stat().st_mtime_ns) for file in files if file.exists()]
+    def find(self) -> None:
+        """Look the model up. Raises the same errors as `api`."""
+        _ = self.api
+
+    def revision(self) -> Revision:
+        """Return the version of the weights."""
+        return "version", self._version()
+
+    def local_identity(self, folder: Path) -> list[object]:
+        """Return the model's name and, unless that would need the network, the version of its weights."""
+        known = self.found or (folder / Path(self.model).expanduser()).is_dir()
+        return [self.model, self._version() if known else None]
 
     async def pull(self) -> Path:
         """Load the model once, which downloads exactly the files that it needs. Returns their folder."""
@@ -79,6 +85,13 @@ class TransformersBackend:
         if self._kind == "embedder":
             return WorkerModel(self._name, f"{__package__}.embedder:Embedder", settings)
         return WorkerModel(self._name, f"{__package__}.generator:Generator", settings | {"chat": self.api == "chat"})
+
+    def _version(self) -> list[object]:
+        """Return values that change with the weights: the Hub's commit, or the sizes and times of a folder's files."""
+        if not self._folder.is_dir():
+            return [self._description.parent.name]
+        files = sorted(file for kind in ("safetensors", "bin") for file in self._folder.glob(f"*.{kind}"))
+        return [(file.name, file.stat().st_size, file.stat().st_mtime_ns) for file in files if file.exists()]
 
     @cached_property
     def _kind(self) -> Kind:

@@ -1,14 +1,12 @@
 """Read the rate limits that a server announces in its response headers."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
 from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.usage import TOKENS
 
-OnAllowance = Callable[[Mapping[str, float]], None]
-"""Receives the allowance per minute, by unit."""
 _NAMES: Final = {REQUESTS: "requests", TOKENS: "tokens"}
 _LARGEST: Final = 1e10
 _MINUTE_S: Final = 60.0

@@ -13,7 +13,8 @@ import aiohttp
 import msgspec
 
 from wsaios.engines.request_body import http_body
-from wsaios.inference.openai.allowance import OnAllowance, allowance_of
+from wsaios.inference.backend import OnAllowance
+from wsaios.inference.openai.allowance import allowance_of
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.errors import (
     ConnectionDropped,

@@ -3,9 +3,10 @@
 from functools import partial
 from typing import TYPE_CHECKING
 
+from wsaios.inference.backend import OnChunk
 from wsaios.inference.formats.requests import RESPONSES
 from wsaios.inference.openai.answers import whole_response
-from wsaios.inference.openai.relay import OnChunk, relay
+from wsaios.inference.openai.relay import relay
 from wsaios.inference.openai.response_events import output_of, relay_events
 from wsaios.inference.openai.responses import ResponsesApi
 from wsaios.inference.openai.server import Server

@@ -10,14 +10,14 @@ import msgspec
 
 from wsaios.config.health import HealthConfig
 from wsaios.config.models import Api, ModelConfig
-from wsaios.inference.openai.allowance import OnAllowance
+from wsaios.inference.backend import BATCH_SIZE, Backend, Instance, OnChunk, Revision
+from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
 from wsaios.inference.openai.answers import piece_of, vectors_of
 from wsaios.inference.openai.cut_prompts import CutPrompts
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.failover import CauseOf, Failover, Warn
 from wsaios.inference.openai.forwarding import Forwarder
 from wsaios.inference.openai.providers import PROVIDERS
-from wsaios.inference.openai.relay import OnChunk
 from wsaios.inference.openai.responses import ResponsesApi
 from wsaios.inference.openai.server import Server, endpoints_of, server_of
 from wsaios.inference.openai.stream_options import CountedStreams
@@ -32,21 +32,23 @@ T = TypeVar("T")
 TIMEOUT_S: Final = 600.0
 
 
-class OpenAiModel:
+class OpenAiModel(Backend):
     """Implements `Model` with one request per generated text, and one per list of texts to embed.
 
     An input that is a whole request is sent to its own URL, whatever `api` is, and its output is the whole response.
-
-    Attributes:
-        endpoints: The endpoints, with the model's defaults applied.
-        api: As configured; by default ``embeddings`` if the model's name contains "embed", and otherwise ``chat``.
-        on_allowance: Receives the rate limits that responses announce. Set it before `load`.
     """
+
+    remote = True
+    batch_api = True
+    running = 32
 
     def __init__(self, name: str, config: ModelConfig, warn: Warn, cause_of: CauseOf) -> None:
         self.endpoints = endpoints_of(name, config)
-        self.api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
-        self.on_allowance: OnAllowance = lambda _: None
+        self.names = sorted({str(each.model) for each in self.endpoints})
+        self._api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
+        self.batch_size = BATCH_SIZE if self.api == "embeddings" else 1
+        self.on_allowance = lambda _: None
+        self._batch_tokens = config.batch_tokens or ENDPOINT_TOKENS
         self._name = name
         self._provider = PROVIDERS[config.backend]
         self._timeout_s = config.timeout_s or TIMEOUT_S
@@ -60,6 +62,19 @@ class OpenAiModel:
         self._failover: Failover
         self._health = config.health or HealthConfig("http" if len(self.endpoints) > 1 else "none")
         self._checking: asyncio.Task[None] | None = None
+
+    @property
+    def api(self) -> Api:
+        """As configured; by default ``embeddings`` if the model's name contains "embed", and otherwise ``chat``."""
+        return self._api
+
+    async def create(self, _index: int) -> Instance:
+        """Return this model, with a limit on the tokens of an embeddings request."""
+        return TokenLimited(self, self._batch_tokens, self.relay)
+
+    def revision(self) -> Revision:
+        """Return the addresses of the servers."""
+        return "address", sorted({each.base_url.rstrip("/") for each in self.endpoints})
 
     def servers(self) -> list[Server]:
         """Read keys, proxies and certificates from the environment. Raises `ModelUnavailable` if one is invalid."""

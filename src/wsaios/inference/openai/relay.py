@@ -1,18 +1,17 @@
 """Pass on the chunks of a provider's streamed response unchanged, apart from the API key."""
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any
 
 from msgspec.structs import replace
 
+from wsaios.inference.backend import OnChunk
 from wsaios.inference.formats.endings import worst_reason
 from wsaios.inference.openai.answers import summary_of
 from wsaios.inference.openai.errors import ConnectionDropped
 from wsaios.inference.openai.server import Server
 from wsaios.kernel.ports.model import ModelOutput
-
-OnChunk = Callable[[dict[str, Any]], None]
 
 
 async def relay(events: AsyncGenerator[Any, None], server: Server, on_chunk: OnChunk) -> ModelOutput:

@@ -13,7 +13,6 @@ import msgspec
 from wsaios.config.models import ANTHROPIC, EndpointConfig
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.api_key import public_url
-from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.openai.server import server_of
 from wsaios.inference.provider_batches.anthropic_api import AnthropicBatches
@@ -74,14 +73,14 @@ class Host:
         self._changed = asyncio.Event()
 
     def model(self, handler: str) -> ServedModel | None:
-        """Return a handler's model, if this process has it and it is on a server."""
+        """Return a handler's model, if this process has it and its provider has a batch API."""
         model = self._models.get(handler.removeprefix(MODEL))
-        return model if model is not None and isinstance(model.backend, OpenAiModel) else None
+        return model if model is not None and model.backend.batch_api else None
 
     def endpoints(self, handler: str) -> list[EndpointConfig]:
         """Return the endpoints of a handler's model, those that are only for failover last."""
-        backend = getattr(self.model(handler), "backend", None)
-        return sorted(backend.endpoints, key=lambda each: not each.weight) if isinstance(backend, OpenAiModel) else []
+        model = self.model(handler)
+        return [] if model is None else sorted(model.backend.endpoints, key=lambda each: not each.weight)
 
     def account(self, handler: str, backend: str, endpoint: EndpointConfig) -> Account:
         """Return an endpoint's batch API. Raises `ModelUnavailable` if its key is missing."""

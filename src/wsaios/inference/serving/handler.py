@@ -10,10 +10,8 @@ import msgspec
 from wsaios.config.models import ModelConfig, name_on_server
 from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
-from wsaios.inference.custom import CustomModel
+from wsaios.inference.backend import Backend
 from wsaios.inference.formats.requests import is_request, is_responses, request_input
-from wsaios.inference.huggingface.backend import TransformersBackend
-from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.pool import Pool
 from wsaios.inference.serving.cache import AnswerCache
 from wsaios.inference.serving.calls import Answer, Call
@@ -32,8 +30,6 @@ from wsaios.kernel.ports.span import Emit
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.planning.model_inputs import model_input
-
-Backend = OpenAiModel | CustomModel | TransformersBackend
 
 
 class ServedModel:
@@ -61,9 +57,9 @@ class ServedModel:
         self.batch_size = batch_size
         self.pool = pool
         self.calls = 0
-        self.limits = RateLimits(config, remote=isinstance(backend, OpenAiModel))
+        self.limits = RateLimits(config, remote=backend.remote)
         # What one of several endpoints announces does not hold for the model as a whole.
-        if isinstance(backend, OpenAiModel) and len(backend.endpoints) == 1:
+        if len(backend.endpoints) == 1:
             backend.on_allowance = self.limits.announce
         self.price: PriceList | None = None
         self.cache: AnswerCache | None = None
@@ -90,7 +86,7 @@ class ServedModel:
         Raises:
             InvalidInput: the model reserves all its calls.
         """
-        reserved = online_calls(self.config, self.running, remote=isinstance(self.backend, OpenAiModel))
+        reserved = online_calls(self.config, self.running, remote=self.backend.remote)
         if reserved >= self.running:
             reason = f"must be less than running, which is {self.running}"
             raise InvalidInput(f"models.{self.name}.online_reserved", reason)
@@ -120,7 +116,7 @@ class ServedModel:
                 each.calls -= 1
 
     async def _results(self, rows: list[object], context: Context, asked: ModelConfig) -> list[Any]:
-        if isinstance(self.backend, TransformersBackend) and not self.backend.found:
+        if not self.backend.found:
             try:
                 await asyncio.to_thread(self.backend.find)
             except OperatorError as error:
@@ -130,10 +126,10 @@ class ServedModel:
         inputs = [each for each in checked if isinstance(each, ModelInput)]
         if not inputs:
             return checked
-        meter = Meter(context, MODEL + self.name, remote=isinstance(self.backend, OpenAiModel))
+        meter = Meter(context, MODEL + self.name, remote=self.backend.remote)
         results: list[Any] = [*checked]
         ask = partial(self._answer, partial(self._call, meter, online, context))
-        if isinstance(self.backend, OpenAiModel) and any(map(is_responses, inputs)):
+        if self.backend.remote and any(map(is_responses, inputs)):
             ask = partial(self.stored.answer, ask, context.tenants)
         cache = None if online.streamed else self.cache
         outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context.tenants))
@@ -147,7 +143,7 @@ class ServedModel:
         """Answer inputs through `call`, adding what whole requests and schemas need."""
         if all(given.schema is None and given.request is None for given in inputs):
             return await call(inputs)
-        if isinstance(self.backend, OpenAiModel):
+        if self.backend.remote:
             call = call if self.backend.api == "completions" else partial(self._formats.ask, call)
         else:
             call = partial(answer_requests, call=call, model=self.name, embeds=self.embeds)
@@ -157,13 +153,13 @@ class ServedModel:
         self, meter: Meter, online: OnlineRows, context: Context, inputs: Sequence[ModelInput]
     ) -> Sequence[ModelOutput | Exception]:
         """Send inputs to the model, and count what its answers used."""
-        generate: Call = partial(online.generate, self.pool, self.backend, meter) if online else self.pool.generate
+        generate: Call = partial(online.generate, self.pool, meter) if online else self.pool.generate
         call: Call = self.pool.embed if self.embeds else generate
         if self._spans is not None:
             call = partial(self._spans.call, call, context._attempts)  # noqa: SLF001  # not part of its public API
         outputs = await meter.call(call, inputs)
         self.limits.observe(inputs, outputs)
-        check = partial(checked_answer, from_provider=isinstance(self.backend, OpenAiModel))
+        check = partial(checked_answer, from_provider=self.backend.remote)
         return [check(given, each, online=given.row in online) for given, each in zip(inputs, outputs, strict=True)]
 
     def _checked(self, row: object, at: int, asked: ModelConfig, *, once: bool) -> ModelInput | Unfit:

@@ -5,16 +5,11 @@ resume after a bug fix or a move; they are stored as revisions, and compared whe
 """
 
 import hashlib
-import inspect
 import json
-import sys
 from collections.abc import Mapping
-from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
-from wsaios.inference.huggingface.backend import TransformersBackend
-from wsaios.inference.openai.model import OpenAiModel
+from wsaios.engines.invoke.code_digest import source_digests
 from wsaios.inference.serving.handler import ServedModel
 
 
@@ -26,14 +21,11 @@ def fingerprint(value: object) -> str:
 def model_identity(model: ServedModel) -> dict[str, Any]:
     """Return the settings of a model that affect its answers."""
     config, backend = model.config, model.backend
-    names = sorted({str(each.model) for each in backend.endpoints}) if isinstance(backend, OpenAiModel) else None
-    if isinstance(backend, TransformersBackend):
-        names = [backend.model]
     settings: dict[str, Any] = {
         "system": config.system,
         "params": config.params,
         "options": config.options,
-        "names": names,
+        "names": backend.names,
         "schema": config.schema,
     }
     # Empty settings are left out, so that adding a new one does not change existing keys.
@@ -44,23 +36,22 @@ def setting_digests(model: ServedModel) -> dict[str, str]:
     """Return a digest of each setting that affects a model's answers and is the same on every machine, by key."""
     config = model.config
     settings = {"backend": config.backend, "system": config.system, "params": config.params, "schema": config.schema}
-    if isinstance(model.backend, OpenAiModel):
-        settings["model"] = {str(each.model): True for each in model.backend.endpoints}
+    if model.backend.remote:
+        settings["model"] = dict.fromkeys(model.backend.names, True)
     return {key: fingerprint(value) for key, value in settings.items()}
 
 
 def model_revision(model: ServedModel) -> str | None:
     """Return the revision of a model's server addresses, of its weights, or of the source of its class."""
-    if isinstance(model.backend, OpenAiModel):
-        return f"address:{fingerprint(sorted({each.base_url.rstrip('/') for each in model.backend.endpoints}))}"
-    if isinstance(model.backend, TransformersBackend):
-        return f"version:{fingerprint(model.backend.version())}"
-    return source_revision(model.config.backend, model.backend.source)
+    if (revision := model.backend.revision()) is None:
+        return None
+    kind, values = revision
+    return f"{kind}:{fingerprint(values)}"
 
 
 def cache_scope(model: ServedModel) -> str:
     """Return a fingerprint that only models with the same answers share."""
-    if isinstance(model.backend, OpenAiModel):
+    if model.backend.remote:
         shares = [(each.base_url.rstrip("/"), each.model, each.weight) for each in model.backend.endpoints]
         return fingerprint([model.backend.api, shares])
     # Two instances of a class may differ in ways that only their names show.
@@ -69,12 +60,8 @@ def cache_scope(model: ServedModel) -> str:
 
 def source_revision(name: str, function: object) -> str | None:
     """Return the revision of the module in ``MODULE:FUNCTION`` and of the one that defines it; None without files."""
-    modules = [sys.modules.get(name.partition(":")[0]), inspect.getmodule(function)]
-    digests = set()
-    for file in filter(None, (getattr(module, "__file__", None) for module in modules)):
-        with suppress(OSError):
-            digests.add(hashlib.sha256(Path(file).read_bytes()).hexdigest())
-    return f"source:{fingerprint(sorted(digests))}" if digests else None
+    digests = source_digests(name, function)
+    return f"source:{fingerprint(digests)}" if digests else None
 
 
 def changes(before: Mapping[str, str], now: Mapping[str, str]) -> list[str]:

@@ -11,12 +11,11 @@ from typing import Any
 import msgspec
 
 from wsaios.engines.invoke.context import Context
+from wsaios.inference.backend import Instance
 from wsaios.inference.formats.chunks import stream_writer
 from wsaios.inference.formats.requests import online_call
-from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.pool import Pool
 from wsaios.inference.serving.meter import Meter
-from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 
 
@@ -80,26 +79,24 @@ class OnlineRows:
         return reply.sent
 
     async def generate(
-        self, pool: Pool, backend: object, meter: Meter, inputs: Sequence[ModelInput]
+        self, pool: Pool, meter: Meter, inputs: Sequence[ModelInput]
     ) -> Sequence[ModelOutput | Exception]:
         """Generate as `pool` does, and pass on the pieces of the streamed rows as they come."""
         async with pool.use() as model:
-            if isinstance(backend, OpenAiModel):
-                return await asyncio.gather(*(self._ask(backend, meter, given) for given in inputs))
-            if isinstance(model, WorkerModel):
-                return await model.generate_pieces(inputs, self._on_piece(inputs, meter))
-            return await model.generate(inputs)
+            if model.relay is not None:
+                return await asyncio.gather(*(self._ask(model, meter, given) for given in inputs))
+            return await model.generate_pieces(inputs, self._on_piece(inputs, meter))
 
-    async def _ask(self, backend: OpenAiModel, meter: Meter, given: ModelInput) -> ModelOutput | Exception:
+    async def _ask(self, model: Instance, meter: Meter, given: ModelInput) -> ModelOutput | Exception:
         reply = self._replies.get(given.row)
-        if reply is None or not (chunks := reply.chunks):
-            return (await backend.generate([given]))[0]
+        if model.relay is None or reply is None or not (chunks := reply.chunks):
+            return (await model.generate([given]))[0]
 
         def on_chunk(chunk: dict[str, Any]) -> None:
             meter.streamed(given.row, chunk)
             chunks.relay(chunk)
 
-        return await backend.relay(_with_options(given, reply.stream_options), on_chunk)
+        return await model.relay(_with_options(given, reply.stream_options), on_chunk)
 
     def _on_piece(self, inputs: Sequence[ModelInput], meter: Meter) -> Callable[[int, str], bool]:
         first = {given.row: at for at, given in reversed(list(enumerate(inputs)))}

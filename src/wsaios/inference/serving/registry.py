@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import os
 import time
-from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -19,42 +19,34 @@ from wsaios.config.models import (
     ON_SERVER,
     OPENAI,
     TRANSFORMERS,
-    EndpointConfig,
     ModelConfig,
     model_config,
     name_on_server,
 )
 from wsaios.config.prices import Price, all_in_dollars, check_one_currency
 from wsaios.config.schema_file import read_schema
-from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.anthropic.model import AnthropicModel
-from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
-from wsaios.inference.custom import CustomModel
+from wsaios.inference.backend import Backend
+from wsaios.inference.custom_backend import CustomBackend
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.memory_budget import MemoryBudget
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.providers import PROVIDERS
-from wsaios.inference.pool import Create, Pool
+from wsaios.inference.pool import Pool
 from wsaios.inference.serving.cache import AnswerCache
-from wsaios.inference.serving.handler import Backend, ServedModel
+from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import cache_scope
 from wsaios.inference.serving.pricing import own_price, provider_price, why_unpriced
 from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.weights import MINILM
-from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.errors import InvalidInput, UnknownModel
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.ports.model import Model
 from wsaios.kernel.prices import format_price
 from wsaios.scheduler.api.records import Records
 
 _ANTHROPIC_FORM: Final = f"{ANTHROPIC}:"
 _SHORT_FORMS: Final = (f"{OPENAI}:", _ANTHROPIC_FORM, LOCAL_FORM)
-BATCH_SIZE: Final = 32
-"""The default number of rows per call of a transformers model or an embeddings API."""
-RUNNING: Final = 32
-"""The default number of concurrent requests to a server. A local instance gets one call at a time."""
 _IDLE_POLL_S: Final = 0.2
 
 
@@ -113,10 +105,6 @@ def _local_name(name: str) -> str:
     return str(Path(model).resolve()) if model and Path(model).is_dir() else model
 
 
-def _endpoints(model: ServedModel) -> Sequence[EndpointConfig]:
-    return model.backend.endpoints if isinstance(model.backend, OpenAiModel) else ()
-
-
 class Models:
     """The models of one `Registry`, apart from the built-in ones.
 
@@ -145,12 +133,12 @@ class Models:
     @property
     def concurrent_requests(self) -> int:
         """The most calls that the models make to servers at a time."""
-        return sum(model.running for model in self.served.values() if isinstance(model.backend, OpenAiModel))
+        return sum(model.running for model in self.served.values() if model.backend.remote)
 
     def endpoint_health(self, name: str) -> list[str]:
         """Return the state of each endpoint of a model; nothing for a model that is not on a server."""
         model = self.served.get(name)
-        return model.backend.health() if model is not None and isinstance(model.backend, OpenAiModel) else []
+        return [] if model is None else model.backend.health()
 
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Add a model, without loading it. `source` replaces the class that `config` names."""
@@ -175,7 +163,7 @@ class Models:
             if model.config.price is not None:
                 model.price = model.config.price.price_list()
             else:
-                model.price = provider_price(_endpoints(model)) if in_dollars else None
+                model.price = provider_price(model.backend.endpoints) if in_dollars else None
 
     def describe_prices(self) -> dict[str, str]:
         """Return the current price and its source, for each model that has one."""
@@ -184,22 +172,14 @@ class Models:
 
     def why_unpriced(self, name: str) -> str:
         """Return what keeps a model without a price from getting a published one; empty if there can be none."""
-        return why_unpriced(_endpoints(self.served[name]))
+        return why_unpriced(self.served[name].backend.endpoints)
 
     def build(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Create a model from `completed` settings, without adding it."""
-        running, rows = config.running or config.pool_size, 1
-        backend: Backend
-        if config.backend in ON_SERVER:
-            backend, create = self._on_server(name, config)
-            running, rows = config.running or RUNNING, BATCH_SIZE if backend.api == "embeddings" else 1
-        elif config.backend == TRANSFORMERS:
-            backend = TransformersBackend(name, config, self.config.folder)
-            create, rows = backend.create, BATCH_SIZE
-        else:
-            backend, create = self._of_class(name, config, source)
-        pool = Pool(name, config, create, self._budget, self._log.warning)
-        model = ServedModel(name, config, backend, pool, running, config.batch_size or rows)
+        backend = self._backend(name, config, source)
+        pool = Pool(name, config, backend.create, self._budget, self._log.warning)
+        running = config.running or backend.running or config.pool_size
+        model = ServedModel(name, config, backend, pool, running, config.batch_size or backend.batch_size)
         model.stored = StoredResponses(self._answers)
         if config.cache:
             model.cache = AnswerCache(self._answers, partial(cache_scope, model), config.cache_ttl_s)
@@ -271,6 +251,14 @@ class Models:
             await model.pool.unload()
         self._budget.reset()
 
+    def _backend(self, name: str, config: ModelConfig, source: object) -> Backend:
+        if config.backend in ON_SERVER:
+            kind = AnthropicModel if config.backend == ANTHROPIC else OpenAiModel
+            return kind(name_on_server(name, config.backend), config, self._log.warning, cause_of)
+        if config.backend == TRANSFORMERS:
+            return TransformersBackend(name, config, self.config.folder)
+        return CustomBackend(name, config, self.config.folder, source)
+
     def _own_prices(self) -> list[Price | None]:
         return [*self.config.own_prices, *(model.config.price for model in self.served.values())]
 
@@ -289,26 +277,3 @@ class Models:
             await model.pool.load()
         except Exception as error:  # noqa: BLE001  # user code
             self._log.warning("a model could not be preloaded", model=model.name, reason=str(error))
-
-    def _on_server(self, name: str, config: ModelConfig) -> tuple[OpenAiModel, Create]:
-        kind = AnthropicModel if config.backend == ANTHROPIC else OpenAiModel
-        backend = kind(name_on_server(name, config.backend), config, self._log.warning, cause_of)
-
-        async def create(_: int) -> Model:
-            return TokenLimited(backend, config.batch_tokens or ENDPOINT_TOKENS)
-
-        return backend, create
-
-    def _of_class(self, name: str, config: ModelConfig, source: object) -> tuple[CustomModel, Create]:
-        def find() -> object:
-            return import_function(config.backend, self.config.folder, "backend") if source is None else source
-
-        backend = CustomModel(name, config, find, 1)
-
-        async def create(_: int) -> Model:
-            if not config.process:
-                return CustomModel(name, config, lambda: backend.source, config.running or 1)
-            arguments = {"backend": config.backend, "folder": str(self.config.folder), "options": config.options}
-            return WorkerModel(name, "wsaios.inference.worker.custom_runner:CustomRunner", arguments)
-
-        return backend, create

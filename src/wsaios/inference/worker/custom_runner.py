@@ -19,7 +19,7 @@ class CustomRunner:
     def __init__(self, backend: str, folder: str, options: dict[str, Any]) -> None:
         sys.path.insert(0, folder)
         config = ModelConfig(backend=backend, options=options)
-        self._model = CustomModel(backend, config, lambda: pkgutil.resolve_name(backend), 1)
+        self._model = CustomModel(backend, config, pkgutil.resolve_name(backend), 1)
         self._loop = asyncio.Runner()
         self._loop.run(self._model.create())
 

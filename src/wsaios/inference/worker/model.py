@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.inference.backend import Instance
 from wsaios.inference.errors import ModelCrashed, ModelError
 from wsaios.inference.worker.wire import HEADER_BYTES, Cancel, Failure, Load, Method, Reply, Run, framed
 from wsaios.kernel.errors import ModelUnavailable
@@ -31,12 +32,8 @@ main(descriptor, parent)
 """
 
 
-class WorkerModel:
-    """Implements `Model` with a `Runner`, named ``MODULE:CLASS``, in a process of its own. Calls run one at a time.
-
-    Attributes:
-        memory_mib: The size of the loaded weights, or 0 if that is unknown.
-    """
+class WorkerModel(Instance):
+    """Implements `Model` with a `Runner`, named ``MODULE:CLASS``, in a process of its own. Calls run one at a time."""
 
     def __init__(self, name: str, runner: str, arguments: dict[str, Any]) -> None:
         self.memory_mib = 0

@@ -1,4 +1,4 @@
-"""A batch in a remote lane: its Ray actors, and stand-ins for a handler or model class that only workers can import."""
+"""A batch in a remote lane: its Ray actors, and a stand-in for a handler that only workers can import."""
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -10,7 +10,6 @@ from wsaios.config.convert import key_path
 from wsaios.config.lanes import RemoteLane
 from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.handler_import import import_function
-from wsaios.inference.custom import CustomModel
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import setting_digests
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler
@@ -19,10 +18,6 @@ from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler
 def _any_columns(*_: object, **__: object) -> None:
     """Accept any columns while rows are validated. Only the workers have the real function."""
     raise RuntimeError("this handler exists only on the workers")
-
-
-class _AnyModel:
-    generate = embed = _any_columns
 
 
 def function_or_stand_in(name: str, folder: Path) -> Callable[..., Any]:
@@ -63,15 +58,6 @@ def refuse_other_model(model: ServedModel, declared: ModelConfig, offered: Mappi
     if differing := [key for key in given if offered.get(key, own[key]) != own[key]]:
         reason = f"the workers have another value for {', '.join(differing)}; give them and this command the same table"
         raise InvalidInput(key_path("models", model.name), reason)
-
-
-def allow_missing_class(model: ServedModel) -> None:
-    """Make a model whose class cannot be imported here have the API that is configured, or else ``chat``."""
-    if isinstance(model.backend, CustomModel):
-        try:
-            _ = model.backend.source
-        except UnknownHandler:
-            model.backend.source = _AnyModel
 
 
 def with_own_actors(lane: RemoteLane, handlers: Sequence[str], batch_size: int | None) -> RemoteLane:

@@ -16,9 +16,7 @@ from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.formats.batch_lines import ID_FIELD
-from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.models import resolve
-from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.inference.serving.registry import Models
@@ -38,7 +36,6 @@ from wsaios.sdk.batch.cheap_model import CheapModelOptions
 from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.sdk.batch.kept_columns import KeptColumns, answer_fields
 from wsaios.sdk.batch.on_workers import (
-    allow_missing_class,
     function_or_stand_in,
     refuse_model_settings,
     with_own_actors,
@@ -422,9 +419,8 @@ def _registry_with_models(request: BatchRequest, folder: Path, config: Config | 
             "--base-url", "applies only to a model that is not declared or built in, such as openai:NAME"
         )
     for model in models.served.values():
-        if isinstance(model.backend, TransformersBackend):
-            # The checks of the rows need its kind, and the reuse of answers needs the version of its weights.
-            model.backend.find()
+        # The checks of the rows need its kind, and the reuse of answers needs the version of its weights.
+        model.backend.find()
     return registry
 
 
@@ -434,7 +430,7 @@ def _check_model_settings(request: BatchRequest, models: Models) -> None:
         refuse_model_settings(models.config.models.get(request.model), base_url=request.base_url, cache=request.cache)
     if request.request_timeout_s is None:
         return
-    on_server = {name for name, model in models.served.items() if isinstance(model.backend, OpenAiModel)}
+    on_server = {name for name, model in models.served.items() if model.backend.remote}
     if not on_server:
         raise InvalidInput("--request-timeout", "applies only to a model on a server")
     if request.model in on_server and _remote_lane(request, models):
@@ -498,8 +494,8 @@ def _add_callee(
         return handler, required, handler.accepts
     if (served := models.served.get(request.model)) is not None:
         if _remote_lane(request, models):
-            allow_missing_class(served)
-        if whole_requests and isinstance(served.backend, OpenAiModel):
+            served.backend.allow_missing_class()
+        if whole_requests and served.backend.remote:
             size = size or 1  # each line is a request of its own, even for embeddings
         handler = registry.install_model(served, options, lane=lane, batch_size=size)
         return handler, frozenset(), Prompts(served.embeds).accepted
@@ -522,7 +518,7 @@ def _add_cheap_model(request: BatchRequest, registry: Registry) -> None:
     lane = request.lane or routes_of(models.config.lanes).get(MODEL + name)
     if lane in remote_lanes(models.config.lanes):
         refuse_model_settings(models.config.models.get(name), base_url=request.base_url, cache=request.cache)
-        allow_missing_class(served)
+        served.backend.allow_missing_class()
     registry.install_model(served, _attempt_options(request), lane=lane)
 
 
@@ -548,7 +544,7 @@ def _limit_options(request: BatchRequest, models: Models) -> dict[str, Any]:
     served = models.served.get(request.callee.removeprefix(MODEL)) if request.callee.startswith(MODEL) else None
     if served is None or request.running is not None or _remote_lane(request, models):
         running = request.running
-    elif request.learn and isinstance(served.backend, OpenAiModel):
+    elif request.learn and served.backend.remote:
         running = served.config.running
     elif request.prompt.attach and served.config.running is None:
         running = min(served.running or RUNNING_WITH_ATTACHMENTS, RUNNING_WITH_ATTACHMENTS)

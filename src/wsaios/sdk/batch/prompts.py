@@ -9,9 +9,6 @@ import msgspec
 
 from wsaios.config.documents import read_document
 from wsaios.config.schema_file import read_schema
-from wsaios.inference.anthropic.model import AnthropicModel
-from wsaios.inference.huggingface.backend import TransformersBackend
-from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.serving.cost_estimates import Candidate, CostEstimator, WayEstimate
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -107,10 +104,9 @@ def prompts_of(
 
 def _check_backend(model: ServedModel, options: PromptOptions, params: dict[str, Any]) -> None:
     """Refuse the options that this model's backend would refuse for every row."""
-    if options.attach and isinstance(model.backend, TransformersBackend):
+    if options.attach and model.backend.text_only:
         raise InvalidInput("--attach", "a local Hugging Face model reads only text; use a model on a server")
-    if isinstance(model.backend, AnthropicModel):
-        model.backend.check_params("--param", params)
+    model.backend.check_params("--param", params)
 
 
 def then_prompts_of(texts: Sequence[str], stages: Sequence[str]) -> dict[str, str]:
@@ -154,7 +150,7 @@ def preview(
 def _candidate(model: ServedModel | None) -> Candidate:
     if model is None:
         return Candidate("the built-in model", None, batch_api=False)
-    return Candidate(model.name, model.price, batch_api=isinstance(model.backend, OpenAiModel))
+    return Candidate(model.name, model.price, batch_api=model.backend.batch_api)
 
 
 def _shared(options: PromptOptions, folder: Path) -> dict[str, Any]:

@@ -1,0 +1,112 @@
+"""What every backend says about its model, and what its instances offer. No other code asks for their class."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from wsaios.config.models import Api, EndpointConfig
+from wsaios.kernel.ports.model import Model, ModelInput, ModelOutput
+
+BATCH_SIZE: Final = 32
+"""The default number of rows per call of a transformers model or an embeddings API."""
+
+OnAllowance = Callable[[Mapping[str, float]], None]
+"""Receives the allowance per minute, by unit."""
+OnChunk = Callable[[dict[str, Any]], None]
+Relay = Callable[[ModelInput, OnChunk], Awaitable[ModelOutput | Exception]]
+Revision = tuple[str, Sequence[object]]
+"""What can change while a model's settings stay the same, such as ``address``, and its current values."""
+
+
+class Instance(Model):
+    """A `Model` in a pool.
+
+    Attributes:
+        memory_mib: The size of the loaded weights: 0 if measuring failed, None if the instance does not measure it.
+        relay: Streams a whole request, and passes on the server's own chunks. None if there is no server.
+    """
+
+    memory_mib: int | None = None
+    relay: Relay | None = None
+
+    @property
+    def crashed(self) -> bool:
+        """Whether the loaded instance must be replaced."""
+        return False
+
+    async def generate_pieces(
+        self, inputs: Sequence[ModelInput], _on_piece: Callable[[int, str], bool], /
+    ) -> Sequence[ModelOutput | Exception]:
+        """Generate all texts, and report their pieces as they come. By default there are no pieces."""
+        return await self.generate(inputs)
+
+
+class Backend(ABC):
+    """Describes a model and creates its instances. The defaults suit a model that runs on this machine.
+
+    Attributes:
+        remote: Whether a provider's server answers. It takes whole requests, bills tokens and has rate limits.
+        batch_api: Whether rows can be sent through the provider's batch API.
+        text_only: Whether it is known that the model cannot read attachments.
+        limits_answers: Whether every request gets a limit on its output tokens, even if the user gives none.
+        user_code: Whether the answers depend on code of the user's, of which `revision` covers only the file.
+        found: Whether the model has been looked up, so that `api` needs no network.
+        endpoints: The model's servers, with its defaults applied.
+        names: The names by which its servers or the Hub know the model.
+        running: The default number of concurrent calls; None for one per instance.
+        batch_size: The default number of rows per call.
+        on_allowance: Receives the rate limits that responses announce. Set it before an instance loads.
+    """
+
+    remote = False
+    batch_api = False
+    text_only = False
+    limits_answers = False
+    user_code = False
+    found = True
+    endpoints: Sequence[EndpointConfig] = ()
+    names: Sequence[str] = ()
+    running: int | None = None
+    batch_size = 1
+    on_allowance: OnAllowance
+
+    @property
+    @abstractmethod
+    def api(self) -> Api:
+        """The API through which the model is asked."""
+
+    @abstractmethod
+    async def create(self, index: int) -> Instance:
+        """Return instance number `index`, not yet loaded."""
+
+    @abstractmethod
+    def revision(self) -> Revision | None:
+        """Return the server addresses, the version of the weights or the source of the class; None if unknown."""
+
+    def local_identity(self, _folder: Path, /) -> list[object] | None:
+        """Return what identifies a model on this machine, without importing it or using the network.
+
+        Its files are looked for in the given folder. The result is None for a model on a server.
+        """
+        return None
+
+    def find(self) -> None:
+        """Look the model up, unless it is `found`. This may wait for the network."""
+        return
+
+    def health(self) -> list[str]:
+        """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""
+        return []
+
+    def unsupported_params(self) -> dict[str, Any]:
+        """Return the parameters that the model's API lacks, each with the value that asks for nothing."""
+        return {}
+
+    def check_params(self, _field: str, _params: Mapping[str, Any], /) -> None:
+        """Raise `InvalidInput` for parameters with which every request would be refused."""
+        return
+
+    def allow_missing_class(self) -> None:
+        """Assume the configured API, or else ``chat``, if only workers can import the model's class."""
+        return

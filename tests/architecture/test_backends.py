@@ -1,0 +1,42 @@
+"""Code asks a model's backend what it can do, and never which class it has."""
+
+import ast
+
+from tests.architecture.modules import SOURCE
+
+TREES = {path: ast.parse(path.read_text(encoding="utf-8")) for path in (SOURCE / "wsaios").rglob("*.py")}
+
+
+def names_in(node):
+    return {getattr(each, "id", None) or getattr(each, "attr", None) for each in ast.walk(node)}
+
+
+def backend_classes():
+    """Return the names of `Backend`, `Instance` and all their subclasses."""
+    trees = [tree for path, tree in TREES.items() if "inference" in path.relative_to(SOURCE).parts]
+    classes = [node for tree in trees for node in tree.body if isinstance(node, ast.ClassDef)]
+    found = {"Backend", "Instance"}
+    while more := {each.name for each in classes if any(names_in(base) & found for base in each.bases)} - found:
+        found |= more
+    return found
+
+
+def classes_asked_for(node):
+    match node:
+        case ast.Call(func=ast.Name("isinstance" | "issubclass"), args=[_, classes]) | ast.MatchClass(cls=classes):
+            return names_in(classes)
+        case ast.Compare(left=ast.Call(func=ast.Name("type")) | ast.Attribute(attr="__class__")):
+            return names_in(node)
+    return set()
+
+
+def test_no_code_asks_for_the_class_of_a_backend_or_of_its_instances():
+    backends = backend_classes()
+    assert {"AnthropicModel", "TransformersBackend", "CustomBackend", "WorkerModel"} <= backends
+    asking = [
+        f"{path.relative_to(SOURCE)}:{node.lineno}"
+        for path, tree in TREES.items()
+        for node in ast.walk(tree)
+        if classes_asked_for(node) & backends
+    ]
+    assert asking == []
