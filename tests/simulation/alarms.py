@@ -8,6 +8,7 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 
+from tests.doubles.ledger_store import Tables
 from tests.simulation.purpose import Purpose
 from tests.simulation.red import Check, require
 from tests.simulation.world import World
@@ -35,7 +36,6 @@ from wsaios.scheduler.planning.triggers.cron import Cron, zone_of
 from wsaios.scheduler.planning.triggers.due import due
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.sdk.workflows import Workflow
-from wsaios.simulation.ledger_store import Tables
 
 LANGUAGES: Final = TriggerParsers(ZoneInfo, Cel())
 _TAG: Final[dict[str, Any]] = {"order": 0, "trigger": "${ trigger.name }", "key": "${ trigger.key }"}

@@ -8,6 +8,9 @@ from typing import Final
 
 import msgspec
 
+from tests.doubles.clock import SimClock
+from tests.doubles.engine import SimEngine
+from tests.doubles.ledger_store import Tables
 from tests.simulation.alarms import LANGUAGES, Alarms, Law
 from tests.simulation.facts import After
 from tests.simulation.handlers import Handlers
@@ -35,9 +38,6 @@ from wsaios.kernel.ports.ledger import Commit, Committed, Ledger, Query, Recover
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, LaneSpec, effective
 from wsaios.scheduler.core.core import Core
-from wsaios.simulation.clock import SimClock
-from wsaios.simulation.engine import SimEngine
-from wsaios.simulation.ledger_store import Tables
 
 _FETCH: Final = -1
 Standing = Hold | RestrictToBatch | HandlerRegistered | LaneRegistered

@@ -5,6 +5,8 @@ from typing import Any
 
 import msgspec
 
+from tests.doubles.engine import SimEngine
+from tests.doubles.ledger_store import Tables
 from tests.simulation.occupancy import Occupancy
 from tests.simulation.scenario import Scenario
 from tests.simulation.small import Known
@@ -14,8 +16,6 @@ from wsaios.kernel.ports.ledger import Query
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, HandlerSpec, LaneSpec, Shard, Task
 from wsaios.scheduler.core.core import Core
-from wsaios.simulation.engine import SimEngine
-from wsaios.simulation.ledger_store import Tables
 
 
 class After(msgspec.Struct):

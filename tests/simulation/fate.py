@@ -5,6 +5,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
+from tests.doubles.ledger import CommitFault, SimLedger
+from tests.doubles.ledger_store import Tables
 from tests.simulation.driver import Driver
 from tests.simulation.mishaps import AT_A_STEP, Mishap, OwnerDiedError
 from tests.simulation.red import Check, require
@@ -15,8 +17,6 @@ from wsaios.kernel.ports.engine import Report, WorkerLost
 from wsaios.kernel.ports.events import Effects, HandlerRegistered, LaneRegistered, Reported, RequeueRunning
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, HandlerSpec
-from wsaios.simulation.ledger import CommitFault, SimLedger
-from wsaios.simulation.ledger_store import Tables
 
 PROBE_US: Final = 2_500_000
 """After how long without a word the engine is asked about an attempt; a delayed report takes less."""

@@ -7,6 +7,8 @@ from typing import Any, Final
 
 import msgspec
 
+from tests.doubles.ledger_answers import answer
+from tests.doubles.ledger_store import Tables
 from tests.simulation.callbacks import URL
 from tests.simulation.red import Check, require
 from tests.simulation.world import World
@@ -22,8 +24,6 @@ from wsaios.scheduler.core.triggers.events import EMITTED
 from wsaios.scheduler.core.workflows.recovery import state_of
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.sdk.workflows import Workflow
-from wsaios.simulation.ledger_answers import answer
-from wsaios.simulation.ledger_store import Tables
 
 _HANDLERS: Final = ("echo", "slow", "sheet", "vector", "once")
 _PLANS: Final = 6

@@ -4,8 +4,8 @@ from random import Random
 
 import msgspec
 
+from tests.doubles.script import ScriptedOutcome
 from wsaios.kernel.ports.engine import Attempt, Work
-from wsaios.simulation.script import ScriptedOutcome
 
 
 class Tag(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -3,6 +3,7 @@
 from collections import Counter
 from typing import Final
 
+from tests.doubles.ledger_store import Tables
 from tests.simulation.callbacks import Callbacks
 from tests.simulation.facts import After
 from tests.simulation.flows import Flows
@@ -13,7 +14,6 @@ from tests.simulation.order import OrderCheck
 from tests.simulation.world import World
 from wsaios.kernel.ports.events import Effects, Event
 from wsaios.kernel.ports.ledger import DueAfter, ExpiringAfter, ReadyAfter
-from wsaios.simulation.ledger_store import Tables
 
 _EVERYTHING: Final = 25
 

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 
+from tests.doubles.ledger_store import Tables
 from tests.simulation.handlers import tag_of
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import CALLER, HANDLERS
@@ -14,7 +15,6 @@ from wsaios.kernel.ports.events import Closed, Effects, Event, Reported
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, HandlerSpec, Task, effective
-from wsaios.simulation.ledger_store import Tables
 
 _SPECS: dict[str, HandlerSpec] = {spec.name: spec for spec in (*HANDLERS, CALLER)}
 

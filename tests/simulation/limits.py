@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from tests.doubles.ledger_store import Tables
 from tests.simulation.facts import After
 from tests.simulation.occupancy import Call, Occupancy, scopes
 from tests.simulation.red import Check, require
@@ -15,7 +16,6 @@ from wsaios.kernel.ports.engine import AttemptRef, Report, Returned, Work
 from wsaios.kernel.task import NO_OPTIONS, Effective, HandlerSpec, Options, Shard, Task, effective
 from wsaios.scheduler.components.executor.limits.limiters import Limiters
 from wsaios.scheduler.core.dispatch.limits import LIMITS
-from wsaios.simulation.ledger_store import Tables
 
 NAMES: Final = (
     "lane:default", "lane:wide", "lane:thread", "handler:echo", "handler:vector", "handler:sheet", "tenant:acme",

@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from tests.doubles.ledger_store import Tables
 from tests.simulation.ends import check_end
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import US_PER_POINT
@@ -17,7 +18,6 @@ from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.core.tasks.reports import GIVEN_BACK
 from wsaios.scheduler.core.triggers.events import EMITTED
 from wsaios.scheduler.core.workflows.event_waits import SIGNALLED
-from wsaios.simulation.ledger_store import Tables
 
 _ENTRIES: Final = msgspec.json.Decoder(list[Entry])
 

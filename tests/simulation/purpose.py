@@ -5,6 +5,7 @@ from typing import Any
 
 import msgspec
 
+from tests.doubles.ledger_store import Tables
 from tests.simulation.callbacks import body_of
 from tests.simulation.handlers import tag_of
 from tests.simulation.red import Check, require
@@ -17,7 +18,6 @@ from wsaios.scheduler.components.optimizer import ParamOptimizer
 from wsaios.scheduler.components.relations import RelationStore
 from wsaios.scheduler.components.rules import RuleEngine
 from wsaios.scheduler.components.state import StateStore
-from wsaios.simulation.ledger_store import Tables
 
 CADENCE_US = 400_000
 _GOALS = ("first", "second", "third")

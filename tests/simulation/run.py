@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from tests.doubles.faults import Fault
 from tests.simulation.day import WEIGHTS, Day
 from tests.simulation.fate import Fate
 from tests.simulation.mishaps import Mishap
@@ -14,7 +15,6 @@ from tests.simulation.scenario import Scenario, scenario
 from tests.simulation.small import small_pieces
 from wsaios.kernel.run import StepState
 from wsaios.kernel.states import ALLOWED
-from wsaios.simulation.faults import Fault
 
 TURNS: Final = 300
 

@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 import msgspec
 
+from tests.doubles.ledger import SimLedger
 from tests.simulation.driver import PendingCommit
 from tests.simulation.fate import Fate
 from tests.simulation.mishaps import Mishap
@@ -49,7 +50,6 @@ from wsaios.scheduler.core.workflows.event_listener import RunEventListener
 from wsaios.scheduler.core.workflows.event_waits import EventWaits
 from wsaios.scheduler.core.workflows.runs import Runs
 from wsaios.scheduler.planning.triggers.due import Due, due
-from wsaios.simulation.ledger import SimLedger
 
 Broken = Callable[[], AbstractContextManager[object]]
 _RISE: Final = Limiter.release

@@ -3,13 +3,13 @@
 import msgspec
 import pytest
 
+from tests.doubles.ledger_store import Tables
 from tests.simulation.fate import Fate
 from tests.simulation.run import simulate
 from tests.simulation.scenario import SCENARIOS, Scenario
 from tests.simulation.twin import TwinLedger
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.simulation.ledger_store import Tables
 
 pytestmark = pytest.mark.slow
 

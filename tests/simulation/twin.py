@@ -5,13 +5,13 @@ from typing import TypeVar
 
 import msgspec
 
+from tests.doubles.ledger import CommitFault, SimLedger
+from tests.doubles.ledger_store import Tables
 from tests.simulation.red import Check, require
 from wsaios.kernel.ports.failpoints import FAMILIES
 from wsaios.kernel.ports.ledger import Commit, Committed, RecoveryState
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.simulation.ledger import CommitFault, SimLedger
-from wsaios.simulation.ledger_store import Tables
 
 T = TypeVar("T")
 

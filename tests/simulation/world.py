@@ -7,6 +7,8 @@ from typing import Final
 
 import msgspec
 
+from tests.doubles.clock import SimClock
+from tests.doubles.ledger_store import Tables
 from tests.simulation.callbacks import URL
 from tests.simulation.handlers import Tag, tag_of
 from tests.simulation.limits import asking
@@ -17,8 +19,6 @@ from wsaios.kernel.limit import Limit
 from wsaios.kernel.ports.events import Barrier, Closed, Event, SetLimits, Submit
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask, Options
-from wsaios.simulation.clock import SimClock
-from wsaios.simulation.ledger_store import Tables
 
 WINDOW_US: Final = 2_000_000
 _CHOSEN: Final = (State.PENDING, State.READY, State.RUNNING, State.RETRYING, State.PAUSED)

@@ -1,1 +1,1 @@
-"""Deterministic in-memory clock, ledger and engine for tests, and the trace replay behind `wsaios simulate`."""
+"""The trace replay behind `wsaios simulate` and `wsaios tune`."""

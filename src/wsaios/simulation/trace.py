@@ -13,6 +13,8 @@ from wsaios.kernel.task import DEFAULT_TENANT, Options
 
 S: Final = 1_000_000
 LONGEST_S: Final = 1e9
+START_US: Final = 1_767_225_600_000_000
+"""2026-01-01 00:00 UTC, the start of a trace that has no dates."""
 Progress = Callable[[int], None]
 
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from typing import Final
 
-from wsaios.simulation.clock import START_US
+from wsaios.simulation.trace import START_US
 from wsaios.tables.formats.dates import date_parts, parse_datetime
 from wsaios.tables.formats.rows import Findings
 

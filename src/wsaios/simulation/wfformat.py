@@ -7,8 +7,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.errors import InputError
-from wsaios.simulation.clock import START_US
-from wsaios.simulation.trace import Trace, TraceJob, TraceOptions, span_us
+from wsaios.simulation.trace import START_US, Trace, TraceJob, TraceOptions, span_us
 
 _SERIAL: Final = re.compile(r"_(?:ID)?[0-9]+$")
 

@@ -8,13 +8,13 @@ from typing import Any
 import msgspec
 
 from tests.conformance.engine.rig import LANES, MAX_RESULT_BYTES, NOW_US, Rig
+from tests.doubles.clock import SimClock
+from tests.doubles.engine import SimEngine
+from tests.doubles.faults import FaultPlan
+from tests.doubles.port import SimPort
+from tests.doubles.script import ScriptedOutcome
 from wsaios.kernel.ports.engine import Attempt, Verdict, Work
 from wsaios.kernel.task import Failure
-from wsaios.simulation.clock import SimClock
-from wsaios.simulation.engine import SimEngine
-from wsaios.simulation.faults import FaultPlan
-from wsaios.simulation.port import SimPort
-from wsaios.simulation.script import ScriptedOutcome
 
 PIPE_FAULTS = FaultPlan(lose_submit=0.3, lose_report=0.3, duplicate=0.4, delay=0.4, reorder=0.8)
 BAD_ROW = Failure("ValueError", "a bad row", "traceback")

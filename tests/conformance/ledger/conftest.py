@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from tests.conformance.ledger.ledger_owner import Another, ClientLedger, LedgerOwner, shard
+from tests.doubles.ledger import SimLedger
+from tests.doubles.ledger_store import Tables
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.simulation.ledger import SimLedger
-from wsaios.simulation.ledger_store import Tables
 
 
 def _ledgers(kind: str, folder: Path, request: pytest.FixtureRequest) -> Iterator[Another]:

@@ -20,6 +20,7 @@ from tests.conformance.ledger.ledger_owner import (
     stored,
     task,
 )
+from tests.doubles.ledger import SimLedger
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.ledger import (
     ById,
@@ -38,7 +39,6 @@ from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Outcome, Task
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.simulation.ledger import SimLedger
 
 pytestmark = pytest.mark.slow
 

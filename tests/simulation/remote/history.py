@@ -5,6 +5,8 @@ from collections import Counter
 from hashlib import sha256
 from random import Random
 
+from tests.doubles.ledger import CommitFault
+from tests.doubles.ledger_store import Tables
 from tests.simulation.lives import Lives
 from tests.simulation.red import Check, Red, require
 from tests.simulation.remote.broker import Broker
@@ -16,8 +18,6 @@ from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.events import Act, Scope, Submit
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask
-from wsaios.simulation.ledger import CommitFault
-from wsaios.simulation.ledger_store import Tables
 
 TURNS = 60
 _LEADER = ("kill_leader", "stop_leader", "pause_leader", "fail_commit")

@@ -5,6 +5,7 @@ from contextlib import suppress
 from unittest.mock import patch
 
 from tests.conformance.engine.remote import no_load
+from tests.doubles.ledger import SimLedger
 from tests.simulation.red import Check, require
 from tests.simulation.remote.broker import SchedulerEnd, WorkerEnd
 from tests.simulation.remote.virtual_time import VirtualThread
@@ -21,7 +22,6 @@ from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.runtime import loop as loop_module
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.runtime.prune import Pruning
-from wsaios.simulation.ledger import SimLedger
 
 LANE = "remote"
 SPECS = {

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 from random import Random
 from typing import Any, NamedTuple
 
+from tests.doubles.ledger import SimLedger
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Report, Resumed, Verdict, Work
 from wsaios.kernel.ports.events import Effects, Event, Reported, Submit
@@ -11,7 +12,6 @@ from wsaios.kernel.ports.ledger import Committed
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.core import Core
-from wsaios.simulation.ledger import SimLedger
 
 NOW_US = 1_700_000_000_000_000
 SPECS: tuple[LaneSpec | HandlerSpec, ...] = (

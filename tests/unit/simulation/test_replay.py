@@ -13,11 +13,10 @@ from wsaios.kernel.ports.events import Effects
 from wsaios.scheduler.components.executor.ordering.timers import HIGH_WATER
 from wsaios.scheduler.core.core import Core
 from wsaios.simulation import lean
-from wsaios.simulation.clock import START_US
 from wsaios.simulation.figures import result, spread, waits
 from wsaios.simulation.page import page
 from wsaios.simulation.replay import Replay, ReplayResult, ReplaySettings
-from wsaios.simulation.trace import Trace, TraceJob, TraceOptions, adjusted
+from wsaios.simulation.trace import START_US, Trace, TraceJob, TraceOptions, adjusted
 from wsaios.simulation.trace_files import read_trace
 
 DATA = Path(__file__).parents[4] / "shared" / "data"

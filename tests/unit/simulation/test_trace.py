@@ -7,8 +7,7 @@ from typing import Any
 import pytest
 
 from wsaios.kernel.errors import InputError
-from wsaios.simulation.clock import START_US
-from wsaios.simulation.trace import Trace, TraceJob, TraceOptions, adjusted
+from wsaios.simulation.trace import START_US, Trace, TraceJob, TraceOptions, adjusted
 from wsaios.simulation.trace_files import read_trace
 
 TABLE = "arrival,service,class,priority,tenant,deadline,handler\n"

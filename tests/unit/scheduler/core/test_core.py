@@ -2,6 +2,7 @@
 
 from random import Random
 
+from tests.doubles.ledger import SimLedger
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.engine import Ended, Verdict
@@ -11,7 +12,6 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.core import Core
-from wsaios.simulation.ledger import SimLedger
 
 NOW_US = 1_800_000_000_000_000
 

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from tests.doubles.clock import SimClock
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.limit import Limit, Rate
 from wsaios.kernel.policy import FairShare, Ordering
@@ -14,7 +15,6 @@ from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
 from wsaios.kernel.views import Why
 from wsaios.scheduler.components.executor import ready_index
 from wsaios.scheduler.service.inspect import Inspector
-from wsaios.simulation.clock import SimClock
 
 SECOND_US = 1_000_000
 SECONDS = {"brief": 1, "long": 4}

@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
+from tests.doubles.ledger import SimLedger
 from tests.unit.scheduler.core.test_core import NOW_US, ended, new_core, submitted
 from wsaios.kernel.errors import LedgerUnavailable, UnknownTask
 from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.commit_pipeline import CommitPipeline, PendingCommit
 from wsaios.scheduler.service.result_loader import ResultLoader
-from wsaios.simulation.ledger import SimLedger
 
 
 async def test_results_requested_in_one_turn_share_a_read_and_each_caller_gets_its_own() -> None:

@@ -7,6 +7,7 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 
+from tests.doubles.ledger_answers import answer
 from tests.unit.scheduler.rig import SPECS, Rig
 from wsaios.kernel.ids import encode
 from wsaios.kernel.policy import Ordering
@@ -29,7 +30,6 @@ from wsaios.scheduler.expressions.cel import Cel
 from wsaios.scheduler.planning.workflow.inputs import bind_input
 from wsaios.scheduler.planning.workflow.plan import plan_of
 from wsaios.sdk.workflows import Workflow
-from wsaios.simulation.ledger_answers import answer
 
 LANGUAGES = TriggerParsers(ZoneInfo, Cel())
 ECHO = StartTask("echo")

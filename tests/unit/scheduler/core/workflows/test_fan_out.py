@@ -2,11 +2,11 @@
 
 import pytest
 
+from tests.doubles.ledger import SimLedger
 from tests.unit.scheduler.core.triggers.alarm import Alarm
 from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.task import NewTask
 from wsaios.sdk.workflows import Workflow
-from wsaios.simulation.ledger import SimLedger
 
 NUMBERS = list(range(500))
 FEW = 25

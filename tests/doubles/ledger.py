@@ -9,13 +9,13 @@ from weakref import WeakSet
 
 import msgspec
 
+from tests.doubles.ledger_answers import SimReads, answer
+from tests.doubles.ledger_store import CommitApplier, Tables, clone, forget_shards, frozen, prune
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import FAMILIES
 from wsaios.kernel.ports.ledger import Commit, Committed, Reads, ReadyAfter, RecoveryState
 from wsaios.kernel.run import RunState
 from wsaios.kernel.states import State
-from wsaios.simulation.ledger_answers import SimReads, answer
-from wsaios.simulation.ledger_store import CommitApplier, Tables, clone, forget_shards, frozen, prune
 
 _SLOTS: Final = 1022
 

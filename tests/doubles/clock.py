@@ -1,9 +1,6 @@
 """A virtual clock that advances only on request."""
 
-from typing import Final
-
-START_US: Final = 1_767_225_600_000_000
-"""2026-01-01 00:00 UTC."""
+from wsaios.simulation.trace import START_US
 
 
 class SimClock:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from tests.doubles.clock import START_US, SimClock
 from wsaios.kernel.clock import Clock
-from wsaios.simulation.clock import START_US, SimClock
 
 
 def test_the_clock_does_not_advance_until_it_is_moved() -> None:

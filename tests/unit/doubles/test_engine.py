@@ -10,6 +10,10 @@ from random import Random
 import msgspec
 import pytest
 
+from tests.doubles.engine import SimEngine
+from tests.doubles.faults import WILD, Fault, FaultPlan
+from tests.doubles.pipe import STALE_RESULT
+from tests.doubles.script import ScriptedOutcome
 from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
@@ -26,10 +30,6 @@ from wsaios.kernel.ports.engine import (
     WorkerLost,
 )
 from wsaios.kernel.task import Failure, LaneSpec
-from wsaios.simulation.engine import SimEngine
-from wsaios.simulation.faults import WILD, Fault, FaultPlan
-from wsaios.simulation.pipe import STALE_RESULT
-from wsaios.simulation.script import ScriptedOutcome
 
 LANES = {
     "default": LaneSpec("default", 8),

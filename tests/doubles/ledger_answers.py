@@ -6,6 +6,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from tests.doubles.ledger_store import Tables, clone, counted
 from wsaios.kernel.chunks import tenant_key
 from wsaios.kernel.durable import SIGNALS, STEPS
 from wsaios.kernel.errors import NotRunning
@@ -44,7 +45,6 @@ from wsaios.kernel.run import Run, RunState
 from wsaios.kernel.states import WAITING, State
 from wsaios.kernel.task import Batch, BatchState, Outcome, Task
 from wsaios.kernel.task_log import LOGS
-from wsaios.simulation.ledger_store import Tables, clone, counted
 
 R = TypeVar("R", Task, Outcome, Batch, Run)
 
@@ -279,7 +279,7 @@ class SimReads:
         paused = answer(tables, PausedKeys()).facts
         return Totals(counted(tables.live.values()), counted(tables.outcomes.values()), 0, runs, paused)
 
-    def tenant_totals(self, tenant: str, live_only: bool, sized: bool = True) -> Totals:  # noqa: FBT001, FBT002  # reads take positions only
+    def tenant_totals(self, tenant: str, live_only: bool, sized: bool = True) -> Totals:  # reads take positions only
         """Return one tenant's counts by state. Its size takes a scan, and is 0 if `live_only` or not `sized`."""
         tables = self._read()
         own = [row for row in tables.tasks() if tables.shards[row.shard].tenant == tenant]

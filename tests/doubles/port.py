@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Literal
 
+from tests.doubles.clock import SimClock
+from tests.doubles.engine import SimEngine
 from wsaios.kernel.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
-from wsaios.simulation.clock import SimClock
-from wsaios.simulation.engine import SimEngine
 
 
 class SimPort:
@@ -50,7 +50,7 @@ class SimPort:
         self._engine.preempt(refs, self._clock.now_us())
         self._wake()
 
-    def recall(self, *, whole: bool = False) -> None:  # noqa: ARG002  # simulated reports are always asynchronous
+    def recall(self, *, whole: bool = False) -> None:  # simulated reports are always asynchronous
         """Return the prefetched calls to the scheduler."""
         self._engine.recall(self._clock.now_us())
         self._wake()

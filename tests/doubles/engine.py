@@ -14,6 +14,9 @@ from typing import Final
 
 import msgspec
 
+from tests.doubles.faults import Fault, FaultInjector, FaultPlan
+from tests.doubles.pipe import FaultyChannel
+from tests.doubles.script import Script, ScriptedOutcome, fenced_result, together
 from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
@@ -31,9 +34,6 @@ from wsaios.kernel.ports.engine import (
     Yielded,
 )
 from wsaios.kernel.task import Failure, LaneKind, LaneSpec
-from wsaios.simulation.faults import Fault, FaultInjector, FaultPlan
-from wsaios.simulation.pipe import FaultyChannel
-from wsaios.simulation.script import Script, ScriptedOutcome, fenced_result, together
 
 _GROUP: Final = 3
 _PAUSE_US: Final = (1_000, 1_000_000)

@@ -4,8 +4,8 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import Final
 
+from tests.doubles.faults import Fault, FaultInjector
 from wsaios.kernel.ports.engine import Ended, Report, Returned, Verdict, WorkerLost
-from wsaios.simulation.faults import Fault, FaultInjector
 
 STALE_RESULT: Final = b'"stale"'
 """The result of an outcome reported under an earlier fence. It must never appear in a ledger."""

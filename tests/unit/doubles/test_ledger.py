@@ -3,9 +3,9 @@
 import pytest
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, shard, task
+from tests.doubles.ledger import CommitFault, SimLedger
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.ledger import Commit, LiveAfter
-from wsaios.simulation.ledger import CommitFault, SimLedger
 
 ALL = LiveAfter(0, 99, 99)
 
