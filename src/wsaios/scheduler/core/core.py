@@ -206,7 +206,8 @@ class Core:
             self.wanted_facts = []
         if answer is not None:
             self._apply_answers(answer)
-        self.runs.matcher.run()
+        if table.active.workflows:
+            self.runs.matcher.run()
         self._reports.learn(events)
         for event in events:
             token = getattr(event, "token", None)
@@ -215,10 +216,7 @@ class Core:
             self._handle[type(event)](event)
         self._timers()
         self.cycle.emptied, self.cycle.stalled = self._control.cancel_ahead()
-        self.functions.run()
-        self.triggers.events.deliver()
-        self.runs.run()
-        self.triggers.run(self._goal_loop.run() if self._goal_loop is not None else self._store_changes())
+        self._run_features()
         self._start()
 
     def finish(self) -> ev.Effects:
@@ -227,9 +225,7 @@ class Core:
             self._batches.purge()
         if self.table.commit.releases:
             self._dependencies.release()
-        self.triggers.settle()
-        self.runs.settle()
-        self.functions.settle()
+        self._settle_features()
         self._refill()
         if self.spending.unwritten:
             self.spending.write()
@@ -278,12 +274,12 @@ class Core:
 
     def wake_us(self) -> int | None:
         """Return when to step again if no event arrives (µs UTC), or None to wait for an event."""
-        executor = self.executor
-        first = self._goal_loop.next_us() if self._goal_loop is not None else None
+        executor, active = self.executor, self.table.active
+        first = self._goal_loop.next_us() if active.goals and self._goal_loop is not None else None
         own = (
-            self.functions.watchers.next_us(),
-            self.triggers.next_us(),
-            self.runs.next_us(),
+            self.functions.watchers.next_us() if active.functions else None,
+            self.triggers.next_us() if active.triggers else None,
+            self.runs.next_us() if active.workflows else None,
             self.degraded_mode.until_us,
         )
         for at_us in (executor.due.next_us(), executor.expiring.next_us(), self.cycle.next_us(), *own):
@@ -332,6 +328,32 @@ class Core:
     def idle(self) -> bool:
         """Return whether nothing is running and no query to the ledger is outstanding."""
         return not self.held() and not self._waiting
+
+    def _run_features(self) -> None:
+        """Advance the durable functions, events, workflows, goals and triggers. Each may give work to later ones."""
+        active = self.table.active
+        if active.functions:
+            self.functions.run()
+        if active.events:
+            self.triggers.events.deliver()
+        if active.workflows:
+            self.runs.run()
+        # Other threads change the components, so their changes must be looked for in every step.
+        changes = self._goal_loop.run() if self._goal_loop is not None else self._store_changes()
+        if active.triggers:
+            self.triggers.run(changes)
+
+    def _settle_features(self) -> None:
+        """Let the active features complete their part of the commit."""
+        active = self.table.active
+        if active.triggers:
+            self.triggers.settle()
+        if active.events:
+            self.triggers.events.settle()
+        if active.workflows:
+            self.runs.settle()
+        if active.functions:
+            self.functions.settle()
 
     def _start(self) -> None:
         """Start every task that may start, including the callbacks that are due."""

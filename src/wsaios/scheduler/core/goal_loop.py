@@ -88,6 +88,7 @@ class GoalLoop:
             for goal in self._shares.admit(self._has_room) if self._shares.waiting else ():
                 self._decide(self._tracked[goal])
                 busy = True
+        self._table.active.goals = bool(self._tracked)
         return changes
 
     def replan(self) -> None:

@@ -117,6 +117,7 @@ class Functions:
             self._suspended = {ref for ref in self._suspended if self._table.executor.slots.reservation(ref)}
         self._seen = 0
         self._store.committed()
+        self._table.active.functions = bool(self._suspended) or self.watchers.next_us() is not None
 
     def add_usage(self, ref: tuple[int, int], spend: Spend) -> None:
         """Add an obsolete attempt's usage to its task, if the attempt ended because the function was suspended."""
@@ -232,6 +233,7 @@ class Functions:
         self.watchers.dismiss(task.id)
         self._children.dismiss_for(task)
         self._suspended.add((event.task, event.fence))
+        table.active.functions = True
         table.reply(event.token)
 
     def _keep(self, event: ev.KeepSubtask) -> None:

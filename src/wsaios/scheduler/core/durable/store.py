@@ -49,6 +49,7 @@ class Store:
         """Write a record of a task, or delete it if `value` is None."""
         self._table.commit.records.append(RecordChange(collection, key, value))
         self._written.setdefault((collection, task), {})[key] = value
+        self._table.active.functions = True
 
     def put_step(self, task: int, key: str, step: StepRecord) -> None:
         """Write a step."""

@@ -39,6 +39,7 @@ class Watchers:
         self._by_task.setdefault(request.task, {}).setdefault(name, Watcher([], wake_us)).requests.append(request)
         if wake_us is not None:
             heappush(self._timers, (wake_us, request.task, name))
+            self._table.active.functions = True
             if len(self._timers) > self._compact_at:
                 self._timers = [each for each in self._timers if each[2] in self.of(each[1])]
                 heapify(self._timers)

@@ -254,6 +254,8 @@ class TaskTable(WorkingSet):
         shard = self.shards[task.shard]
         closed = Closed(outcome, result, shard.handler, shard)
         self.effects.closed.append(closed)
+        if body.durable is not None:
+            self.active.functions = True
         if body.callback:
             self.callbacks_due.append(closed)
         if failure is not None and shard.handler == CALLBACK_HANDLER:
@@ -420,7 +422,9 @@ class TaskTable(WorkingSet):
             self.stage_counts.add_paused(shard, by)
 
     def _count(self, shard: Shard, state: State, by: int = 1, *, ran: bool = False) -> None:
-        batch = self._touched_batches[shard.batch] = self.batches[shard.batch]
+        batch = self.batches[shard.batch]
+        if self._touched_batches.get(batch.id) is not batch:
+            self.touch_batch(batch)
         number = int(state)
         batch.ended[number] = batch.ended.get(number, 0) + by
         if THEN in batch.meta:

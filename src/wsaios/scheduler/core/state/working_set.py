@@ -5,12 +5,14 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from wsaios.kernel.batch_definition import STOP, definition_of, pauses, stop_of
+from wsaios.kernel.durable import PARENT
 from wsaios.kernel.ids import IdMaker
 from wsaios.kernel.ports.events import Effects, Reply, Token
 from wsaios.kernel.ports.ledger import Commit, Payload, Query, ReadyAfter, RecoveryState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, NewTask, Shard, Task, grade_of
 from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.core.state.active_features import ActiveFeatures
 from wsaios.scheduler.core.state.blob_uses import record_blob_uses
 from wsaios.scheduler.planning.callbacks import Ended
 
@@ -46,7 +48,6 @@ class WorkingSet:
         evicted: One set for each commit whose answers have not been processed yet, oldest first. It has the ids of the
             tasks that left memory between that commit and the next one in this list. A commit's answers may be out of
             date for the tasks in its own set and in all later sets.
-        that commit and the next such one. A commit's answers do not reflect its own set or any later set.
     """
 
     def __init__(self, executor: Executor, opening: RecoveryState) -> None:
@@ -68,6 +69,7 @@ class WorkingSet:
         self.callbacks_due: list[Ended] = []
         self.visited: list[int] = []
         self.requeued_steps: list[Task] = []
+        self.active = ActiveFeatures()
         self.counts: Counter[str] = Counter()
         self.shard_ids = {shard_key(shard): shard.id for shard in opening.shards}
         self._next_shard = opening.shard_high + 1
@@ -143,6 +145,8 @@ class WorkingSet:
     def touch_batch(self, batch: Batch) -> None:
         """Include a batch in the commit."""
         self._touched_batches[batch.id] = batch
+        if PARENT in batch.meta:
+            self.active.functions = True
 
     def touched_batches(self) -> list[Batch]:
         """Return the batches that are in the commit so far."""

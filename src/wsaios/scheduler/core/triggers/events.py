@@ -79,6 +79,7 @@ class Events:
         for event in sorted(stored, key=lambda each: each.id):
             if self._fires or not event.heard:
                 self._queue.append(PendingEvent(event, None))
+                self._table.active.events = True
 
     def emit(self, request: Emit) -> None:
         """Accept an event, unless it is a resend of one that was already accepted under its client token."""
@@ -103,6 +104,7 @@ class Events:
         for token in self._delivered_tokens:
             self._named.pop(token, None)
         self._delivered_tokens.clear()
+        self._table.active.events = bool(self._queue)
 
     def _resend_checked(self, request: Emit, answer: Answer) -> None:
         if answer.keys:
@@ -122,6 +124,7 @@ class Events:
             event = EmittedEvent(number, request.name, request.data, table.now_us, tenant=request.tenant)
             pending = PendingEvent(event, request)
             self._queue.append(pending)
+            table.active.events = True
             if request.client_token:
                 # A resend may be looked up in the ledger before this event's idempotency row is written.
                 self._named[request.client_token] = pending

@@ -72,6 +72,7 @@ class TriggerManager:
         """Load the stored triggers without firing them."""
         self._registry.load(facts)
         self._firing.watch()
+        self._table.active.triggers = len(self._registry) > 0
 
     def put(self, event: PutTrigger) -> None:
         """Add or update a trigger, after processing the firings that were due under its previous schedule."""
@@ -87,6 +88,7 @@ class TriggerManager:
                 self._firing.forget(found)
                 self._registry.remove(spec.name)
         trigger = self._registry.put(spec)
+        self._table.active.triggers = True
         if self._state is None and self._registry.on_change():
             # Start from the current state, so that earlier writes do not count as changes.
             self._state = self._snapshot()
@@ -128,6 +130,8 @@ class TriggerManager:
         self._needs_step = self._firing.resume()
         if not len(self._registry):
             self._state = None
+            self._times.clear()
+            self._table.active.triggers = self._firing.retry_us is not None
             return
         self._process_finished()
         if self._fires:
@@ -139,7 +143,6 @@ class TriggerManager:
         if len(self._registry):
             self._process_finished()
         self._registry.write()
-        self.events.settle()
 
     def next_us(self) -> int | None:
         """Return when the triggers next need a core step, or None."""

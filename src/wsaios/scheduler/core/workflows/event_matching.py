@@ -32,6 +32,7 @@ class EventMatcher:
 
     def add(self, queue: int, search: Search) -> None:
         """Append a search to a queue. If it is the first, run it now as far as the budget allows."""
+        self._table.active.workflows = True
         waiting = self._queues.setdefault(queue, deque())
         waiting.append(search)
         if len(waiting) == 1:
@@ -41,6 +42,10 @@ class EventMatcher:
     def busy(self, queue: int) -> bool:
         """Return whether a queue has unfinished searches."""
         return queue in self._queues
+
+    def idle(self) -> bool:
+        """Return whether all searches have finished, and the budget is unspent."""
+        return not self._queues and self._budget == STEP_BUDGET
 
     def more(self) -> bool:
         """Return whether a search could continue immediately."""

@@ -87,6 +87,7 @@ class Runs:
 
     def recover(self, runs: Sequence[Run]) -> None:
         """Queue the previous owner's unfinished runs for loading, a few per step."""
+        self._table.active.workflows |= bool(runs)
         self._loading.extend(runs)
         self._recovered = {run.id: run for run in runs}
         self.some_held = any(run.stopping or run.state == RunState.PAUSED for run in runs)
@@ -253,6 +254,12 @@ class Runs:
         if rows:
             commit.steps.extend(rows.values())
             self._steps.rows = {}
+        self._table.active.workflows = self._has_work()
+
+    def _has_work(self) -> bool:
+        """Return whether a later core step has anything to do for runs, even if no event concerns them."""
+        runs = self._live_runs or self._recovered or self._deferred or self._deferred_signals or self._keys
+        return bool(runs or self._steps.more() or self._steps.quotas.retry_us) or not self.matcher.idle()
 
     def _start_child(self, event: StartRun, answer: Answer) -> None:
         """Start the child run of a ``workflow`` step, unless it already exists.
@@ -270,6 +277,7 @@ class Runs:
             self._begin(event, [], [])
 
     def _keys_found(self, event: StartRun, pairs: list[Pair], sent: list[Pair], answer: Answer) -> None:
+        self._table.active.workflows = True
         for row in answer.keys:
             self._keys.setdefault((row.tenant, row.key), row)
         again = next((self._keys[pair] for pair in sent if pair in self._keys), None)
@@ -293,6 +301,7 @@ class Runs:
 
     def _create(self, new: NewRun, pairs: list[Pair], sent: list[Pair], compiled: CompiledWorkflow) -> int:
         table, number = self._table, new.child_of or self._next()
+        table.active.workflows = True
         run = self._new_run(new, number)
         rows = [IdempotencyRow(*pair, number, new.digest, table.now_us + _WINDOW_US) for pair in pairs]
         rows += [IdempotencyRow(*pair, number, "", table.now_us + CLIENT_WINDOW_US) for pair in sent]
@@ -435,6 +444,7 @@ class Runs:
         elif not answer.runs:
             self._table.reply(event.token, error=UnknownRun(encode(number, "run")))
         elif isinstance(event, Act) and event.verb == "replay" and RunState(answer.runs[0].state).ended:
+            self._table.active.workflows = True
             self._deferred[number] = []
             self._fetch(answer.runs[0], partial(self._retry, event, answer.runs[0]))
         else:
@@ -584,6 +594,7 @@ class Runs:
 
     def _close(self, run: Run, state: RunState, failure: Failure | None) -> None:
         run.state, run.ended_us, run.failure = int(state), max(1, self._table.now_us), failure
+        self._table.active.workflows = True
         self._touched[run.id] = run
         self._table.effects.runs.append(run)
         self._steps.traces.end(run.id)
