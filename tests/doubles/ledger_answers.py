@@ -42,10 +42,11 @@ from wsaios.kernel.ports.ledger import (
 )
 from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, RunState
-from wsaios.kernel.states import WAITING, State
+from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Outcome, Task
 from wsaios.kernel.task_log import LOGS
 
+_WAITING: Final = frozenset({State.PENDING, State.READY, State.RETRYING, State.PAUSED})
 R = TypeVar("R", Task, Outcome, Batch, Run)
 
 
@@ -68,7 +69,7 @@ def _due(tables: Tables, query: DueAfter) -> Answer:
 
 def _expiring(tables: Tables, query: ExpiringAfter) -> Answer:
     after = (query.expires_us, query.id)
-    rows = ((t.expires_us, t) for t in _in(tables, WAITING) if t.expires_us is not None)
+    rows = ((t.expires_us, t) for t in _in(tables, _WAITING) if t.expires_us is not None)
     return Answer(tasks=_timed(((at, task) for at, task in rows if (at, task.id) > after), query.limit))
 
 

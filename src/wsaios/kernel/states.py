@@ -28,7 +28,6 @@ class State(IntEnum):
 _WORDS: Final = {state: state.name.lower() for state in State}
 
 ENDED: Final = frozenset({State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST})
-WAITING: Final = frozenset({State.PENDING, State.READY, State.RETRYING, State.PAUSED})
 
 TRANSITIONS: Final[dict[State, frozenset[State]]] = {
     State.NEW: frozenset({State.PENDING, State.READY}),

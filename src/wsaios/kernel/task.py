@@ -11,7 +11,6 @@ from wsaios.kernel.durable import Durable
 from wsaios.kernel.limit import Amounts, Limit
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.stage import Stage
-from wsaios.kernel.states import State
 from wsaios.kernel.usage import Spend
 
 PRIORITY_MIN: Final = -100
@@ -447,11 +446,6 @@ def keyed(shard: Shard, handler: HandlerSpec) -> Shard:
     """
     key = "" if shard.concurrency_key else handler.calls.get("concurrency_key", "")
     return msgspec.structs.replace(shard, concurrency_key=key) if key else shard
-
-
-def ended(state: int) -> bool:
-    """Return whether a task state is terminal."""
-    return state >= State.SUCCEEDED
 
 
 def grade_of(priority: int) -> int:

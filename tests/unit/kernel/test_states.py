@@ -4,8 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wsaios.kernel.states import ALLOWED, ENDED, TRANSITIONS, WAITING, State, state_by_name
-from wsaios.kernel.task import ended
+from wsaios.kernel.states import ALLOWED, ENDED, TRANSITIONS, State, state_by_name
 
 
 def test_every_state_has_a_row_in_the_table() -> None:
@@ -13,10 +12,8 @@ def test_every_state_has_a_row_in_the_table() -> None:
     assert {(was, then) for was, row in TRANSITIONS.items() for then in row} == ALLOWED
 
 
-def test_a_state_is_new_or_waits_or_runs_or_has_ended() -> None:
-    assert set(State) == {State.NEW, State.RUNNING} | WAITING | ENDED
-    assert not WAITING & ENDED
-    assert [state for state in State if ended(state)] == sorted(ENDED)
+def test_the_final_states_have_the_highest_numbers() -> None:
+    assert {state for state in State if state >= State.SUCCEEDED} == ENDED
 
 
 def test_every_state_can_be_reached_and_every_life_can_end() -> None:
