@@ -117,11 +117,15 @@ class LimitView(msgspec.Struct, frozen=True):
 
 
 class LimitBlock(msgspec.Struct, frozen=True):
-    """Why a limit blocks a task: an explanation, and the ids of the tasks that hold the capacity."""
+    """Why a limit blocks a task: an explanation, and the ids of the tasks that hold the capacity.
+
+    `exhausted` is False if the limit has room, but keeps it for online calls or for a task that goes first.
+    """
 
     on: str
     detail: str
     holders: tuple[int, ...] = ()
+    exhausted: bool = True
 
 
 def millionths(amount: float) -> int:

@@ -244,7 +244,7 @@ def format_usage(usage: Usage) -> str:
         cache = {"cached": usage.cached_input_tokens, "written to the cache": usage.cache_write_tokens}
         read = _with_parts(usage.input_tokens, "in", cache)
         written = _with_parts(usage.output_tokens, "out", {"reasoning": usage.reasoning_tokens})
-        text += f" ({read}{';' if 'of which' in read else ','} {written})"
+        text += f" ({read}{';' if any(cache.values()) else ','} {written})"
     if usage.unpriced < usage.calls:
         text += f", cost {'at least ' if usage.unpriced else ''}{format_money(usage.cost, usage.cost_usd)}"
     if usage.estimated:

@@ -1,7 +1,7 @@
 """Read-only views of tasks, batches and runs, and helpers that format values for display."""
 
 from datetime import UTC, datetime
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -66,10 +66,6 @@ class Status(msgspec.Struct, frozen=True):
     parent: str | None = None
 
 
-UNOWNED: Final = "no scheduler owns this ledger now"
-"""The `Why.detail` of a queued task when no scheduler answered. Clients compare it, so the text must not change."""
-
-
 class Why(msgspec.Struct, frozen=True):
     """An explanation of a task's current state.
 
@@ -83,6 +79,9 @@ class Why(msgspec.Struct, frozen=True):
         starts_in_s: Estimated seconds until it starts; None if unknown.
         in_time: Whether it finishes by `deadline`. This is an estimate until the task has finished. None if it is
             unknown, or if the task has no deadline.
+        cause: Narrows `waits_for` down, or is empty. It is ``no_scheduler`` (none has answered), ``no_worker`` (none
+            has the handler), ``cap`` (a cap or a quota on tokens or cost), ``limit`` or ``concurrency_key``.
+        limit: The name of that limit or concurrency key.
     """
 
     id: str
@@ -94,6 +93,8 @@ class Why(msgspec.Struct, frozen=True):
     starts_in_s: float | None = None
     deadline: datetime | None = None
     in_time: bool | None = None
+    cause: str = ""
+    limit: str = ""
 
     def __str__(self) -> str:
         """Return the explanation as one line."""

@@ -158,6 +158,7 @@ def test_a_queued_row_says_when_no_scheduler_is_running(folder: Folder) -> None:
     last = asked(folder, "task", "list", "--state", "ready")[-1]
     why = asked(folder, "task", "why", last["id"])
     assert (why["detail"], why["waits_for"]) == ("no scheduler owns this ledger now", "slot")
+    assert why["cause"] == "no_scheduler"
     assert why["ahead"] > 0
     assert last["reason"] is None
     (first, *_) = asked(folder, "task", "list", "--state", "running")

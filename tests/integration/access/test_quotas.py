@@ -93,7 +93,9 @@ async def test_quotas_on_running_work_are_the_schedulers_limits(quota):
         service.scheduler.add_handler("big", hold, resources={"cpu": 2, "memory_mb": 100})
         tasks = [await service.a.submit("big") for _ in range(3)]
         await until(lambda: service.a.tasks(["running"], after=tasks[0]))
-        assert "limit 'tenant:a'" in (await service.a.why(tasks[2])).detail
+        why = await service.a.why(tasks[2])
+        assert "limit 'tenant:a'" in why.detail
+        assert (why.cause, why.limit) == ("limit", "tenant:a")
         assert [each.id for each in await service.a.tasks(["running"])] == tasks[:2]
         assert await service.b.result(await service.b.submit(arguments={"value": 1})) == 1
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.monitoring.loadtest.target import OWN_FAULT
+from wsaios.monitoring.loadtest.target import OWN_FAULTS
 
 _LATE_S: Final = 0.1
 """The generator has not kept up if more than 1 % of a step's requests left later than this."""
@@ -130,7 +130,7 @@ class Tally:
             if seconds <= 0:
                 break
             delay_ms = _percentile_ms(bucket.delays_s, 0.99)
-            exhausted = any(cause.startswith(OWN_FAULT) for cause in bucket.errors)
+            exhausted = any(cause in OWN_FAULTS for cause in bucket.errors)
             reports.append(
                 StepReport(
                     users=step.users,

@@ -12,7 +12,7 @@ from wsaios.bootstrap.open_files import allow_many_connections
 from wsaios.monitoring.loadtest.generator import Generator
 from wsaios.monitoring.loadtest.observer import Observer
 from wsaios.monitoring.loadtest.results import Report, Step, StepReport, Tally
-from wsaios.monitoring.loadtest.target import OWN_FAULT, ChatRequest, Target, TaskRequest
+from wsaios.monitoring.loadtest.target import OWN_FAULTS, ChatRequest, Target, TaskRequest
 
 
 class LoadTest(msgspec.Struct, frozen=True):
@@ -70,8 +70,10 @@ def _session(key: str, connections: int) -> aiohttp.ClientSession:
 
 
 def _behind(number: int, step: StepReport) -> str:
-    exhausted = [cause.removeprefix(OWN_FAULT) for cause in step.errors if cause.startswith(OWN_FAULT)]
+    exhausted = [OWN_FAULTS[cause] for cause in step.errors if cause in OWN_FAULTS]
     reason = (
-        f"it ran {exhausted[0]}" if exhausted else f"1 % of requests left over {step.send_delay_p99_ms:,.0f} ms late"
+        f"it ran out of {exhausted[0]}"
+        if exhausted
+        else f"1 % of requests left over {step.send_delay_p99_ms:,.0f} ms late"
     )
     return f"step {number}: the generator could not keep the rate ({reason}), so the server may do better"

@@ -12,9 +12,11 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput, NoOwner
 
-OWN_FAULT: Final = "generator: "
-"""Begins the cause of a failure that lies with the machine that generates the load."""
-_EXHAUSTED: Final = {errno.EMFILE: "open files", errno.ENFILE: "open files", errno.EADDRNOTAVAIL: "ports"}
+_NO_FILES: Final = "generator: out of open files"
+_NO_PORTS: Final = "generator: out of ports"
+OWN_FAULTS: Final = {_NO_FILES: "open files", _NO_PORTS: "ports"}
+"""The causes of failure that lie with the machine that generates the load, each with what it has run out of."""
+_EXHAUSTED: Final = {errno.EMFILE: _NO_FILES, errno.ENFILE: _NO_FILES, errno.EADDRNOTAVAIL: _NO_PORTS}
 _UNFINISHED: Final = frozenset({"pending", "ready", "running", "retrying", "paused"})
 _WAIT: Final = {"wait": "300"}
 
@@ -117,7 +119,7 @@ def _cause(error: Exception) -> str:
         return "TLS failed"
     number = getattr(error, "errno", None) or 0
     if number in _EXHAUSTED:
-        return f"{OWN_FAULT}out of {_EXHAUSTED[number]}"
+        return _EXHAUSTED[number]
     if isinstance(error, aiohttp.ClientConnectorError):
         return os.strerror(number).lower() if number > 0 else "cannot connect"
     return "connection lost"

@@ -31,16 +31,27 @@ _SCOPES: Final = {
     "tenant": attrgetter("shard.tenant"),
     "key": attrgetter("shard.concurrency_key"),
 }
+
+
+class Blocker(NamedTuple):
+    """What a task waits for. The fields are those of `Why`."""
+
+    waits_for: str
+    detail: str
+    cause: str = ""
+    limit: str = ""
+
+
 _PARKED: Final = {
-    "pause": ("pause", "its batch is paused"),
-    "seal": ("seal", "its batch is still being uploaded"),
-    "only": ("pause", "this process is restricted to another batch"),
-    "provider": ("pause", "its batch is held because the provider fails"),
-    "reuse": ("order", "its batch is looking for answers to reuse"),
-    "cascade": ("order", "its batch is about to try the cheap model"),
-    "provider batch": ("limit", "it waits for room in a batch at the provider"),
-    "stopped": ("pause", "its batch has stopped"),
-    "fill": ("order", "its micro-batch is still filling"),
+    "pause": Blocker("pause", "its batch is paused"),
+    "seal": Blocker("seal", "its batch is still being uploaded"),
+    "only": Blocker("pause", "this process is restricted to another batch"),
+    "provider": Blocker("pause", "its batch is held because the provider fails"),
+    "reuse": Blocker("order", "its batch is looking for answers to reuse"),
+    "cascade": Blocker("order", "its batch is about to try the cheap model"),
+    "provider batch": Blocker("limit", "it waits for room in a batch at the provider"),
+    "stopped": Blocker("pause", "its batch has stopped"),
+    "fill": Blocker("order", "its micro-batch is still filling"),
 }
 
 
@@ -215,19 +226,19 @@ def meets_deadline(core: Core, view: TaskView, task: Task, starts_in_s: float | 
     return True if all(calls_us) else None
 
 
-def paused_or_missing(core: Core, view: TaskView, lane: str) -> tuple[str, str] | None:
-    """Return (kind, detail) if a pause, or a missing handler or lane, blocks the task."""
+def paused_or_missing(core: Core, view: TaskView, lane: str) -> Blocker | None:
+    """Return the pause, or the missing handler or lane, that blocks the task, if any."""
     paused = core.table.paused
     if "all:*" in paused:
-        return "pause", "everything is paused"
+        return Blocker("pause", "everything is paused")
     if f"lane:{lane}" in paused:
-        return "pause", f"lane {lane!r} is paused"
+        return Blocker("pause", f"lane {lane!r} is paused")
     if view.shard.batch and f"batch:{view.shard.batch}" in paused:
         batch = core.table.batches.get(view.shard.batch)
         stop = None if batch is None else stop_of(batch.meta)
-        return "pause", f"its batch {encode(view.shard.batch, 'batch')} is paused{f': {stop}' if stop else ''}"
+        return Blocker("pause", f"its batch {encode(view.shard.batch, 'batch')} is paused{f': {stop}' if stop else ''}")
     if core.cycle.bulk_held and not view.shard.grade:
-        return "pause", f"bulk tasks are {core.cycle.bulk_held}"
+        return Blocker("pause", f"bulk tasks are {core.cycle.bulk_held}")
     return _absent(core, view.shard.handler, lane)
 
 
@@ -241,20 +252,21 @@ def _suspected(core: Core, task: Task) -> str:
     return f"{what} was running during several scheduler crashes, so it must run alone"
 
 
-def _absent(core: Core, handler: str, lane: str) -> tuple[str, str] | None:
+def _absent(core: Core, handler: str, lane: str) -> Blocker | None:
     remote = core.executor.remote
     if lane in remote and handler not in remote[lane]:
-        return "handler", f"{NO_WORKER} yet: waiting for a worker with {handler!r} to join lane {lane!r}"
+        detail = f"{NO_WORKER} yet: waiting for a worker with {handler!r} to join lane {lane!r}"
+        return Blocker("handler", detail, "no_worker")
     if handler not in core.executor.handlers:
         unsigned = f"; callbacks need a secret: {HOW_TO_SIGN}" if handler == CALLBACK_HANDLER else ""
         elsewhere = f", and {NO_WORKER}" if remote and not unsigned else unsigned
-        return "handler", f"no handler {handler!r} is registered in the scheduler's process{elsewhere}"
+        return Blocker("handler", f"no handler {handler!r} is registered in the scheduler's process{elsewhere}")
     if lane not in core.executor.lanes:
-        return "lane", f"the scheduler has no lane {lane!r}"
+        return Blocker("lane", f"the scheduler has no lane {lane!r}")
     return None
 
 
-def missing_handlers_and_lanes(core: Core) -> list[str]:
+def missing_handlers_and_lanes(core: Core) -> list[Blocker]:
     """Describe the missing handlers and lanes that ready tasks are waiting for."""
     executor, found = core.executor, set()
     for window in executor.windows.values():
@@ -262,7 +274,7 @@ def missing_handlers_and_lanes(core: Core) -> list[str]:
             handler = window.shard.handler
             spec = executor.handlers.get(handler)
             found.add(_absent(core, handler, window.shard.lane or (spec.lane if spec is not None else "")))
-    return sorted(each[1] for each in found if each is not None)
+    return sorted(filter(None, found), key=attrgetter("detail"))
 
 
 def paused_names(keys: Sequence[str]) -> list[str]:
@@ -274,10 +286,10 @@ def paused_names(keys: Sequence[str]) -> list[str]:
     return found
 
 
-def parked(core: Core, view: TaskView, task: Task, now_us: int) -> tuple[str, str] | None:
-    """Return (kind, detail) if quarantine, a limit, a full buffer or its batch blocks the task or its shard."""
+def parked(core: Core, view: TaskView, task: Task, now_us: int) -> Blocker | None:
+    """Return what blocks the task or its shard, if that is quarantine, a limit, a full buffer or its batch."""
     if core.cycle.first or task.id in core.executor.suspects:
-        return "alone", _suspected(core, task)
+        return Blocker("alone", _suspected(core, task))
     window = core.executor.windows.get(view.shard.id)
     if window is None:
         return None
@@ -286,20 +298,21 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> tuple[str, st
         holders = [
             ref[0] for ref in slots if (reservation := slots.reservation(ref)) is not None and reservation.key == key
         ]
-        return "limit", f"concurrency key {key!r} is at its limit{_held_by(holders)}"
+        return Blocker("limit", f"concurrency key {key!r} is at its limit{_held_by(holders)}", "concurrency_key", key)
     queue = core.table.stage_counts.after(view.shard) if window.parked == "queue" else None
     if queue is not None:
         there = amount(queue.taken + queue.coming, "row")
         missing = "" if queue.handler in core.executor.handlers else " (not registered)"
-        return "queue", f"its batch has {there} queued for or on the way to {queue.handler!r}{missing}"
+        return Blocker("queue", f"its batch has {there} queued for or on the way to {queue.handler!r}{missing}")
     held = limit(core, view, now_us)
     if held is not None:
         head = window.head()
         other = head is not None and head.id != task.id and head.body.options != task.body.options
         first = f"{encode(head.id)} is ahead of it and is waiting: " if head is not None and other else ""
-        return "limit", f"{first}{held.detail}{_held_by(held.holders)}"
+        detail = f"{first}{held.detail}{_held_by(held.holders)}"
+        return Blocker("limit", detail, "limit", held.on) if held.exhausted and not first else Blocker("limit", detail)
     capped = window.parked in {RESERVED, USED_UP}
-    return ("limit", core.cycle.caps.explain(window)) if capped else _PARKED.get(window.parked)
+    return Blocker("limit", core.cycle.caps.explain(window), "cap") if capped else _PARKED.get(window.parked)
 
 
 def pause_reason(core: Core | None, view: TaskView, task: Task, lane: str) -> str:

@@ -4,10 +4,11 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.durable.functions import describe
+from wsaios.scheduler.service.explain import Blocker
 
 
-def waits_of(core: Core | None, task: Task) -> tuple[str, str] | None:
-    """Return the `Why.waits_for` and the detail of a function that waits, suspended or not; None for other tasks."""
+def waits_of(core: Core | None, task: Task) -> Blocker | None:
+    """Return what a durable function waits for, suspended or not; None for other tasks."""
     durable = task.body.durable
     if durable is not None and task.state == State.PENDING and durable.waits:
         waits, detail = durable.waits, durable.waiting
@@ -16,4 +17,4 @@ def waits_of(core: Core | None, task: Task) -> tuple[str, str] | None:
     else:
         return None
     kinds = {wait.kind for wait in waits}
-    return "event" if "wait_for" in kinds else "time" if kinds == {"sleep"} else "child", detail
+    return Blocker("event" if "wait_for" in kinds else "time" if kinds == {"sleep"} else "child", detail)

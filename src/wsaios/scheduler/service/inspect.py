@@ -23,16 +23,18 @@ from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch, BatchState, Body, Codec, Entry, Flag, Outcome, Task
 from wsaios.kernel.usage import NOTHING, Usage
-from wsaios.kernel.views import UNOWNED, BatchView, Overview, Status, Transition, Why, amount, moment, moment_or_none
+from wsaios.kernel.views import BatchView, Overview, Status, Transition, Why, amount, moment, moment_or_none
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.service import explain, explain_steps
 from wsaios.scheduler.service.blobs import BlobReader
+from wsaios.scheduler.service.explain import Blocker
 from wsaios.scheduler.service.task_inputs import NOT_KEPT, arguments_json, rendered_json
 
 ID_COLUMN: Final = "id_column"
 """The key of the id column's name in a view's `meta`, and in the stored `meta` of an upload from release 0.2.0."""
+_UNOWNED: Final = "no scheduler owns this ledger now"
 AHEAD_COUNTED: Final = 10_000
 SCAN_ROWS: Final = 5000
 """The rows that one query of a filtered list examines, so that other queries can run in between."""
@@ -199,7 +201,7 @@ class Inspector:
         return Why(encode(task.id), State.RUNNING.word, kind, detail, moment(since_us), ahead)
 
     async def _waits(self, view: TaskView, task: Task) -> Why:
-        kind, detail = (
+        kind, detail, cause, limit = (
             self._in_intake(task) or explain_steps.waits_of(self._core(), task) or await self._waits_for(view, task)
         )
         core, lane, ahead, wait_s = self._core(), self._lane(view), None, None
@@ -214,7 +216,8 @@ class Inspector:
                         f"waits for its turn in {explain.describe_lane(core, lane, view.shard.grade)}",
                     )
         word = State.PENDING.word if kind == "seal" else State(task.state).word
-        return Why(encode(task.id), word, kind, detail, moment(task.body.history[-1][1]), ahead, wait_s)
+        since = moment(task.body.history[-1][1])
+        return Why(encode(task.id), word, kind, detail, since, ahead, wait_s, cause=cause, limit=limit)
 
     async def _estimate_start(
         self, core: Core, view: TaskView, task: Task, *, limited: bool
@@ -297,7 +300,7 @@ class Inspector:
         return msgspec.structs.replace(
             self._counts(totals),
             suspects=[await self.status_of(view) for view in views if view.live and self._suspect(view.live)],
-            lacking=explain.missing_handlers_and_lanes(core) if core is not None else [],
+            lacking=[each.detail for each in explain.missing_handlers_and_lanes(core)] if core is not None else [],
             paused=explain.paused_names(totals.paused),
         )
 
@@ -320,40 +323,41 @@ class Inspector:
         deaths = task.body.deaths + (self._core() is None)
         return deaths >= SUSPECT_DEATHS
 
-    def _in_intake(self, task: Task) -> tuple[str, str] | None:
+    def _in_intake(self, task: Task) -> Blocker | None:
         if task.body.reason != NOT_ADMITTED:
             return None
-        return "intake", NOT_ADMITTED if self._core() is not None else f"{NOT_ADMITTED}; {UNOWNED}"
+        if self._core() is None:
+            return Blocker("intake", f"{NOT_ADMITTED}; {_UNOWNED}", "no_scheduler")
+        return Blocker("intake", NOT_ADMITTED)
 
-    async def _waits_for(self, view: TaskView, task: Task) -> tuple[str, str]:
+    async def _waits_for(self, view: TaskView, task: Task) -> Blocker:
         state, body = State(task.state), task.body
         if state == State.RUNNING:
             return self._runs(body.attempts)
         if state == State.PAUSED:
-            return "pause", explain.pause_reason(self._core(), view, task, self._lane(view))
+            return Blocker("pause", explain.pause_reason(self._core(), view, task, self._lane(view)))
         if body.dependencies_left:
-            return "dependency", f"waits for {amount(body.dependencies_left, 'task')} that it depends on"
+            return Blocker("dependency", f"waits for {amount(body.dependencies_left, 'task')} that it depends on")
         if task.due_us is not None:
             what = "will be retried" if state == State.RETRYING else "due"
-            return "time", f"{what} at {moment(task.due_us):%Y-%m-%d %H:%M:%S} UTC" + (
-                f" after {body.reason}" if state == State.RETRYING else ""
-            )
+            after = f" after {body.reason}" if state == State.RETRYING else ""
+            return Blocker("time", f"{what} at {moment(task.due_us):%Y-%m-%d %H:%M:%S} UTC{after}")
         if await self._staged(view):
-            return "seal", "its batch is still being uploaded"
-        return ("order", WAITS) if is_held(body.cascade) else self._why_queued(view, task)
+            return Blocker("seal", "its batch is still being uploaded")
+        return Blocker("order", WAITS) if is_held(body.cascade) else self._why_queued(view, task)
 
-    def _runs(self, attempt: int) -> tuple[str, str]:
+    def _runs(self, attempt: int) -> Blocker:
         if self._core() is None:
-            return "slot", f"attempt {attempt} was running; {UNOWNED}"
-        return "nothing", f"attempt {attempt} is in progress"
+            return Blocker("slot", f"attempt {attempt} was running; {_UNOWNED}", "no_scheduler")
+        return Blocker("nothing", f"attempt {attempt} is in progress")
 
-    def _why_queued(self, view: TaskView, task: Task) -> tuple[str, str]:
+    def _why_queued(self, view: TaskView, task: Task) -> Blocker:
         core = self._core()
         if core is None:
-            return "slot", UNOWNED
+            return Blocker("slot", _UNOWNED, "no_scheduler")
         lane = self._lane(view)
         held = explain.paused_or_missing(core, view, lane) or explain.parked(core, view, task, self._clock.now_us())
-        return held or ("slot", explain.describe_slots(core, lane, view.shard.grade))
+        return held or Blocker("slot", explain.describe_slots(core, lane, view.shard.grade))
 
     async def _ahead(
         self,

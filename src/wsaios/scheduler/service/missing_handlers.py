@@ -5,7 +5,7 @@ from typing import Final
 
 from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.explain import NO_WORKER, missing_handlers_and_lanes
+from wsaios.scheduler.service.explain import Blocker, missing_handlers_and_lanes
 
 INTERVAL_S: Final = 1.0
 _MISSING: Final = "tasks cannot start; add what is missing to this program, or cancel them"
@@ -20,8 +20,8 @@ class MissingHandlerLog:
     def __init__(self, loop: Loop, log: Log) -> None:
         self._loop, self._log = loop, log
         self._timer: asyncio.TimerHandle | None = None
-        self._seen: set[str] = set()
-        self._logged: set[str] = set()
+        self._seen: set[Blocker] = set()
+        self._logged: set[Blocker] = set()
 
     def start(self) -> None:
         """Check periodically, for as long as the scheduler runs."""
@@ -38,8 +38,8 @@ class MissingHandlerLog:
             return
         core = self._loop.core
         missing = set() if core is None else set(missing_handlers_and_lanes(core))
-        for reason in sorted(missing & self._seen - self._logged):
-            self._logged.add(reason)
-            self._log.warning("tasks wait for a worker" if reason.startswith(NO_WORKER) else _MISSING, reason=reason)
+        for each in sorted(missing & self._seen - self._logged):
+            self._logged.add(each)
+            self._log.warning("tasks wait for a worker" if each.cause == "no_worker" else _MISSING, reason=each.detail)
         self._seen = missing
         self._timer = asyncio.get_running_loop().call_later(INTERVAL_S, self._check)

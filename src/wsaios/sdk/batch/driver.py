@@ -20,7 +20,6 @@ from wsaios.kernel.usage import NOTHING, Usage
 from wsaios.kernel.views import amount
 from wsaios.scheduler.api.blob_upload import upload_blob
 from wsaios.scheduler.api.requests import A, ActOn, BatchLookUp, BatchProgressOf, BatchResume, Request, WhyOf
-from wsaios.scheduler.service.explain import NO_WORKER
 from wsaios.sdk.batch.cascade_progress import CascadeProgress
 from wsaios.sdk.batch.conflicts import unless_outdated
 from wsaios.sdk.batch.error_counts import one_line
@@ -257,7 +256,7 @@ class BatchDriver:
             is_missing = why.waits_for in {"handler", "lane"}
             if is_missing and self._handler_wait_s is not None and stalled_s >= self._handler_wait_s:
                 raise UnknownHandler(batch.handler, why.detail)
-            if why.detail.startswith(NO_WORKER):
+            if why.cause == "no_worker":
                 note(why.detail)
             elif why.waits_for not in _TRANSIENT:
                 note(f"nothing is running: {why.id} is {why.state}: {why.detail}{self._host.stall_hint}")

@@ -24,7 +24,7 @@ from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, LockLost, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.component_calls import StateAccess
-from wsaios.kernel.views import UNOWNED, Why
+from wsaios.kernel.views import Why
 from wsaios.ledger.location import is_service
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, StateClient
@@ -268,11 +268,11 @@ class AsyncClient(Operations):
 
     def _with_silent_owner(self, why: Why) -> Why:
         """Correct an explanation that says there is no owner, if there is one that did not answer."""
-        holder = live_owner(self.url) if UNOWNED in why.detail and not is_service(self.url) else None
+        holder = live_owner(self.url) if why.cause == "no_scheduler" and not is_service(self.url) else None
         if holder is None:
             return why
         owned = f"{holder.described()} owns this ledger but is not responding"
-        return msgspec.structs.replace(why, detail=why.detail.replace(UNOWNED, owned))
+        return msgspec.structs.replace(why, detail=owned)
 
     async def _wait(self, request: requests.TimedWait, timeout_s: float | None, /) -> Any:
         transport: Transport = self._transport

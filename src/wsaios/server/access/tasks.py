@@ -12,7 +12,7 @@ from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, NewTask
-from wsaios.kernel.views import UNOWNED, Why
+from wsaios.kernel.views import Why
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.planning.calls import set_option
 from wsaios.server.access.caller import Caller
@@ -207,11 +207,14 @@ async def why(caller: Caller, request: requests.WhyOf) -> Why:
     found = await caller.forward(request)
     if caller.is_global:
         return found
-    tenant = caller.identity.tenant
-    caps = ("under a cap on", f"the quota of tenant {tenant!r}")
-    own = (UNOWNED, f"limit 'tenant:{tenant}'", f"concurrency key '{caller.prefix}", *caps)
-    detail = found.detail if found.detail.startswith(own) else _SHARED_CAUSES.get(found.waits_for, found.detail)
-    return replace(found, detail=detail, ahead=None)
+    is_own = (
+        found.cause in {"no_scheduler", "cap"}
+        or (found.cause == "limit" and found.limit == f"tenant:{caller.identity.tenant}")
+        or (found.cause == "concurrency_key" and found.limit.startswith(caller.prefix))
+    )
+    if is_own or found.waits_for not in _SHARED_CAUSES:
+        return replace(found, ahead=None)
+    return replace(found, detail=_SHARED_CAUSES[found.waits_for], ahead=None, cause="", limit="")
 
 
 async def act(caller: Caller, request: requests.ActOn) -> Any:

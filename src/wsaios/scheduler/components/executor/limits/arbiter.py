@@ -276,10 +276,11 @@ class LimitArbiter:
         options = self._needs(limiter, window, head)
         refs = [ref for reservation in limiter.reservations for ref in reservation.refs]
         detail = blocked_reason(limiter, options, now_us)
-        if not detail and limiter.most - limiter.running <= self.limiters.reserved(limiter):
+        exhausted = bool(detail)
+        if not exhausted and limiter.most - limiter.running <= self.limiters.reserved(limiter):
             detail = f"the rest of limit {limiter.name!r} is reserved for online calls"
         detail = detail or behind_reason(limiter, self._lack_of_better(limiter, window, head, now_us))
-        return LimitBlock(limiter.name, detail, tuple(dict.fromkeys(task for task, _ in refs)))
+        return LimitBlock(limiter.name, detail, tuple(dict.fromkeys(task for task, _ in refs)), exhausted)
 
     def _lack_of_better(self, limiter: Limiter, window: ShardWindow, head: Task, now_us: int) -> str:
         """Describe what the first window ahead of this one in the limit's queue waits for; "" if none is ahead."""

@@ -28,12 +28,11 @@ export function statusCard(batch, hold, { changeable = true } = {}) {
   if (batch.stopped) {
     const { reason, message } = batch.stopped;
     const raisable = changeable && reason === "cap" && !batch.finished;
-    // The page has these amounts already, with their currency.
-    const repeatsAmounts = raisable && message.includes("which reaches its");
     return attention(
       t("Why it stopped"),
       h("p", {}, stopReasons()[reason]),
-      !repeatsAmounts && h("pre", {}, message),
+      // The form has the amounts of a cap's message already, with their currency.
+      !raisable && h("pre", {}, message),
       raisable && raiseCapsForm(batch, currencyOf(batch.handler)),
     );
   }
