@@ -1,0 +1,244 @@
+"""The inputs and options whose keys and digests `batch_keys.json` records. Add cases, but change none."""
+
+import base64
+import gzip
+import io
+import json
+import zipfile
+
+from tests.compatibility.provider import URL
+
+ROWS = [{"id": "a", "text": "Grüße", "n": 1}, {"id": "b", "text": "行 2", "n": 2.5}]
+SCHEMA = {"type": "object", "properties": {"z": {"type": "string"}, "a": {"type": "string"}}, "required": ["z", "a"]}
+PNG = "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg=="
+PHOTOS = [{"text": "one", "photo": "dot.png"}, {"text": "two", "photo": f"data:image/png;base64,{PNG}"}]
+CONFIG = f"""
+[prices]
+big = {{ input = 100, output = 400 }}
+
+[models.tuned]
+backend = "openai"
+base_url = "{URL}"
+model = "big"
+system = "Be exact."
+params = {{ temperature = 0.5, max_tokens = 9 }}
+
+[models.vectors]
+backend = "openai"
+base_url = "{URL}"
+api = "embeddings"
+
+[models.own]
+backend = "pinned_job:Shout"
+"""
+JOB = """
+def measure(text, id=None, n=None):
+    return len(text)
+
+def measure_all(rows):
+    return [len(row["text"]) for row in rows]
+
+def wrap(result):
+    return [result]
+
+class Shout:
+    def generate(self, inputs):
+        return [each.text.upper() for each in inputs]
+"""
+
+
+def lines(rows):
+    return "".join(json.dumps(row) + "\n" for row in rows).encode()
+
+
+def archive(files):
+    """Return a ZIP file whose bytes do not depend on the time or on a compression library."""
+    with zipfile.ZipFile(content := io.BytesIO(), "w") as file:
+        for name, data in files.items():
+            file.writestr(zipfile.ZipInfo(name), data)
+    return content.getvalue()
+
+
+def gzipped(data):
+    """Return a gzip file whose bytes do not depend on the time or on the version of Python."""
+    with gzip.GzipFile(fileobj=(content := io.BytesIO()), mode="wb", compresslevel=0, mtime=0) as file:
+        file.write(data)
+    return content.getvalue()
+
+
+def workbook(*sheets):
+    """Return an .xlsx file. Each sheet has a column `text` with the sheet's name in it."""
+    base = "http://schemas.openxmlformats.org"
+    main, relations = f'xmlns="{base}/spreadsheetml/2006/main"', f"{base}/officeDocument/2006/relationships"
+    listed = "".join(f'<sheet name="{name}" sheetId="{n}" r:id="{name}"/>' for n, name in enumerate(sheets, 1))
+    mime = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet.main+xml"
+    content_type = f'<Override PartName="/xl/workbook.xml" ContentType="{mime}"/>'
+
+    def links(kind, targets):
+        each = (f'<Relationship Id="{name}" Type="{relations}/{kind}" Target="{path}"/>' for name, path in targets)
+        return f'<Relationships xmlns="{base}/package/2006/relationships">{"".join(each)}</Relationships>'
+
+    def sheet(*texts):
+        row = '<row r="{0}"><c r="A{0}" t="inlineStr"><is><t>{1}</t></is></c></row>'
+        rows = "".join(row.format(*each) for each in enumerate(texts, 1))
+        return f"<worksheet {main}><sheetData>{rows}</sheetData></worksheet>"
+
+    return archive(
+        {
+            "[Content_Types].xml": f'<Types xmlns="{base}/package/2006/content-types">{content_type}</Types>',
+            "_rels/.rels": links("officeDocument", [("book", "xl/workbook.xml")]),
+            "xl/workbook.xml": f'<workbook {main} xmlns:r="{relations}"><sheets>{listed}</sheets></workbook>',
+            "xl/_rels/workbook.xml.rels": links("worksheet", [(name, f"worksheets/{name}.xml") for name in sheets]),
+            **{f"xl/worksheets/{name}.xml": sheet("text", name) for name in sheets},
+        }
+    )
+
+
+CSV = "id,text,n\na,Grüße,1\nb,two,2.5\n"
+BODY = {"model": "big", "temperature": 0, "messages": [{"role": "user", "content": "Grüße"}], "max_tokens": 5}
+FILES = {
+    "wsaios.toml": CONFIG.encode(),
+    "pinned_job.py": JOB.encode(),
+    "prompt.txt": b"Say {text}\n",
+    "schema.json": json.dumps(SCHEMA).encode(),
+    "dot.png": base64.b64decode(PNG),
+    "photos.zip": archive({"dot.png": base64.b64decode(PNG)}),
+    "rows.jsonl": lines(ROWS),
+    "rows.jsonl.gz": gzipped(lines(ROWS)),
+    "rows.json": json.dumps(ROWS).encode(),
+    "rows.csv": CSV.encode(),
+    "rows.txt": b"one\ntwo\n",
+    "rows.xlsx": workbook("first", "second"),
+    "german.csv": "Bericht\nid;text;n\na;Grüße;1\nb;zwei;2,5\n".encode("cp1252"),
+    "photos.jsonl": lines(PHOTOS),
+    "prompts.jsonl": lines([{"prompt": "same"}, {"prompt": "same"}, {"prompt": "x", "system": "y", "max_tokens": 3}]),
+    "messages.jsonl": lines([{"messages": BODY["messages"]}]),
+    "openai.jsonl": lines([{"custom_id": "a", "method": "POST", "url": "/v1/chat/completions", "body": BODY}]),
+}
+
+ASK = "--model big --prompt 'Say {text}'"
+HANDLER = "--handler pinned_job:measure"
+PARAMS = "--param temperature=0 --param top_p=1.0 --param 'stop=[\"é\"]' --param user=ann --param seed=null"
+COMMANDS = {
+    "handler": f"rows.jsonl {HANDLER}",
+    "handler, map": f"rows.jsonl {HANDLER} --map text=id --map id=text",
+    "handler, id and limit": f"rows.jsonl {HANDLER} --id id --limit 1",
+    "handler, lane and attempts": f"rows.jsonl {HANDLER} --lane thread --max-attempts 5",
+    "handler, default attempts": f"rows.jsonl {HANDLER} --max-attempts 3",
+    "handler, batch size": "rows.jsonl --handler pinned_job:measure_all --batch-size 2",
+    "handler, then": f"rows.jsonl {HANDLER} --then pinned_job:wrap",
+    "handler, then with a queue": f"rows.jsonl {HANDLER} --then pinned_job:wrap --buffer 7 --overflow reject",
+    "handler, then a model": f"rows.jsonl {HANDLER} --then model/big --then-prompt '{{result}} {{id}}'",
+    "gzip": f"rows.jsonl.gz {HANDLER}",
+    "json": f"rows.json {HANDLER}",
+    "csv": f"rows.csv {HANDLER}",
+    "csv, as detected": f"rows.csv {HANDLER} --format CSV --encoding UTF8 --delimiter comma --header-line 1",
+    "csv, other dialect": f"german.csv {HANDLER} --encoding cp1252 --delimiter ';' --decimal , --header-line 2",
+    "csv, as text": f"rows.csv {HANDLER} --format txt",
+    "text": f"rows.txt {HANDLER}",
+    "sheet": f"rows.xlsx {HANDLER} --sheet second",
+    "prompt": f"rows.jsonl {ASK}",
+    "prompt, file": "rows.jsonl --model big --prompt-file prompt.txt",
+    "prompt, csv with kept columns": f"rows.csv {ASK} --keep-columns",
+    "prompt, output": f"rows.jsonl {ASK} --keep-columns --keep-failed --fresh --quiet --grace 1",
+    "prompt, limits": f"rows.jsonl {ASK} --running 2 --rate 900/s --learn --rpm 90000 --tpm 9000000",
+    "prompt, caps": f"rows.jsonl {ASK} --price 1,2 --max-cost 5 --token-budget 100000",
+    "prompt, max tokens": f"rows.jsonl {ASK} --max-tokens 100000",
+    "prompt, timeouts": f"rows.jsonl {ASK} --request-timeout 50 --outage-timeout 60 --resume",
+    "prompt, keep going": f"rows.jsonl {ASK} --keep-going --cache --config wsaios.toml",
+    "prompt, provider batch": f"rows.jsonl {ASK} --provider-batch --finish-within 8h --no-wait",
+    "prompt, other address": f"rows.jsonl {ASK} --base-url http://other.invalid/v1",
+    "system": f"rows.jsonl {ASK} --system 'Be brief.' --id id",
+    "params": f"rows.jsonl {ASK} {PARAMS}",
+    "schema": f"rows.jsonl {ASK} --schema schema.json",
+    "attach": f"photos.jsonl {ASK} --attach photo",
+    "then a model": f"rows.jsonl {ASK} --then model/tuned",
+    "then prompt": f"rows.jsonl {ASK} --then model/tuned --then-prompt '{{result}} {{id}}' --then pinned_job:wrap",
+    "then an empty prompt": f"rows.jsonl {ASK} --then model/tuned --then-prompt ''",
+    "cheap model": f"rows.jsonl {ASK} --cheap-model mini --cheap-price 1,2",
+    "cheap model, default shares": f"rows.jsonl {ASK} --cheap-model mini --agreement 0.95 --confidence 0.9",
+    "cheap model, other shares": f"rows.jsonl {ASK} --cheap-model mini --agreement 0.8 --confidence 0.7",
+    "prompt column": "prompts.jsonl --model big",
+    "mapped prompt": "rows.jsonl --model big --map prompt=text",
+    "messages column": "messages.jsonl --model big",
+    "prefixed model": "rows.jsonl --model openai:big --prompt '{text}'",
+    "declared model": "rows.jsonl --model tuned --prompt '{text}'",
+    "embeddings": "rows.jsonl --model vectors --prompt '{text}'",
+    "own model": "rows.jsonl --model own --prompt '{text}'",
+    "openai file": "openai.jsonl",
+    "openai file, other model": "openai.jsonl --model tuned --param seed=1",
+}
+"""The arguments of ``wsaios batch run``."""
+
+REQUESTS = {
+    name: COMMANDS[name]
+    for name in (
+        *("prompt", "system", "params", "schema", "attach", "then prompt", "cheap model", "prompt column"),
+        *("messages column", "declared model", "embeddings", "own model", "openai file"),
+    )
+}
+"""The commands whose requests are recorded too."""
+
+SAY = {"model": "big", "prompt": "Say {text}"}
+SAMPLING = {"temperature": 0, "top_p": 1.0, "stop": ["é"], "user": "7", "logit_bias": {"9": 1, "1": -1}}
+CALLS = {
+    "prompt": (ROWS, SAY),
+    "pandas": ("pandas", SAY),
+    "polars": ("polars", SAY),
+    "arrow": ("arrow", SAY),
+    "file": ("rows.csv", SAY),
+    "file, other dialect": ("german.csv", SAY | {"encoding": "cp1252", "delimiter": ";", "header_line": 2}),
+    "prompt file": (ROWS, {"model": "big", "prompt_file": "prompt.txt"}),
+    "system, id and limit": (ROWS, SAY | {"system": "Be brief.", "id": "id", "limit": 1}),
+    "params": (ROWS, SAY | {"params": SAMPLING}),
+    "params as text": (ROWS, SAY | {"param": ["temperature=0", "user=ann"]}),
+    "empty params": (ROWS, SAY | {"params": {}, "then": [], "attach": [], "system": None}),
+    "schema": (ROWS, SAY | {"schema": SCHEMA}),
+    "schema file": (ROWS, SAY | {"schema": "schema.json"}),
+    "schema class": (ROWS, SAY | {"schema": "class"}),
+    "attach": (PHOTOS, SAY | {"attach": "photo"}),
+    "attach bytes": ([{"text": "one", "photo": FILES["dot.png"]}], SAY | {"attach": ["photo"]}),
+    "then prompt": (ROWS, SAY | {"then": "model/tuned", "then_prompt": "{result} {id}", "buffer": 7}),
+    "cheap model": (ROWS, SAY | {"cheap_model": "mini", "agreement": 0.8, "cheap_price": (1, 2)}),
+    "caps": (ROWS, SAY | {"price": (1, 2), "max_cost": 5, "token_budget": 100_000, "running": 2, "outage_timeout": 60}),
+    "handler": (ROWS, {"handler": "pinned_job:measure", "map": {"text": "id"}, "max_attempts": 5, "lane": "thread"}),
+    "function": (ROWS, {"handler": "function"}),
+}
+"""The data and options of `wsaios.map`. `batch_keys.py` replaces the words for a frame, class or function."""
+
+TEMPLATE = {"prompt": "Say {text}"}
+SUBMISSIONS = {
+    "handler": ("measure", {}),
+    "handler, label": ("measure", {"name": "label", "keep": True}),
+    "handler, options of rows": ("measure", {"priority": 3, "max_attempts": 5, "timeout_s": 60}),
+    "handler, columns": ("measure", {"id_column": "id", "store_columns": True}),
+    "handler, columns not stored": ("measure", {"store_columns": False}),
+    "prompt": ("model/big", TEMPLATE),
+    "prompt, reuse": ("model/big", TEMPLATE | {"reuse": True}),
+    "prompt, caps": ("model/big", TEMPLATE | {"max_cost": 5, "token_budget": 100_000}),
+    "prompt, hold": ("model/big", TEMPLATE | {"hold": True, "outage_timeout_s": 60, "on_stop": "pause"}),
+    "prompt, provider batch": ("model/big", TEMPLATE | {"provider_batch": True, "finish_within_s": 28_800}),
+    "system, params and schema": ("model/big", TEMPLATE | {"system": "Hi.", "params": SAMPLING, "schema": SCHEMA}),
+    "then prompt": ("model/big", TEMPLATE | {"then": ["model/tuned"], "then_prompt": "{result} {id}"}),
+    "then prompts": ("model/big", TEMPLATE | {"then": ["model/tuned", "model/own"], "then_prompt": [None, "{result}"]}),
+    "cheap model": ("model/big", TEMPLATE | {"cheap_model": "mini"}),
+    "cheap model, other shares": ("model/big", TEMPLATE | {"cheap_model": "mini", "agreement": 0.8, "confidence": 0.7}),
+    "embeddings": ("model/vectors", TEMPLATE),
+}
+"""The handler and options with which `submit_many` and ``POST /batches`` get `ROWS`."""
+
+FORM = {"handler": "model/big"} | TEMPLATE
+UPLOADS = {
+    "handler": ("rows.csv", {"handler": "measure", "map": ["text=id"]}),
+    "prompt": ("rows.jsonl", FORM),
+    "prompt in options": ("rows.jsonl", {"handler": "model/big", "options": json.dumps(TEMPLATE)}),
+    "system, id and limit": ("rows.csv", FORM | {"system": "Be\r\nbrief.", "id": "id", "limit": "1"}),
+    "params and schema": ("rows.csv", FORM | {"options": json.dumps({"params": SAMPLING, "schema": SCHEMA})}),
+    "caps": ("rows.jsonl", FORM | {"options": json.dumps({"max_cost": 5, "reuse": True, "name": "label"})}),
+    "then prompt": ("rows.csv", FORM | {"options": json.dumps({"then": ["model/tuned"], "then_prompt": "{result}"})}),
+    "other dialect": ("german.csv", FORM | {"encoding": "cp1252", "delimiter": ";", "header_line": "2"}),
+    "sheet": ("rows.xlsx", FORM | {"sheet": "second"}),
+    "attach": ("photos.jsonl", FORM | {"attach": ["photo"]}),
+    "openai file": ("openai.jsonl", {"handler": "model/big"}),
+}
+"""The file and the form of ``POST /batches/upload``."""

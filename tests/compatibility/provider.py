@@ -1,0 +1,37 @@
+"""A fake provider that has the same address in every run, because stored digests depend on a model's address.
+
+The name in that address is never resolved: the fake listens on 127.0.0.1, and clients reach it as their HTTP proxy.
+"""
+
+import os
+import zlib
+from contextlib import contextmanager
+from unittest.mock import patch
+
+from tests.acceptance.model_service import KEY, chat
+from tests.servers.batch_apis import OpenAiBatchService, batch_service
+
+URL = "http://provider.invalid/v1"
+
+
+def answer(request):
+    """Answer a request with attachments, or with logprobs. None leaves the others to the fake's usual answers."""
+    content = request.body.get("messages", [{}])[-1].get("content")
+    if isinstance(content, list):
+        return chat(" ".join(part.get("text") or part["image_url"]["url"][-8:] for part in content))
+    if not request.body.get("logprobs"):
+        return None
+    reply = chat(text := content.upper())
+    reply.body["choices"][0]["logprobs"] = {"content": [{"token": text, "logprob": -zlib.crc32(text.encode()) / 1e11}]}
+    return reply
+
+
+@contextmanager
+def provider():
+    """Run the fake, and direct this process and its children to it until the block ends."""
+    with batch_service(OpenAiBatchService) as service:
+        service.script = answer
+        proxy = service.url.removesuffix("/v1")
+        variables = {"OPENAI_BASE_URL": URL, "OPENAI_API_KEY": KEY, "http_proxy": proxy, "no_proxy": "127.0.0.1"}
+        with patch.dict(os.environ, variables):
+            yield service

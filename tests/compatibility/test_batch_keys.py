@@ -1,0 +1,35 @@
+"""Batches and requests have the keys that release 0.3.0 gave them. With another key, a user would pay again."""
+
+import json
+import sys
+
+import pytest
+
+from tests.compatibility.batch_keys import RECORDED, SHARED, SINGLE, workplace
+
+RELEASED = json.loads(RECORDED.read_text(encoding="utf-8"))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _workplace(tmp_path_factory):
+    with workplace(tmp_path_factory.mktemp("batch_keys")):
+        yield
+
+
+@pytest.mark.parametrize("entry, name", [(entry, name) for entry in SINGLE for name in RELEASED[entry]])
+def test_a_run_stores_the_released_keys(entry, name, tmp_path):
+    if name == "function" and sys.version_info[:2] != (3, 11):
+        pytest.skip("a function is named after its bytecode, and the keys were recorded with Python 3.11")
+    observe, _ = SINGLE[entry]
+    assert observe(tmp_path / "work.db", name) == RELEASED[entry][name]
+
+
+@pytest.mark.parametrize("entry", SHARED)
+async def test_submissions_store_the_released_digests(entry, tmp_path):
+    assert await SHARED[entry](tmp_path / "work.db") == RELEASED[entry]
+
+
+def test_every_case_is_recorded():
+    assert {entry: list(names) for entry, (_, names) in SINGLE.items()} == {
+        entry: list(RELEASED[entry]) for entry in SINGLE
+    }
