@@ -12,8 +12,6 @@ def prompt_measures(*, quick: bool) -> list[Measure]:
     measures += [] if quick else [_rate("curator", "Bespoke Curator", n)]
     return [
         *measures,
-        _start_up("aiohttp", "bare aiohttp loop"),
-        _start_up("wsaios", "wsaios batch run"),
         _repeat(1_000 if quick else 100_000),
         _memory("few", few, None),
         _memory("many", many, Baseline(f"{few:,} rows", "prompt_memory.few", "peak_mib")),
@@ -49,13 +47,6 @@ def _repeat(n: int) -> Measure:
     )
     size: dict[str, int | str] = {"client": "wsaios", "n": n, "latency_ms": 200, "running": 500}
     return Measure("prompts.repeat", "repeated_prompts", figures, size, repeats_itself=True)
-
-
-def _start_up(client: str, name: str) -> Measure:
-    baseline = None if client == "aiohttp" else Baseline("bare aiohttp loop", "start_up.aiohttp", "total_cpu_ms")
-    figures = (Figure("total_cpu_ms", f"CPU time of 10 prompts, with start-up: {name}", "ms", baseline),)
-    size: dict[str, int | str] = {"client": client, "n": 10, "latency_ms": 0, "running": 10}
-    return Measure(f"start_up.{client}", "prompts", figures, size)
 
 
 def _memory(name: str, n: int, baseline: Baseline | None) -> Measure:

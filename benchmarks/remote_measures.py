@@ -5,14 +5,10 @@ from benchmarks.ray_measures import ray_measures
 
 
 def remote_measures(*, quick: bool) -> list[Measure]:
-    """List the measures. Each has its baseline in the same run."""
+    """List the measures. Their baselines are measured in the same run."""
     overhead = (
-        Figure("per_s", "no-op tasks through a Celery lane", "/s", Baseline("plain Celery", key="plain_per_s")),
-        Figure(
-            "trip_ms", "one task's round trip through a Celery lane", "ms", Baseline("plain Celery", key="plain_ms")
-        ),
-        Figure("plain_per_s", "plain Celery with a result backend", "/s", detail=True),
-        Figure("plain_ms", "its round trip", "ms", detail=True),
+        Figure("per_s", "no-op tasks through a Celery lane", "/s"),
+        Figure("trip_ms", "one task's round trip through a Celery lane", "ms"),
     )
     workers = 2 if quick else 16
     scaling = (

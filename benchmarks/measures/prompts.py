@@ -37,7 +37,6 @@ def measure(job: Job) -> Values:
     return {
         "per_s": [n / wall_s],
         "cpu_us": [cpu_s * 1e6 / n],
-        "total_cpu_ms": [cpu_s * 1e3],
         "peak_mib": [usage.ru_maxrss / 1024],
     }
 

@@ -1,14 +1,12 @@
 """Measure a remote lane on Celery and Redis, with each worker in its own process."""
 
 import asyncio
-import subprocess
-import sys
 import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from statistics import median
-from typing import Any, Final
+from typing import Final
 
 import wsaios
 from benchmarks.harness.figures import MS, Values
@@ -19,14 +17,6 @@ from tests.servers.wsaios_worker import WorkerProcess
 _NOOP, _SLEEP = (f"benchmarks.remote_handlers:{name}" for name in ("noop", "sleep"))
 _SLOTS: Final = 4
 _SLEEP_S: Final = 0.1
-_PLAIN_APP: Final = """
-from celery import Celery
-app = Celery("plain", broker={url!r}, backend={url!r})
-
-@app.task(name="noop")
-def noop(i):
-    return i
-"""
 
 
 def measure(job: Job) -> Values:
@@ -35,7 +25,7 @@ def measure(job: Job) -> Values:
         Path(job.folder, "wsaios.toml").write_text(f'[lanes.remote]\nengine = "celery"\nbroker = "{redis.url}"\n')
         what = job.string("what")
         if what == "overhead":
-            return asyncio.run(_overhead(job)) | _plain_celery(job, redis.url)
+            return asyncio.run(_overhead(job))
         return asyncio.run(_scaling(job) if what == "scaling" else _balance(job))
 
 
@@ -58,7 +48,6 @@ async def run_in_bulk(scheduler: wsaios.Scheduler, handler: str, n: int) -> floa
     """Run `n` tasks, check their results, and return the seconds taken."""
     begun = time.perf_counter()
     results: list[int] = []
-    # Waves of single submissions, as in plain Celery.
     for first in range(0, n, 5000):
         numbers = range(first, min(n, first + 5000))
         tasks = await asyncio.gather(*(scheduler.submit(handler, {"i": i}) for i in numbers))
@@ -77,29 +66,6 @@ async def _overhead(job: Job) -> Values:
             assert await (await scheduler.submit(_NOOP, {"i": i})).result() == i
             trips.append(time.perf_counter() - begun)
     return {"per_s": [n / bulk_s], "trip_ms": [median(trips) * MS]}
-
-
-def _plain_celery(job: Job, url: str) -> Values:
-    from celery import Celery  # noqa: PLC0415
-    from celery.result import ResultSet  # noqa: PLC0415
-
-    Path(job.folder, "plain.py").write_text(_PLAIN_APP.format(url=url))
-    app: Any = Celery("plain", broker=url, backend=url)
-    command = [sys.executable, "-m", "celery", "-q", "-A", "plain", "worker", "-P", "solo", "--without-mingle"]
-    n, trips = job.number("n") // 20, []
-    with subprocess.Popen(command, cwd=job.folder, stdout=subprocess.DEVNULL) as worker:
-        try:
-            app.send_task("noop", (0,)).get(timeout=120)
-            begun = time.perf_counter()
-            assert ResultSet([app.send_task("noop", (i,)) for i in range(n)]).join_native() == list(range(n))
-            bulk_s = time.perf_counter() - begun
-            for i in range(max(10, n // 10)):
-                begun = time.perf_counter()
-                assert app.send_task("noop", (i,)).get() == i
-                trips.append(time.perf_counter() - begun)
-        finally:
-            worker.kill()
-    return {"plain_per_s": [n / bulk_s], "plain_ms": [median(trips) * MS]}
 
 
 async def _scaling(job: Job) -> Values:
