@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 import redis
+from celery import signals
 
 from tests.integration.cluster.helpers import Cluster, joined, until
 from tests.servers.redis import served_redis
@@ -22,6 +23,25 @@ def stored_result():
     app = Celery(backend={url!r})
     app.backend.store_result("a", 3, "SUCCESS")
     return app.AsyncResult("a").get()
+"""
+SIGNALS = """
+from celery import shared_task, signals
+
+seen = set()
+
+@signals.task_received.connect
+@signals.task_prerun.connect
+@signals.task_success.connect
+@signals.task_postrun.connect
+def note(signal, **_):
+    seen.add(signal.name)
+
+@shared_task(name="shared")
+def shared():
+    seen.add("the shared task")
+
+def fired():
+    return sorted(seen)
 """
 FOREIGN = {
     **dict.fromkeys(("CELERY_BROKER_URL", "CELERY_BROKER_READ_URL", "CELERY_BROKER_WRITE_URL"), "memory://"),
@@ -129,3 +149,28 @@ async def test_a_handler_can_wait_for_a_task_of_another_celery_application(start
         async with cluster.scheduler() as scheduler:
             await joined(scheduler)
             assert await (await scheduler.submit("existing:stored_result", max_attempts=1)).result() == 3
+
+
+@pytest.mark.slow
+async def test_calls_fire_celerys_task_signals_and_the_worker_runs_no_other_task(start, tmp_path):
+    server, _ = start()
+    published = set()
+
+    def note(sender, **_):
+        published.add(sender)
+
+    signals.after_task_publish.connect(note)
+    with Cluster(tmp_path, server.url, "remote") as cluster, new_app(server.url) as app:
+        (cluster.away / "observer.py").write_text(SIGNALS)
+        worker = cluster.worker("--handler", "observer:fired")
+        async with cluster.scheduler() as scheduler:
+            await joined(scheduler)
+            queue = f"wsaios.remote.{worker.id}"
+            app.send_task("shared", queue=queue, serializer="msgpack")
+            # Celery's consumer fails on a body that is not a list.
+            with app.connection_for_write() as connection:
+                headers = {"task": "wsaios.command", "id": "a"}
+                connection.Producer().publish(1, routing_key=queue, headers=headers, serializer="msgpack")
+            fired = await (await scheduler.submit("observer:fired")).result()
+    assert fired == ["task_postrun", "task_prerun", "task_received", "task_success"]
+    assert "wsaios.command" in published

@@ -21,12 +21,12 @@ async def block_loop(seconds: int):
 """
 BROKEN_CONSUMER = """
 from celery.worker import WorkController
-from wsaios.engines.celery import transport
+from wsaios.engines.celery import consumer
 
 def start(self):
     {body}
 
-transport._RETRY_S = 0
+consumer._RETRY_S = 0
 WorkController.start = start
 
 def unused(): ...

@@ -1,36 +1,53 @@
 """Build a Celery application that depends only on the given addresses, and not on ``CELERY_*`` variables."""
 
 import ssl
-from typing import Any
+from functools import cached_property
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 import redis
 from celery import Celery
 from celery.backends.redis import RedisBackend
 from celery.loaders.base import BaseLoader
+from kombu import Connection
 from kombu.transport import redis as kombu_redis
 
 from wsaios.config.broker_address import AMQP, Address, parse_address
 from wsaios.engines.celery.broker import KEEP_ALIVE, TIMEOUT_S
-from wsaios.engines.celery.redis_pool import connection_class, pool_of
+from wsaios.engines.celery.redis_pool import pool_of
+
+_UNANSWERED_S: Final = 3
+"""A consumer reconnects once Redis is this late with a reply. After kombu's 25 s, its worker may count as lost."""
 
 
-def new_app(broker: str, backend: str | None = None, **redis_options: object) -> Any:
+def lane_app(broker: str, connection: type = Connection) -> Any:
+    """Return the application of a lane's scheduler or worker."""
+    # Both ends repeat what was lost, so Redis need not keep unacknowledged messages.
+    app = new_app(broker, connection=connection, ack_emulation=False, health_check_interval=_UNANSWERED_S)
+    app.conf.update(
+        task_serializer="msgpack",
+        accept_content=["msgpack"],
+        task_ignore_result=True,
+        task_publish_retry=False,
+        task_default_delivery_mode="transient",
+    )
+    return app
+
+
+def new_app(broker: str, backend: str | None = None, *, connection: type = Connection, **redis_options: object) -> Any:
     """Return an application with time limits and verified certificates. `redis_options` go to kombu."""
     address = parse_address(broker)
     if address.scheme in AMQP:
         url, connecting = _amqp_connection(broker, address)
     else:
-        # The transport takes everything from `address`.
-        url = "redis://unused.invalid"
-        connecting = {"transport": _redis_transport(address), "transport_options": {**redis_options, "max_retries": 0}}
+        url, connecting = _redis_connection(address, redis_options)
 
     class App(Celery):  # type: ignore[misc]
         backend_cls = "disabled" if backend is None else _redis_backend(parse_address(backend))
 
-        def connection_for_write(self, *_: object, **options: Any) -> Any:
+        def connection_for_write(self, *_: object, **__: object) -> Any:
             # Celery would prefer the environment's addresses to those in its settings.
-            return self._connection(url, **{**options, **connecting})
+            return connection(url, **connecting)
 
         connection_for_read = connection_for_write
 
@@ -59,24 +76,32 @@ def _amqp_connection(url: str, address: Address) -> tuple[str, dict[str, Any]]:
     }
 
 
-def _redis_transport(address: Address) -> type:
-    base: Any = connection_class(address)
+def _redis_connection(address: Address, options: dict[str, object]) -> tuple[str, dict[str, Any]]:
+    """Return the same for Redis. kombu takes only the database's number from this address."""
+    pool = pool_of(address)
+
+    class Configured(pool.connection_class):  # type: ignore[misc, name-defined]
+        def __init__(self, **_: object) -> None:
+            # kombu passes on only some of redis-py's options, and would not follow a failover.
+            super().__init__(**pool.connection_kwargs)
 
     class Channel(kombu_redis.Channel):
-        connection_class = base
-        socket_timeout = address.options.get("socket_timeout", TIMEOUT_S)
+        connection_class = Configured
+        # A message on which Celery has failed would stop every later consumer too.
+        do_restore = False
 
-        def _get_pool(self, asynchronous: bool = False) -> Any:  # noqa: FBT001, FBT002  # kombu's signature
-            self.keyprefix_fanout = self.keyprefix_fanout.format(db=address.options["db"])
-            wanted = self._connparams(asynchronous=asynchronous)  # type: ignore[no-untyped-call]
-            return pool_of(address, connection=wanted["connection_class"])
-
-    return type("Transport", (kombu_redis.Transport,), {"Channel": Channel})
+    limits = {"max_retries": 0, "socket_timeout": pool.connection_kwargs["socket_timeout"]}
+    limits["max_connections"] = pool.max_connections
+    return f"redis://unused.invalid/{address.options['db']}", {
+        "transport": type("Transport", (kombu_redis.Transport,), {"Channel": Channel}),
+        "transport_options": options | limits,
+    }
 
 
 def _redis_backend(address: Address) -> type:
     class Backend(RedisBackend):  # type: ignore[misc]
-        def _create_client(self, **_: object) -> Any:
+        @cached_property
+        def client(self) -> Any:
             return redis.Redis.from_pool(pool_of(address, retries=1))
 
     return Backend

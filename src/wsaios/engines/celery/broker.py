@@ -1,23 +1,18 @@
 """What the Celery transport needs from Redis or RabbitMQ."""
 
-import secrets
 import socket
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
-
-import msgspec
 
 from wsaios.config.broker_address import AMQP
 from wsaios.engines.remote.transport import Deliver
 
 TASK: Final = "wsaios.command"
-CONTENT_TYPE: Final = "application/x-msgpack"
 TIMEOUT_S: Final = 5.0
 State = Callable[[Exception | None], None]
 """Takes the error whenever a use of the broker has failed, and None whenever one has succeeded."""
-_BODY: Final = msgspec.msgpack.Decoder(tuple[tuple[bytes], msgspec.Raw, msgspec.Raw])
 _KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 2, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 4, "TCP_USER_TIMEOUT": 10_000}
 KEEP_ALIVE: Final = {getattr(socket, name): value for name, value in _KEEP_ALIVE.items() if hasattr(socket, name)}
 """A `solo` worker that waits for a command sends nothing, so only TCP can notice that the broker's host is gone."""
@@ -28,9 +23,6 @@ class Broker(Protocol):
 
     def queue(self, worker: str) -> Any:
         """Return the definition of a worker's queue, without any I/O."""
-
-    def command(self, messages: Sequence[tuple[str, bytes]]) -> None:
-        """Publish a Celery task for each pair of a worker and a message, to that worker's queue."""
 
     def forget(self, worker: str) -> None:
         """Release the queue of a worker that seems gone. If it is alive, later commands must still reach it."""
@@ -53,24 +45,6 @@ def probe_interval_s(kept_s: float) -> float:
 def queue_of(lane: str, worker: str) -> str:
     """Return the name of a worker's queue."""
     return f"wsaios.{lane}.{worker}"
-
-
-def task_of(message: bytes) -> tuple[bytes, dict[str, str]]:
-    """Return the body and headers of the task that carries a message, in version 2 of Celery's message protocol.
-
-    `send_task` makes the same task, but takes several times as much CPU as scheduling it does.
-    """
-    return msgspec.msgpack.encode(((message,), {}, {})), {"task": TASK, "id": secrets.token_hex(16)}
-
-
-def message_in(body: object, headers: object) -> bytes | None:
-    """Return the message that a task of `task_of` carries, or None for anything else."""
-    if not isinstance(body, bytes) or not isinstance(headers, dict) or headers.get("task") != TASK:
-        return None
-    try:
-        return _BODY.decode(body)[0][0]
-    except (msgspec.DecodeError, RecursionError):
-        return None
 
 
 def is_amqp(url: str) -> bool:

@@ -20,7 +20,7 @@ from wsaios.config.celery_apps import CeleryApp
 from wsaios.config.convert import key_path
 from wsaios.engines.celery.app import new_app
 from wsaios.engines.celery.broker import is_amqp
-from wsaios.engines.celery.rabbitmq import Line
+from wsaios.engines.celery.line import Line
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.local.tracker import Warn

@@ -3,13 +3,13 @@
 import secrets
 import threading
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from typing import Any, Final
 
 from kombu import Exchange, Queue
 
-from wsaios.engines.celery.broker import CONTENT_TYPE, TIMEOUT_S, State, probe_interval_s, queue_of, task_of
+from wsaios.engines.celery.broker import State, probe_interval_s, queue_of
+from wsaios.engines.celery.line import Line
 from wsaios.engines.remote.transport import Deliver
 
 QUEUE_EXPIRES_S: Final = 60.0
@@ -19,47 +19,6 @@ _LONGEST_KEPT_MS: Final = 2**32 - 1
 _RETRY_S: Final = 0.5
 _CATCH_UP_S: Final = 10.0
 """How long a silent broker is waited for before the rest of the recent reports is skipped."""
-
-
-class Line:
-    """One thread's connection. It is opened when it is used, and discarded after any error."""
-
-    def __init__(self, app: Any) -> None:
-        self._app = app
-        self._connection: Any = None
-
-    @property
-    def is_open(self) -> bool:
-        """Whether the next use needs no new connection."""
-        return self._connection is not None
-
-    @contextmanager
-    def use(self) -> Iterator[Any]:
-        """Yield the kombu connection."""
-        try:
-            if self._connection is None:
-                self._connection = self._app.connection_for_write()
-                self._connection.ensure_connection(max_retries=0)
-                # Most calls of py-amqp take no time limit.
-                self._connection.connection.sock.settimeout(TIMEOUT_S)
-            yield self._connection
-        except BaseException:
-            self.discard()
-            raise
-
-    def discard(self) -> None:
-        """Close the socket without waiting for the broker. Never raises."""
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            with suppress(Exception):
-                connection.collect()
-
-    def close(self) -> None:
-        """Disconnect. Never raises."""
-        if self._connection is not None:
-            with suppress(Exception), self.use() as connection:
-                connection.release()
-            self._connection = None
 
 
 class RabbitMq:
@@ -77,16 +36,8 @@ class RabbitMq:
     def queue(self, worker: str) -> Any:
         """Return the definition of a worker's queue."""
         name = queue_of(self._lane, worker)
-        return Queue(name, routing_key=name, expires=QUEUE_EXPIRES_S, queue_arguments=_CLASSIC)
-
-    def command(self, messages: Sequence[tuple[str, bytes]]) -> None:
-        """Publish tasks to workers' queues. A task is dropped if its queue has expired."""
-        with self._line.use() as connection:
-            channel = connection.default_channel
-            for worker, message in messages:
-                body, headers = task_of(message)
-                task = channel.prepare_message(body, None, CONTENT_TYPE, "binary", headers, {})
-                channel.basic_publish(task, routing_key=queue_of(self._lane, worker))
+        # A message on which Celery fails must not be delivered again. The scheduler repeats what was lost.
+        return Queue(name, routing_key=name, expires=QUEUE_EXPIRES_S, queue_arguments=_CLASSIC, no_ack=True)
 
     def forget(self, worker: str) -> None:
         """Leave the queue to expire."""

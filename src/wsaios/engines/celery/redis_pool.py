@@ -2,7 +2,6 @@
 
 import pkgutil
 import ssl
-from contextlib import suppress
 from functools import cache
 from typing import Any, Final
 
@@ -17,7 +16,7 @@ from wsaios.engines.celery.broker import KEEP_ALIVE, TIMEOUT_S
 _DEMOTED: Final = (redis.ReadOnlyError, redis.exceptions.MasterDownError)
 
 
-def connection_class(address: Address) -> type:
+def _connection_class(address: Address) -> type:
     """Return the class of the connections to an address."""
     if address.sentinels:
         return _reconnecting(
@@ -28,13 +27,12 @@ def connection_class(address: Address) -> type:
     return _reconnecting(redis.SSLConnection if address.tls else redis.Connection)
 
 
-def pool_of(address: Address, *, retries: int = 0, connection: type | None = None) -> Any:
+def pool_of(address: Address, *, retries: int = 0) -> Any:
     """Return a pool of connections with time limits, without any I/O. Certificates are verified by default.
 
     Args:
         address: A server, or the Sentinels that know it.
         retries: How often to repeat a command on a new connection. A timeout is not retried.
-        connection: A subclass of `connection_class(address)` to use instead.
     """
     options: dict[str, Any] = {"socket_timeout": TIMEOUT_S, "socket_connect_timeout": TIMEOUT_S, "protocol": 2}
     options |= {"socket_keepalive": True, "socket_keepalive_options": KEEP_ALIVE, **address.options}
@@ -48,7 +46,7 @@ def pool_of(address: Address, *, retries: int = 0, connection: type | None = Non
         options["credential_provider"] = pkgutil.resolve_name(options["credential_provider"])()
         options["username"] = options["password"] = None
     options["retry"] = Retry(NoBackoff(), retries, supported_errors=(redis.ConnectionError,))
-    options["connection_class"] = connection or connection_class(address)
+    options["connection_class"] = _connection_class(address)
     if not address.sentinels:
         return redis.ConnectionPool(**options)
     asking = {name: value for name, value in options.items() if name.startswith(("socket_", "ssl_"))}
@@ -57,33 +55,6 @@ def pool_of(address: Address, *, retries: int = 0, connection: type | None = Non
     asking |= {"ssl": address.tls, "retry": Retry(NoBackoff(), 0)}
     manager = sentinel.Sentinel(address.sentinels, sentinel_kwargs=asking)  # type: ignore[no-untyped-call]
     return sentinel.SentinelConnectionPool(options.pop("master_name"), manager, **options)  # type: ignore[no-untyped-call]
-
-
-class RedisLine:
-    """One thread's connection. It skips redis-py's client, whose bookkeeping costs more CPU than a command does."""
-
-    def __init__(self, address: Address, *, retries: int = 0) -> None:
-        self._connection = pool_of(address, retries=retries).make_connection()
-
-    def call(self, *commands: tuple[object, ...]) -> Any:
-        """Send commands in one round trip, connecting first if necessary, and return the last reply as it came."""
-        return self._connection.retry.call_with_retry(lambda: self._exchange(commands), lambda *_: None)
-
-    def close(self) -> None:
-        """Disconnect. Never raises."""
-        with suppress(redis.RedisError, OSError):
-            self._connection.disconnect()
-
-    def _exchange(self, commands: tuple[tuple[object, ...], ...]) -> Any:
-        connection = self._connection
-        try:
-            connection.connect()
-            connection.send_packed_command(connection.pack_commands(commands))
-            return [connection.read_response() for _ in commands][-1]
-        except BaseException:
-            # Unread replies would be taken for those of later commands.
-            self.close()
-            raise
 
 
 @cache
