@@ -89,6 +89,7 @@ test-all: export WSAIOS_ALL_TESTS = 1
 test-all: test test-slow ## run both, with every case on the back ends where they run a sample
 
 test-install: $(DEMO_READY) ## install outside the checkout, with the newest and the lowest dependencies, and run it
+	@tools/apt_install.sh redis-server
 	$(PY) -m tools.install_check
 
 lint: $(READY) ## check rules and formatting with ruff

@@ -7,9 +7,11 @@ These installations are checked, none with the pinned constraints:
 - lowest: a git URL with the `all` extra and the lowest versions that pyproject.toml allows;
 - newest-python: as core and newest, on the newest Python that conda-forge has. It is skipped without micromamba.
 
-Needs git, a package index and the Hugging Face Hub. Everything is installed into a temporary folder. pip installs
-WSAIOS itself, from the wheel and from the git URL. uv, which takes less time, builds the wheel and installs the extras.
-Modules are compiled only when they are first imported.
+Those with the `all` extra also start a worker on a private Redis server, and run a task on it.
+
+Needs git, redis-server, a package index and the Hugging Face Hub. Everything is installed into a temporary folder.
+pip installs WSAIOS itself, from the wheel and from the git URL. uv, which takes less time, builds the wheel and
+installs the extras. Modules are compiled only when they are first imported.
 
 Usage: ``python -m tools.install_check [newest | lowest | newest-python]`` (`newest` includes `core`)
 """
@@ -33,6 +35,7 @@ from urllib.parse import quote
 from tests.acceptance.docs.documents import ENGLISH, ROOT, Block, blocks
 from tests.acceptance.docs.following import follow, normalised
 from tests.acceptance.model_service import model_service
+from tests.servers.redis import MISSING, served_redis
 
 MODEL: Final = "all-MiniLM-L6-v2"
 TIMEOUT_S: Final = 600
@@ -49,6 +52,18 @@ input:
 steps:
   - {{id: embed, model: {MODEL}, foreach: input.texts, args: {{text: "${{item}}"}}}}
 output: ${{steps.embed.result}}
+"""
+REMOTE_TASK: Final = """\
+import asyncio, wsaios
+
+async def main():
+    async with asyncio.timeout(120), wsaios.Scheduler("remote.db", config="remote.toml") as scheduler:
+        while not (await scheduler.workers()).items:
+            await asyncio.sleep(0.1)
+        task = await scheduler.submit("remote_jobs:double", {"number": 21})
+        print("result:", await task.result())
+
+asyncio.run(main())
 """
 
 
@@ -176,12 +191,13 @@ def check_core(installation: Installation) -> None:
 
 
 def check_all_extras(installation: Installation) -> str:
-    """Check the command line, the model and every runnable example of the README. Returns the installed versions."""
+    """Check the command line, the model, a worker and the README's examples. Returns the installed versions."""
     installation.run("wsaios", "model", "pull", MODEL)
     check_command_line(installation)
     health = json.loads(installation.run("wsaios", "doctor", "--json"))
     require(health["models"] == {MODEL: "works"}, f"doctor did not run the model: {health}")
     check_model(installation)
+    check_worker(installation)
     (installation.work / "invalid.yaml").write_text(WORKFLOW.replace("foreach:", "for_each:"), encoding="utf-8")
     installation.run("wsaios", "workflow", "check", "invalid.yaml", status=2, prints="for_each")
     check_examples(installation, blocks(ENGLISH))
@@ -216,6 +232,29 @@ def check_model(installation: Installation) -> None:
     require(below_limit != at_limit == above_limit, "texts are not truncated at 256 tokens")
     run = json.loads(installation.run("wsaios", "workflow", "run", "embed.yaml", "--json"))
     require(run["result"] == vectors[: len(SENTENCES)], "the workflow and the batch gave different vectors")
+
+
+def check_worker(installation: Installation) -> None:
+    """Start a Celery worker on Redis, run a task whose handler only the worker has, and stop the worker."""
+    require(shutil.which("redis-server"), MISSING)
+    folder = Path(tempfile.mkdtemp(dir=installation.folder))
+    config, log = installation.work / "remote.toml", folder / "worker.log"
+    (folder / "remote_jobs.py").write_text("def double(number: int):\n    return 2 * number\n", encoding="utf-8")
+    command = ["wsaios", "worker", "start", "--config", str(config), "--handler", "remote_jobs:double"]
+    with served_redis(folder) as redis, log.open("wb") as output:
+        config.write_text(f'[lanes.remote]\nengine = "celery"\nbroker = "{redis.url}"\n', encoding="utf-8")
+        with subprocess.Popen(
+            command, cwd=folder, env=installation.environment, stdout=output, stderr=output
+        ) as worker:
+            try:
+                installation.run("python", "-c", REMOTE_TASK, prints="result: 42")
+                worker.terminate()
+                require(worker.wait(TIMEOUT_S) == 0, f"the worker exited with {worker.returncode}")
+                require(b"Traceback" not in log.read_bytes(), "the worker printed a traceback")
+            except CheckFailed as error:
+                raise CheckFailed(f"{error}\nThe worker printed:\n{log.read_text(encoding='utf-8')}") from None
+            finally:
+                worker.kill()
 
 
 def check_examples(installation: Installation, examples: Sequence[Block]) -> None:

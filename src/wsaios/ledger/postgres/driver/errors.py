@@ -7,7 +7,7 @@ from typing import Final
 
 import asyncpg
 import msgspec
-from asyncpg.exceptions._base import ClientConfigurationError, InterfaceError, InternalClientError, PostgresError
+from asyncpg.exceptions import ClientConfigurationError, InterfaceError, InternalClientError, PostgresError
 
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, OperatorError
 
