@@ -44,6 +44,15 @@ def test_interleaved_pieces_are_joined_and_a_message_with_a_gap_is_dropped(monke
     assert delivered == [b"op", b"fgh", b"abcde"]
 
 
+def test_repeated_pieces_do_not_lose_their_message(monkeypatch):
+    monkeypatch.setattr(pieces, "PIECE_BYTES", 2)
+    delivered = []
+    receive, parts = pieces.joining(delivered.append), pieces.split(b"abcde")
+    for piece in (*parts[:2], *parts):
+        receive(piece)
+    assert delivered == [b"abcde"]
+
+
 @pytest.mark.parametrize(
     "url, options, tls",
     [

@@ -33,6 +33,9 @@ def joining(deliver: Deliver) -> Deliver:
             deliver(piece)
             return
         _, key, index, count = _HEAD.unpack_from(piece)
+        # A scheduler that has just connected can get a piece twice: as a recent report, and as a new one.
+        if index < len(incomplete.get(key, ())):
+            return
         parts = incomplete.pop(key, [])
         if index != len(parts):
             return
