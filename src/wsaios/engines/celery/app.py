@@ -86,7 +86,7 @@ def _redis_connection(address: Address, options: dict[str, object]) -> tuple[str
             super().__init__(**pool.connection_kwargs)
 
     class Channel(kombu_redis.Channel):
-        connection_class = Configured
+        connection_class: Any = Configured
         # A message on which Celery has failed would stop every later consumer too.
         do_restore = False
 
