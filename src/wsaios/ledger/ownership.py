@@ -102,6 +102,14 @@ def is_locked(path: Path) -> bool:
     return False
 
 
+def holder_of(lock: Path) -> Holder | None:
+    """Return the running process that a SQLite ledger's lock file names, or None."""
+    with suppress(OSError, msgspec.DecodeError):
+        holder = msgspec.json.decode(lock.read_bytes(), type=Holder)
+        return None if holder.gone() else holder
+    return None
+
+
 def current_holder(kind: Kind, who: str, now_us: int) -> Holder:
     """Return the `Holder` that identifies this process."""
     pid = os.getpid()

@@ -19,6 +19,7 @@ SQLITE_ONLY = {
     "check_pages",
     "check_json",
     "task_view",
+    "owner_since",
     "copy_forget_log",
     *(f"copy_add_{table.name}" for table in TABLES),
 }
@@ -42,6 +43,7 @@ POSTGRES_ONLY = {
     "lock_holder",
     "lock_release",
     "lock_take",
+    "owner_leased",
     "owner_now",
     "pins_take",
     "prune_hurry",

@@ -15,6 +15,8 @@ from wsaios.ledger.transfer import unfinished
 
 _MIGRATION_TIMEOUT_S: Final = 20.0
 _PAUSE_S: Final = 0.5
+_UPGRADE_WAIT_S: Final = 60.0
+_POLL_S: Final = 0.05
 
 
 async def tables_in(session: Session, ledger: str, schema: str) -> tuple[bool, bool]:
@@ -91,19 +93,32 @@ async def _advance(session: Session, schema: str, versions: range, failpoint: Fa
 
 
 async def require(session: Session, ledger: str, schema: str) -> None:
-    """Check that a process that does not own the ledger can use its schema.
+    """Check that a process that does not own the ledger can use its schema. Wait for a migration that is under way.
 
     Raises:
         LedgerBroken, LedgerTooNew: see `version_of`.
         LedgerUnavailable: the schema is missing, older or renamed; only an owner may fix that.
     """
     known, version = len(migrations("postgres")), await version_of(session, ledger, schema)
+    usable, until_s, pending = oldest_usable("postgres", known), time.monotonic() + _UPGRADE_WAIT_S, True
+    while version < usable and pending and time.monotonic() < until_s:
+        if pending := await _is_upgrade_pending(session, version):
+            await asyncio.sleep(_POLL_S)
+        # Read it again in either case: the migration may have ended just before that check.
+        version = await version_of(session, ledger, schema)
     if version == 0:
         raise LedgerUnavailable.missing(ledger)
-    if version < oldest_usable("postgres", known):
+    if version < usable:
         raise LedgerUnavailable.older(ledger, version, known)
     if await session.value("schema_renamed", schema=schema):
         raise LedgerUnavailable.renamed(ledger, schema)
+
+
+async def _is_upgrade_pending(session: Session, version: int) -> bool:
+    """Return whether another session holds the owner lock, and has not yet recorded itself as the owner."""
+    if await session.value("lock_holder") is None:
+        return False
+    return version == 0 or not await session.value("owner_leased")
 
 
 async def reject_unfinished_copy(session: Session, ledger: str) -> None:

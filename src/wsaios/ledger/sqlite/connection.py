@@ -57,6 +57,23 @@ def write_ahead(connection: apsw.Connection) -> None:
     connection.pragma("journal_size_limit", -1)
 
 
+@contextmanager
+def write_transaction(connection: apsw.Connection) -> Iterator[None]:
+    """Commit the block's writes, or roll them back if it raises.
+
+    Never write inside ``with connection``: apsw then holds the GIL while the commit waits for readers or for the disk.
+    A reader in another thread cannot finish meanwhile, so the commit times out.
+    """
+    connection.execute("BEGIN IMMEDIATE")
+    try:
+        yield
+        connection.execute("COMMIT")
+    except BaseException:
+        with suppress(apsw.Error):  # after some errors, SQLite has rolled back already
+            connection.execute("ROLLBACK")
+        raise
+
+
 def connect_reader(path: Path) -> apsw.Connection:
     """Open a read-only connection. Like `connect`, it refuses a file that was open when this process was forked."""
     connection = _open(path, apsw.SQLITE_OPEN_READONLY)

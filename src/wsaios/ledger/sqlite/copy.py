@@ -15,7 +15,7 @@ from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.location import Location
 from wsaios.ledger.ownership import OwnerLock, current_holder
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.ledger.sqlite.connection import connect, translated, write_ahead
+from wsaios.ledger.sqlite.connection import connect, translated
 from wsaios.ledger.sqlite.schema import require, upgrade, version_of
 from wsaios.ledger.statements import statements
 from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, CopyProgress, HighWaterMarks, Row, Table, size_of
@@ -54,7 +54,6 @@ class SqliteCopyEndpoint:
                 require(connection, self.name)
                 # A copy needs every table.
                 upgrade(connection, self.name, self._failpoint)
-                write_ahead(connection)
                 return str(self._owner()[0])
         except BaseException:
             # Leave no lock file behind for a ledger that was rejected.

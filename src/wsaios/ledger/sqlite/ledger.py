@@ -29,13 +29,13 @@ from wsaios.ledger.sqlite.connection import (
     connect_reader,
     file_at,
     translated,
-    write_ahead,
+    write_transaction,
 )
 from wsaios.ledger.sqlite.lookups import SqliteLookups
 from wsaios.ledger.sqlite.pruning import Pruner, find_inconsistencies
 from wsaios.ledger.sqlite.reads import SqliteReads
 from wsaios.ledger.sqlite.rows import MAKERS
-from wsaios.ledger.sqlite.schema import reject_unfinished_copy, require, upgrade
+from wsaios.ledger.sqlite.schema import reject_unfinished_copy, require, upgrade, wait_for_upgrade
 from wsaios.ledger.statements import statements
 
 _SHARDS: Final = msgspec.json.Decoder(list[Shard])
@@ -76,8 +76,8 @@ class SqliteLedger:
     ) -> None:
         """Set up the ledger without opening it.
 
-        `lock_wait_s` is how long `open` waits for a client that is writing, possibly a large batch. Of the
-        `synchronous` modes, only FULL survives a power failure.
+        `lock_wait_s` is how long `open` waits for a client that is writing, possibly a large batch, and how long
+        clients wait for a migration. Of the `synchronous` modes, only FULL survives a power failure.
 
         Raises:
             InvalidInput: `path_or_url` is not a valid ledger location.
@@ -105,6 +105,7 @@ class SqliteLedger:
 
     def open_as_client(self, now_us: int, who: str) -> RecoveryState:
         """Open the ledger like `open`, but only for one commit while no scheduler is running. New ids use slot 0."""
+        self._wait_for_upgrade()
         return self._open(current_holder("client", who, now_us))
 
     def prepare(self, batch: Commit) -> Callable[[], Committed]:
@@ -264,7 +265,12 @@ class SqliteLedger:
         self._epoch = state.epoch
         return state
 
+    def _wait_for_upgrade(self) -> None:
+        if self._location.path is not None and self._holder is None:
+            wait_for_upgrade(self.name, self._location.path, self._location.lock, self._lock_wait_s)
+
     def _reader(self, path: Path, *, half: bool = False) -> apsw.Connection:
+        self._wait_for_upgrade()
         if not path.exists():
             raise LedgerUnavailable.missing(self.name)
         with translated(self.name, path):
@@ -286,7 +292,6 @@ class SqliteLedger:
                 self._file = file_at(self.name, path)
             upgrade(connection, self.name, self._failpoint)
             reject_unfinished_copy(connection, self.name)
-            write_ahead(connection)
             self._failpoint("open.migrated")
         except BaseException:
             connection.close(force=True)
@@ -297,7 +302,7 @@ class SqliteLedger:
         sql = self._sql
         wanted = 0 if holder.kind == "client" else None
         given = {"slot": wanted, "session": token_hex(8), "now_us": holder.since_us}
-        with connection:
+        with write_transaction(connection):
             epoch, slot, id_high, clock_us = connection.execute(sql["owner_take"], asdict(holder) | given).get
             connection.execute(sql["shards_forget"])
             self._failpoint("open.taking")

@@ -1,16 +1,22 @@
 """Create, migrate and validate the schema of a SQLite ledger."""
 
+import time
+from contextlib import closing
+from pathlib import Path
 from typing import Final
 
 import apsw
 
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
+from wsaios.ledger.ownership import holder_of, is_locked
+from wsaios.ledger.sqlite.connection import connect_reader, translated, write_ahead, write_transaction
 from wsaios.ledger.statements import migrations, oldest_usable, statements
 from wsaios.ledger.transfer import unfinished
 
 APPLICATION_ID: Final = 0x57534149
 """The value in the SQLite header that marks the file as a ledger: "WSAI" in ASCII."""
+_POLL_S: Final = 0.02
 
 
 def version_of(connection: apsw.Connection, ledger: str) -> int:
@@ -31,19 +37,46 @@ def version_of(connection: apsw.Connection, ledger: str) -> int:
 
 
 def upgrade(connection: apsw.Connection, ledger: str, failpoint: Failpoint = nothing) -> None:
-    """Apply the missing migrations, each in its own transaction. The caller holds the ledger's lock.
+    """Switch to write-ahead logging, and apply the missing migrations, all or none. The caller holds the ledger's lock.
 
     Raises:
-        LedgerBroken, LedgerTooNew: see `version_of`.
+        LedgerBroken, LedgerTooNew: see `version_of`. The file is then left as it is.
     """
     steps = migrations("sqlite")
     found = version_of(connection, ledger)
-    for version in range(found + 1, len(steps) + 1):
-        with connection:
+    # Switch first: without the log, a migration and the readers of standbys and clients block each other.
+    write_ahead(connection)
+    if found == len(steps):
+        return
+    with write_transaction(connection):
+        for version in range(found + 1, len(steps) + 1):
             connection.execute(steps[version - 1])
             connection.pragma("application_id", APPLICATION_ID)
             connection.pragma("user_version", version)
             failpoint("open.migrating")
+
+
+def wait_for_upgrade(ledger: str, path: Path, lock: Path, wait_s: float) -> None:
+    """Wait for up to `wait_s` while the holder of the ledger's `lock` is creating or migrating it.
+
+    Raises:
+        LedgerBroken, LedgerTooNew: see `version_of`.
+    """
+    until_s = time.monotonic() + wait_s
+    while is_locked(lock) and _is_upgrade_pending(ledger, path, lock) and time.monotonic() < until_s:
+        time.sleep(_POLL_S)
+
+
+def _is_upgrade_pending(ledger: str, path: Path, lock: Path) -> bool:
+    if not path.exists():
+        return True
+    with translated(ledger, path), closing(connect_reader(path)) as connection:
+        found = version_of(connection, ledger)
+        if found in {0, len(migrations("sqlite"))}:
+            return found == 0
+        # An owner of an older release holds the lock too, but it has already recorded itself in the ledger.
+        holder, since_us = holder_of(lock), connection.execute(statements("sqlite", "recovery")["owner_since"]).get
+        return holder is None or holder.since_us > since_us
 
 
 def require(connection: apsw.Connection, ledger: str) -> None:

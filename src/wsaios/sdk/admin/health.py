@@ -22,10 +22,10 @@ from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Overview, amount
 from wsaios.ledger.disk import sync_data
 from wsaios.ledger.location import locate
-from wsaios.ledger.ownership import Holder
+from wsaios.ledger.ownership import Holder, holder_of
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.sdk.remote.client import Client
-from wsaios.sdk.remote.owner_lookup import holder_of, remote_holder
+from wsaios.sdk.remote.owner_lookup import remote_holder
 
 SLOW_SYNC_MS: Final = 50.0
 LITTLE_SPACE_BYTES: Final = 256 << 20

@@ -1,24 +1,12 @@
 """Find the process that holds a ledger, without waiting for its lock."""
 
-from contextlib import suppress
-from pathlib import Path
 from typing import Any, cast
-
-import msgspec
 
 from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import LedgerOwned
 from wsaios.ledger.location import is_service, locate
-from wsaios.ledger.ownership import Holder
-
-
-def holder_of(lock: Path) -> Holder | None:
-    """Return the running process that a SQLite ledger's lock file names, or None."""
-    with suppress(OSError, msgspec.DecodeError):
-        holder = msgspec.json.decode(lock.read_bytes(), type=Holder)
-        return None if holder.gone() else holder
-    return None
+from wsaios.ledger.ownership import Holder, holder_of
 
 
 def remote_holder(url: str) -> Holder | None:

@@ -86,14 +86,12 @@ def test_an_empty_file_becomes_a_ledger(tmp_path: Path) -> None:
 
 
 def test_an_interrupted_migration_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    steps = migrations("sqlite")
-    monkeypatch.setattr(
-        "wsaios.ledger.sqlite.schema.migrations", lambda _: [*steps, "CREATE TABLE added (a); CREATE TABLE added (a);"]
-    )
-    ledger = SqliteLedger(tmp_path / "work.db")
+    steps, ledger = migrations("sqlite"), SqliteLedger(_made(tmp_path / "work.db"))
+    broken = "CREATE TABLE added (a); CREATE TABLE added (a);"
+    monkeypatch.setattr("wsaios.ledger.sqlite.schema.migrations", lambda _: [*steps, "SELECT 1;", broken])
     with pytest.raises(LedgerUnavailable, match="added"):
         ledger.open(1, "me")
-    with pytest.raises(LedgerUnavailable, match=f"schema {KNOWN}, but this version needs {KNOWN + 1}"):
+    with pytest.raises(LedgerUnavailable, match=f"schema {KNOWN}, but this version needs {KNOWN + 2}"):
         ledger.reads()
     monkeypatch.setattr("wsaios.ledger.sqlite.schema.migrations", lambda _: [*steps, "CREATE TABLE added (a);"])
     opening = ledger.open(1, "me")

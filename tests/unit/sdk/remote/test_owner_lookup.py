@@ -5,8 +5,9 @@ from pathlib import Path
 import pytest
 
 from wsaios.kernel.errors import LedgerOwned
+from wsaios.ledger.ownership import holder_of
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.sdk.remote.owner_lookup import holder_of, refuse_owned
+from wsaios.sdk.remote.owner_lookup import refuse_owned
 
 
 def test_the_holder_is_the_process_that_owns_the_ledger_as_long_as_it_does(tmp_path: Path) -> None:

@@ -109,6 +109,10 @@ SELECT
     lease_until_us - (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS left_us, clean
 FROM owner;
 
+-- name: owner_leased
+-- Check whether an owner has a lease that has not expired.
+SELECT EXISTS (SELECT FROM owner WHERE lease_until_us > (extract(epoch FROM clock_timestamp()) * 1000000)::bigint);
+
 -- name: server_was_away
 -- Check whether the server has started, recovered or been promoted since the owner last renewed its lease. That renewal
 -- came after since_us (by the owner's clock, which may be behind) and not long before the lease expired. For an

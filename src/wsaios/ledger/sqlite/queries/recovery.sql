@@ -8,6 +8,10 @@ SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'copying');
 -- Select the name of the ledger that this is an unfinished copy of.
 SELECT source FROM copying;
 
+-- name: owner_since
+-- Select the time at which the last owner opened the ledger.
+SELECT since_us FROM owner;
+
 -- name: owner_take
 -- Become the owner under a new epoch.
 -- Parameters: slot (0 for a client, NULL for the next id slot), session, host, pid, boot_id, started, who, now_us
