@@ -23,13 +23,24 @@ SENTENCES: Final = "sentence-transformers/all-MiniLM-L6-v2"
 FLAN: Final = "google/flan-t5-small"
 SENTIMENT: Final = "distilbert/distilbert-base-uncased-finetuned-sst-2-english"
 _START_S: Final = 240.0
+_ALWAYS: Final = ("config.json", "tokenizer_config.json", "model.safetensors")
+_TOKENIZER: Final = ("tokenizer.json", "special_tokens_map.json")
+_MODULES: Final = ("modules.json", "sentence_bert_config.json", "config_sentence_transformers.json")
+_FILES: Final = {
+    SMOL: (*_ALWAYS, *_TOKENIZER, "generation_config.json"),
+    SENTENCES: (*_ALWAYS, *_TOKENIZER, *_MODULES, "1_Pooling/config.json", "vocab.txt"),
+    FLAN: (*_ALWAYS, *_TOKENIZER, "generation_config.json"),
+    SENTIMENT: (*_ALWAYS, "vocab.txt"),
+}
+"""The files of each model. They are named here because some mirrors of the Hub cannot list a repository."""
 
 
 def download(name: str) -> Path:
     """Download the missing files of a model, and return its folder."""
-    from huggingface_hub import snapshot_download  # noqa: PLC0415  # slow to import
+    from huggingface_hub import hf_hub_download  # noqa: PLC0415  # slow to import
 
-    return Path(snapshot_download(name, allow_patterns=["*.json", "vocab.txt", "model.safetensors"]))
+    config, *_ = [hf_hub_download(name, file) for file in _FILES[name]]
+    return Path(config).parent
 
 
 def required_model(name: str) -> Path:
@@ -94,5 +105,5 @@ def transformers_server(folder: Path) -> Iterator[TransformersServer]:
 
 
 if __name__ == "__main__":
-    for each in (SMOL, SENTENCES, FLAN, SENTIMENT):
+    for each in _FILES:
         download(each)
