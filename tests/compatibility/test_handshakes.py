@@ -43,11 +43,12 @@ def scheduler(ledger):
     return made
 
 
-async def test_a_released_client_runs_a_task_through_the_socket(scheduler, ledger):
+@pytest.mark.parametrize("version", ["0.1.0", "0.1.0+0.3.0.dev0"])
+async def test_a_released_client_runs_a_task_through_the_socket(scheduler, ledger, version):
     async with scheduler:
         reader, writer = await asyncio.open_unix_connection(f"{ledger}.sock")
         with closing(writer):
-            writer.write(frame([HELLO, 3, "0.1.0", identity(ledger), "session"]))
+            writer.write(frame([HELLO, 3, version, identity(ledger), "session"]))
             kind, *welcome = await receive(reader)
             assert kind == WELCOME
             assert a_release_accepts(*welcome)

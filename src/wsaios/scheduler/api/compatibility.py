@@ -12,7 +12,7 @@ from wsaios.scheduler.api.messages import PROTOCOL
 from wsaios.scheduler.api.requests import Request
 
 HANDSHAKE_VERSION: Final = f"0.1.0+{__version__}"
-"""Releases 0.1.0 and 0.2.0 refuse a version that does not start with 0.1. The part after the + is for messages."""
+"""All releases refuse a version that does not start with 0.1. The part after the + is for messages."""
 
 
 def is_compatible(protocol: int, version: str) -> bool:
