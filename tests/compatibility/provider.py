@@ -8,6 +8,8 @@ import zlib
 from contextlib import contextmanager
 from unittest.mock import patch
 
+import httpx
+
 from tests.acceptance.model_service import KEY, chat
 from tests.servers.batch_apis import OpenAiBatchService, batch_service
 
@@ -35,3 +37,27 @@ def provider():
         variables = {"OPENAI_BASE_URL": URL, "OPENAI_API_KEY": KEY, "http_proxy": proxy, "no_proxy": "127.0.0.1"}
         with patch.dict(os.environ, variables):
             yield service
+
+
+def billed(service):
+    """Return the model and the first line of the last message of each request that was paid for, sorted."""
+    found = []
+    for request in (*service.online, *service.batched):
+        content = request.body["messages"][-1]["content"]
+        text = content if isinstance(content, str) else "".join(part.get("text", "") for part in content)
+        found.append(f"{request.body['model']}: {text.splitlines()[0]}")
+    return sorted(found)
+
+
+def saved_batch(service):
+    """Return the provider's only batch in the form that `restore_batch` takes."""
+    (job,) = service.jobs.values()
+    name, content = service.files[job.fields["input_file_id"]]
+    return {"id": job.id, "fields": job.fields, "filename": name, "content": content.decode()}
+
+
+def restore_batch(service, saved):
+    """Create a saved batch at a new provider, which gives it the same id."""
+    with httpx.Client(base_url=service.url, headers={"Authorization": f"Bearer {KEY}"}) as http:
+        http.post("/files", files={"file": (saved["filename"], saved["content"].encode())}, data={"purpose": "batch"})
+        assert http.post("/batches", json=saved["fields"]).json()["id"] == saved["id"]

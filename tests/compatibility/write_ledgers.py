@@ -16,6 +16,7 @@ from pathlib import Path
 import apsw
 import psycopg
 
+from tests.compatibility.provider import billed, provider, saved_batch
 from tests.servers.postgres import programs, served
 
 HERE = Path(__file__).resolve().parent
@@ -26,6 +27,7 @@ ANONYMISE = "UPDATE owner SET boot_id = 'example-boot'"
 WORKLOADS = {
     "": ("workload.py", [(["scheduler"], -signal.SIGKILL), (["client"], 0)]),
     "service-": ("service_workload.py", [([], -signal.SIGKILL)]),
+    "answers-": ("answers_workload.py", [([], -signal.SIGKILL)]),
 }
 
 
@@ -69,8 +71,11 @@ def main(python, name):
     boot_id = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
     databases = (("sqlite", sqlite_ledger, "bin"), ("postgres", postgres_ledger, "sql"))
     for (prefix, workload), (database, write, suffix) in product(WORKLOADS.items(), databases):
-        with tempfile.TemporaryDirectory() as folder:
+        with tempfile.TemporaryDirectory() as folder, provider() as service:
+            service.outcomes, service.share = ["stall"], 0
             ids, content = write(python, workload, Path(folder))
+            if service.jobs:
+                ids |= {"billed": billed(service), "at_provider": saved_batch(service)}
         for private in (boot_id, folder, str(Path(python).parents[2]), "site-packages"):
             for form in (private, private.encode().hex()):
                 assert form.encode() not in content, f"the {database} ledger contains {private!r}"

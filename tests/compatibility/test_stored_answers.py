@@ -1,0 +1,82 @@
+"""What a release paid for is not bought again, and its unfinished work finishes. See answers_workload.py."""
+
+import base64
+import json
+from collections import Counter
+
+import pytest
+
+from tests.compatibility import answers_workload as workload
+from tests.compatibility.answers_workload import ATTACH, CHAIN, CHEAP, CHEAP_ROWS, PHOTOS, numbers
+from tests.compatibility.provider import billed, provider, restore_batch
+from tests.compatibility.stored import LEDGERS, SETTINGS, restore
+
+
+@pytest.fixture(params=sorted(LEDGERS.glob("*/answers-*.json")), ids=lambda path: f"{path.parent.name}-{path.stem}")
+def stored(request):
+    return request.param
+
+
+@pytest.fixture
+def ids(stored):
+    return json.loads(stored.read_text(encoding="utf-8"))
+
+
+@pytest.fixture
+def service(ids):
+    """The provider, with the batch that the release left there."""
+    with provider() as fake:
+        restore_batch(fake, ids["at_provider"])
+        yield fake
+
+
+@pytest.fixture
+async def scheduler(stored, service, request, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    async with workload.new_scheduler(restore(stored, request), SETTINGS) as running:
+        yield running
+
+
+def online(service):
+    return [each for each in billed(service) if not each.startswith("big: provider")]
+
+
+def first_lines(rows):
+    """The fake repeats each prompt, including the lines that ask for the schema."""
+    return [row["result"].splitlines()[0] for row in rows]
+
+
+async def test_finished_rows_and_cached_answers_cost_nothing(scheduler, service):
+    labels = [f"JUDGE {n} FOR CHAIN {n}" for n in range(4)]
+    assert first_lines(await scheduler.map(numbers(3), quiet=True, **CHAIN)) == labels[:3]
+    assert await (await scheduler.submit("model/cached", {"prompt": "cached"})).result() == "CACHED"
+    assert online(service) == []
+    assert first_lines(await scheduler.map(numbers(4), quiet=True, **CHAIN)) == labels
+    assert online(service) == ["big: chain 3", "judge: judge 3 for CHAIN 3"]
+
+
+async def test_batches_that_stopped_at_a_cap_finish_and_repeat_no_call(scheduler, service, ids):
+    batches = len(await scheduler.batches())
+    photos = await scheduler.map(PHOTOS, quiet=True, max_cost=5, **ATTACH)
+    for given, row in zip(PHOTOS, photos, strict=True):
+        assert set(row["result"].split()) == {"attach", str(row["n"]), base64.b64encode(given["photo"])[-8:].decode()}
+    cheap = await scheduler.map(numbers(CHEAP_ROWS), quiet=True, max_cost=5, **CHEAP)
+    assert [row["result"] for row in cheap] == [f"CHEAP {n}" for n in range(CHEAP_ROWS)]
+    assert len(await scheduler.batches()) == batches
+    for word in ("big: attach", "big: cheap"):
+        assert all(any(each.startswith(word) for each in calls) for calls in (ids["billed"], online(service)))
+    assert set(Counter([*ids["billed"], *online(service)]).values()) == {1}
+
+
+async def test_the_providers_batch_is_collected_and_not_sent_again(scheduler, service, ids):
+    assert (await scheduler.wait(ids["provider_batch"], timeout_s=60)).ended == {"succeeded": 4}
+    results = [await scheduler.result(row.id) for row in await scheduler.tasks(batch=ids["provider_batch"])]
+    assert sorted(results) == [f"PROVIDER {n}" for n in range(4)]
+    assert (len(service.jobs), len(service.batched), service.online) == (1, 4, [])
+
+
+async def test_a_waiting_function_continues_and_repeats_no_step(scheduler, service, ids):
+    workload.steps_run.clear()
+    await scheduler.signal_task(ids["function"], "approval", {"by": "me"})
+    assert await scheduler.result(ids["function"], timeout_s=60) == [{"price": 7}, "FUNCTION", {"by": "me"}]
+    assert (workload.steps_run, online(service)) == (["ship"], [])
