@@ -3,6 +3,7 @@
 import asyncio
 import threading
 import time
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
@@ -69,6 +70,7 @@ class CelerySchedulerTransport(_End):
         """Start to follow the reports, and wait until the recent ones are delivered or the broker has failed."""
         self._app, self._broker = lane_app(self._url), self.connect()
         self._line = Line(self._app)
+        self._commands: deque[tuple[Any, bytes]] = deque()
         self._sender, self._closed = Sender(self._state), threading.Event()
         closed, caught_up = self._closed, threading.Event()
 
@@ -87,8 +89,8 @@ class CelerySchedulerTransport(_End):
 
     def send(self, worker: str, message: bytes) -> None:
         """Publish a task to the worker's queue."""
-        for piece in split(message):
-            self._sender.put(partial(_publish, self._app, self._line, self._broker.queue(worker), piece))
+        self._commands.extend((self._broker.queue(worker), piece) for piece in split(message))
+        self._sender.put(partial(_publish, self._app, self._line, self._commands))
 
     def forget(self, worker: str) -> None:
         """Release the worker's queue."""
@@ -136,10 +138,17 @@ class CeleryWorkerTransport(_End):
         self._state(None)
 
 
-def _publish(app: Any, line: Line, queue: Any, message: bytes) -> None:
-    # The worker declares its queue. `argsrepr` keeps the calls' arguments out of Celery's log.
+def _publish(app: Any, line: Line, commands: deque[tuple[Any, bytes]]) -> None:
+    """Publish a task for each pair of a queue and a message that is waiting. Redis takes them in one round trip."""
+    waiting = [commands.popleft() for _ in range(len(commands))]
+    if not waiting:
+        return
     with line.use() as connection:
-        app.send_task(TASK, (message,), queue=queue, declare=[], argsrepr="(...)", connection=connection)
+        producer = connection.Producer(auto_declare=False)
+        with producer.batch():
+            for queue, message in waiting:
+                # The worker declares its queue. `argsrepr` keeps the calls' arguments out of Celery's log.
+                app.send_task(TASK, (message,), queue=queue, declare=[], argsrepr="(...)", producer=producer)
 
 
 def _disconnect(line: Line, broker: Broker) -> None:
