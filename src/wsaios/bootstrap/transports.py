@@ -10,6 +10,7 @@ from wsaios.config.lanes import RemoteLane
 from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.transport import SchedulerTransport, WorkerTransport
 from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.kernel.message import option
 
 Ends = tuple[Callable[[str, RemoteLane, Warn], SchedulerTransport], Callable[[str, RemoteLane, Warn], WorkerTransport]]
 
@@ -31,4 +32,4 @@ def transports_of(config: RemoteLane) -> Ends:
 
 def _started_by_scheduler(lane: str, *_: object) -> NoReturn:
     reason = f"the scheduler starts the workers of {lane!r} as Ray actors; set their number with lanes.{lane}.actors"
-    raise InvalidInput("--lane", reason)
+    raise InvalidInput(option("lane"), reason)

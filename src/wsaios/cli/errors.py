@@ -7,8 +7,11 @@ from typing import Final, NoReturn
 import typer
 
 from wsaios.cli.exit_codes import BAD_USAGE, INTERRUPTED, OK, SOME_FAILED, TERMINATED, TRY_AGAIN, UNEXPECTED
+from wsaios.cli.flags import flag_spelling
 from wsaios.cli.terminal.streams import UNWRITABLE, print_stderr
 from wsaios.kernel import errors
+from wsaios.kernel.codec.text import storable
+from wsaios.kernel.message import Option, Spelling
 
 MEANINGS: Final = (
     (OK, "success"),
@@ -44,23 +47,25 @@ def status_of(error: errors.WsaiosError) -> int:
 
 
 @contextmanager
-def reporting_errors(*, as_json: bool = False) -> Iterator[None]:
+def reporting_errors(*, as_json: bool = False, spelling: Spelling = flag_spelling) -> Iterator[None]:
     """Turn a `WsaiosError` or Ctrl-C inside the block into a message and an exit status."""
     try:
         yield
     except errors.WsaiosError as error:
-        exit_with_error(error, as_json=as_json)
+        exit_with_error(error, as_json=as_json, spelling=spelling)
     except KeyboardInterrupt:
         print_stderr("\ninterrupted")
         raise typer.Exit(INTERRUPTED) from None
 
 
-def exit_with_error(error: errors.WsaiosError, *, as_json: bool) -> NoReturn:
+def exit_with_error(error: errors.WsaiosError, *, as_json: bool, spelling: Spelling = flag_spelling) -> NoReturn:
     """Print an error to standard error, with `as_json` also as JSON to standard output, and exit with its status."""
+    message = error.spelled(spelling)
     if as_json:
         from wsaios.cli.terminal.output import print_json
 
-        message = str(error).encode(errors="backslashreplace").decode()
-        print_json({"error": {"type": type(error).__name__, "message": message}})
-    print_stderr(f"wsaios: {error}", "error")
+        options = [spelling(Option(name)) for name in error.options]
+        described = {"type": type(error).__name__, "message": storable(message), "code": error.code, "options": options}
+        print_json({"error": described})
+    print_stderr(f"wsaios: {message}", "error")
     raise typer.Exit(status_of(error)) from error

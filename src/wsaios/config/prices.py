@@ -1,4 +1,4 @@
-"""The prices that a user gives: a model's `price`, the ``[prices]`` table and ``--price``."""
+"""The prices that a user gives: a model's `price`, the ``[prices]`` table and a batch's `price`."""
 
 from collections.abc import Iterable
 from typing import Annotated

@@ -132,7 +132,7 @@ def _text(row: object) -> str:
         return text
     found = "is missing" if text is _MISSING else f"is {type(text).__name__}, not a string"
     how = "a handler before the model must return a string or an object with `text`"
-    raise InvalidInput("text", f"{found}; {how}; for an input file, choose the column with --map text=COLUMN")
+    raise InvalidInput("text", f"{found}; {how}; for an input file, map a column to the argument `text`")
 
 
 def _n_cores() -> int:

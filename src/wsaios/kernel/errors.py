@@ -39,15 +39,45 @@ WsaiosError
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
+from functools import cached_property
 from typing import Any, Self
 
 from wsaios.kernel.flaw import Flaw
+from wsaios.kernel.message import Message, Spelling, option, spell, spell_parts
 
 _MAX_FLAWS_SHOWN = 100
 
 
 class WsaiosError(Exception):
-    """Base class of all WSAIOS errors."""
+    """Base class of all WSAIOS errors.
+
+    Attributes:
+        code: The cause, for programs. It is the class's name in snake case, unless the class lists other codes.
+    """
+
+    code = "wsaios_error"
+    _parts: Sequence[str | Sequence[Any]] = ()
+
+    def __init__(self, *args: object) -> None:
+        if len(args) == 1 and isinstance(args[0], Message):
+            self._parts, args = args[0].parts, (spell(args[0]),)
+        super().__init__(*args)
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        if cls.__module__ == __name__:
+            cls.code = re.sub(r"(?<=.)(?=[A-Z])", "_", cls.__name__).lower()
+
+    @cached_property
+    def options(self) -> tuple[str, ...]:
+        """The options that the message names, by their names in Python. An option that is at fault comes first."""
+        return tuple(dict.fromkeys(part[0] for part in self._parts if not isinstance(part, str)))
+
+    def spelled(self, spelling: Spelling) -> str:
+        """Return the message with its options as another front end spells them, such as the command line."""
+        return spell_parts(self._parts, spelling) if self._parts else str(self)
 
     def __reduce__(self) -> tuple[object, ...]:
         return _revive, (type(self), self.args, self.__dict__.copy())
@@ -65,12 +95,20 @@ class CallerError(WsaiosError):
 
 
 class InvalidInput(CallerError, ValueError):
-    """An argument or field has an invalid value."""
+    """An argument or field has an invalid value.
 
-    def __init__(self, field: str, reason: str) -> None:
-        super().__init__(f"{field}: {reason}")
-        self.field = field
-        self.reason = reason
+    For an option of a batch, `code` may also be ``unknown_option``, ``no_effect`` (the option could not take effect),
+    ``conflict`` (it cannot be combined with another one), ``no_price`` (a cost cap needs a model's price) or
+    ``not_changeable``.
+    """
+
+    def __init__(self, field: str, reason: str, *, code: str | None = None) -> None:
+        names_options = isinstance(field, Message) or isinstance(reason, Message)
+        super().__init__(Message(field, ": ", reason) if names_options else f"{field}: {reason}")
+        self.field = spell(field)
+        self.reason = spell(reason)
+        if code is not None:
+            self.code = code
 
 
 class InputError(InvalidInput):
@@ -104,8 +142,7 @@ class InvalidLine(InvalidInput):
     """A line of an OpenAI batch file is not valid. `code` is the Batch API's name for the reason."""
 
     def __init__(self, code: str, field: str, reason: str) -> None:
-        super().__init__(field, reason)
-        self.code = code
+        super().__init__(field, reason, code=code)
 
 
 class InvalidExpression(InvalidInput):
@@ -172,7 +209,7 @@ class UnknownHandler(CallerError, LookupError):
     """No handler has this name, or it cannot be imported."""
 
     def __init__(self, name: str, reason: str = "no handler of this name is registered") -> None:
-        super().__init__(f"handler {name!r}: {reason}")
+        super().__init__(f"handler {name!r}: " + reason)
         self.name = name
 
 
@@ -246,7 +283,7 @@ class NotPossible(CallerError):
     """The operation (`verb`) is not allowed in the current `state` of its target (`what`)."""
 
     def __init__(self, verb: str, what: str, state: str, hint: str = "") -> None:
-        super().__init__(f"cannot {verb} {what}: it is {state}{'; ' + hint if hint else ''}")
+        super().__init__(f"cannot {verb} {what}: it is {state}" + ("; " + hint if hint else ""))
         self.verb = verb
         self.what = what
         self.state = state
@@ -333,8 +370,8 @@ class LedgerOwned(OperatorError):
     """Another running scheduler owns the ledger."""
 
     def __init__(self, ledger: str, owner: str, advice: str = "") -> None:
-        advice = advice or "stop that scheduler, or use another ledger (--ledger, WSAIOS_LEDGER)"
-        super().__init__(f"{ledger} is owned by {owner}; {advice}")
+        advice = advice or "stop that scheduler, or use another ledger (" + option("ledger") + ", WSAIOS_LEDGER)"
+        super().__init__(f"{ledger} is owned by {owner}; " + advice)
         self.ledger = ledger
         self.owner = owner
 
@@ -444,8 +481,8 @@ class MissingExtra(OperatorError, ImportError):
     def __init__(self, what: str, extra: str, then: str = "") -> None:
         # WSAIOS is not on a package index, so the user must replace the placeholder path.
         self.command = " && ".join([f"pip install '/path/to/the/clone[{extra}]'", *([then] if then else [])])
-        super().__init__(f"{what} is not installed; run: {self.command}")
-        self.what = what
+        super().__init__(what + f" is not installed; run: {self.command}")
+        self.what = spell(what)
         self.extra = extra
 
 

@@ -14,6 +14,7 @@ from typing import Final, Literal
 import msgspec
 
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
+from wsaios.kernel.message import option
 
 Kind = Literal["owner", "client"]
 LEASE_S: Final = 5.0
@@ -26,8 +27,9 @@ _SELF_OWNED_ADVICE: Final = (
     "the owner is this process: stop that scheduler on its own event loop, or restart the process"
 )
 STANDBY_ADVICE: Final = (
-    "stop that scheduler, use another ledger (--ledger, WSAIOS_LEDGER), or share this one with "
-    "Scheduler(..., standby=True)"
+    "stop that scheduler, use another ledger ("
+    + option("ledger")
+    + ", WSAIOS_LEDGER), or share this one with Scheduler(..., standby=True)"
 )
 _PROC: Final = Path("/proc")
 _DEAD: Final = frozenset("ZXx")

@@ -10,6 +10,7 @@ from wsaios.engines.ray.pipe import Setup
 from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.transport import WorkerTransport
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.sdk.worker import WorkerOptions, WorkerProgram, app_registry, lane_of
 
 
@@ -35,9 +36,11 @@ def remove_workers(path: str | None, folder: Path, name: str | None) -> list[str
     """Kill the detached actors of a lane, and return their names. Raises `InvalidInput` or `MissingExtra`."""
     name, lane = lane_of(read_config(path, folder), name)
     if lane.ray is None:
-        raise InvalidInput("--lane", f"{name!r} is not a Ray lane; stop its workers with `wsaios worker drain`")
+        raise InvalidInput(option("lane"), f"{name!r} is not a Ray lane; stop its workers with `wsaios worker drain`")
     if not lane.ray.outlives_scheduler:
-        raise InvalidInput("--lane", f"the actors of {name!r} end with their scheduler, so there are none to remove")
+        raise InvalidInput(
+            option("lane"), f"the actors of {name!r} end with their scheduler, so there are none to remove"
+        )
     transports_of(lane)
     from wsaios.engines.ray.cluster import remove_actors  # noqa: PLC0415  # the line above checks for the extra
 

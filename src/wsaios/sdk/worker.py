@@ -29,6 +29,7 @@ from wsaios.engines.remote.transport import Consuming, WorkerTransport
 from wsaios.engines.remote.worker import Worker
 from wsaios.inference.serving.identity import setting_digests
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, UnknownHandler
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.telemetry import LaneLoad
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
 from wsaios.kernel.version import __version__
@@ -101,7 +102,7 @@ class WorkerProgram:
         self._measuring = ThreadPoolExecutor(1, "wsaios-measure")
         self._options = _checked(options)
         self.slots = check_integer(
-            "--slots", len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS
+            option("slots"), len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS
         )
         self._registry = registry = app or _registry_of(config)
         registry.connect(lambda _: None, Records(_ask_for_cache, MODEL_CACHE))
@@ -113,7 +114,7 @@ class WorkerProgram:
         self._handlers = {each.name: each for each in registry.handlers if each.name in wanted}
         self.names = sorted(self._handlers)
         if not self.names:
-            raise InvalidInput("--handler", f"give at least one, or list the handlers in [lanes.{self.lane}]")
+            raise InvalidInput(option("handler"), f"give at least one, or list the handlers in [lanes.{self.lane}]")
         self._config = WorkerConfig(config, registry, self._handlers.keys(), signed=bool(lane.ray or lane.secret()))
         self._started_s = time.time()
         self._offers: dict[str, Offer] = {}
@@ -210,7 +211,9 @@ class WorkerProgram:
             plain = not Handlers().add(name, function, batched=self._options.batch_size is not None).coroutine
             registry.add_handler(name, function, lane=lane if plain else "default", batch_size=self._options.batch_size)
         else:
-            raise UnknownHandler(name, "give MODULE:FUNCTION, model/NAME, or a handler of the Scheduler in --app")
+            raise UnknownHandler(
+                name, "give MODULE:FUNCTION, model/NAME, or a handler of the Scheduler in " + option("app")
+            )
 
     def _registration(self) -> Registration:
         options, specs = self._options, self._registry.specs
@@ -296,19 +299,19 @@ def lane_of(config: Config, name: str | None) -> tuple[str, RemoteLane]:
     """Return the remote lane of that name, or without a name the only one. Raises `InvalidInput`."""
     remote = remote_lanes(config.lanes)
     if not remote:
-        raise InvalidInput("--config", 'no lane is remote; add [lanes.NAME] with engine = "celery" and a broker')
+        raise InvalidInput(option("config"), 'no lane is remote; add [lanes.NAME] with engine = "celery" and a broker')
     if name is None and len(remote) == 1:
         (name,) = remote
     if name is None or name not in remote:
-        raise InvalidInput("--lane", f"must be one of the remote lanes: {', '.join(remote)}")
+        raise InvalidInput(option("lane"), f"must be one of the remote lanes: {', '.join(remote)}")
     return name, remote[name]
 
 
 def _checked(options: WorkerOptions) -> WorkerOptions:
-    seconds("--weight", options.weight, 0.001, 1_000_000.0, what="number")
-    amounts_of("--resource", options.resources)
-    amounts_of("--label", {f"{name}={value}": 1 for name, value in options.labels.items()})
+    seconds(option("weight"), options.weight, 0.001, 1_000_000.0, what="number")
+    amounts_of(option("resources"), options.resources)
+    amounts_of(option("label"), {f"{name}={value}": 1 for name, value in options.labels.items()})
     gpus = options.resources.get(GPU, 0)
     if gpus != int(gpus) or gpus > _MAX_GPUS:
-        raise InvalidInput("--resource", f"{GPU} must be a whole number up to {_MAX_GPUS}")
+        raise InvalidInput(option("resources"), f"{GPU} must be a whole number up to {_MAX_GPUS}")
     return options

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.kernel.message import option
 from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.server.app import Server
 from wsaios.server.http import Tls
@@ -17,7 +18,7 @@ try:
     from wsaios.server.rpc.calls import Backend
     from wsaios.server.rpc.service import RpcServer
 except ModuleNotFoundError as error:
-    raise MissingExtra(f"{error.name}, which --grpc-port needs,", "grpc") from error
+    raise MissingExtra(f"{error.name}, which " + option("grpc_port") + " needs,", "grpc") from error
 
 _FINISH_S: Final = 10
 """How long a shutdown waits for the calls in progress."""
@@ -46,7 +47,7 @@ class GrpcListener:
                 port = self._rpc.grpc.add_secure_port(f"{shown}:{port}", _credentials(tls))
         except (OSError, RuntimeError) as error:
             reason = getattr(error, "strerror", None) or str(error)
-            raise InvalidInput("--grpc-port", f"cannot listen on {shown}:{port}: {reason}") from error
+            raise InvalidInput(option("grpc_port"), f"cannot listen on {shown}:{port}: {reason}") from error
         self.address = gateway.protocols.grpc = f"{'grpcs' if tls else 'grpc'}://{shown}:{port}"
 
     @asynccontextmanager

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager, contextmanager
 from typing import Any, Final, NamedTuple
 
 from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.kernel.message import option
 from wsaios.server.app import Server
 
 try:
@@ -88,7 +89,9 @@ class HttpListener:
             self._socket = socket.create_server((host, port), family=family, backlog=_BACKLOG)
         except (OSError, TypeError, UnicodeError) as error:
             reason = getattr(error, "strerror", None) or str(error)
-            raise InvalidInput("--host and --port", f"cannot listen on {host}:{port}: {reason}") from error
+            raise InvalidInput(
+                option("host") + " and " + option("port"), f"cannot listen on {host}:{port}: {reason}"
+            ) from error
         # asyncio sets this only on sockets that it created; accepted connections inherit it.
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         shown = f"[{host}]" if ":" in host else host

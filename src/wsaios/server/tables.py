@@ -15,6 +15,7 @@ from wsaios.inference.formats.batch_lines import ID_FIELD
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.blobs import MAX_MODEL_BYTES, Blob
 from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
+from wsaios.kernel.message import spell
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.planning.batch_options import split_options, stage_prompts
 from wsaios.sdk.batch.attachments import Attachments
@@ -24,6 +25,7 @@ from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import InputEntry, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
+from wsaios.server.rest.spelling import field_spelling
 from wsaios.tables.content import Content
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.formats.rows import Findings, Row
@@ -116,7 +118,8 @@ class UploadedRows:
     @property
     def notes(self) -> list[str]:
         """What the user should know about the rows read so far, such as a column that is not sent to the model."""
-        return [] if self._selection.prompts is None else list(self._findings.notes.values())
+        notes = () if self._selection.prompts is None else self._findings.notes.values()
+        return [spell(each, field_spelling) for each in notes]
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
         return (entry.arguments for entry in self._entries())

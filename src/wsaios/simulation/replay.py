@@ -11,6 +11,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, MANY, Limit
+from wsaios.kernel.message import option
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Effects, Event, Reported, Submit
@@ -146,7 +147,7 @@ class Replay:
                 next_progress = self._ended + _PROGRESS_EVERY
         if self._ended < len(self._jobs):
             left = len(self._jobs) - self._ended
-            raise InvalidInput("--limit", f"{left:,} of {len(self._jobs):,} requests never finish: {self._stuck}")
+            raise InvalidInput(option("limit"), f"{left:,} of {len(self._jobs):,} requests never finish: {self._stuck}")
         progress(self._ended)
         self._run.yields = self._engine.yields
         return self._run

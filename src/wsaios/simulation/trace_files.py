@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.simulation.trace import Trace, TraceOptions
 from wsaios.simulation.trace_tables import COLUMNS, table_trace
 from wsaios.simulation.trace_times import DATE_STYLES
@@ -33,7 +34,7 @@ def read_trace(
         InputError: the file is unreadable or is not a valid trace. The error names the line or task, and the field.
     """
     if dates is not None and dates not in DATE_STYLES:
-        raise InvalidInput("--dates", f"must be one of {', '.join(DATE_STYLES)}, not {dates!r:.80}")
+        raise InvalidInput(option("dates"), f"must be one of {', '.join(DATE_STYLES)}, not {dates!r:.80}")
     origin, name = (sys.stdin.buffer, "standard input") if source == "-" else (Path(source), source)
     table = Table(origin, name, options, COLUMNS)
     try:

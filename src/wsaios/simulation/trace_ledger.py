@@ -6,6 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.limit import EACH, SCOPES, Limit
+from wsaios.kernel.message import joined, option
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.ports.ledger import FactOf, Reads, TaskView
 from wsaios.kernel.states import State
@@ -19,13 +20,17 @@ _PAGE: Final = 1000
 _STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
 IN_CODE: Final = (
     "lane and handler settings made in code, which the ledger does not store: slots, limits, costs, micro-batches, "
-    "and each handler's lane; set them with --slots, --reserve, --limit, --batch-size and --lane"
+    "and each handler's lane; set them with "
+    + joined(", ", map(option, ("slots", "reserve", "limit", "batch_size")))
+    + " and "
+    + option("lane")
 )
 PARENTS: Final = "dependencies: a task that depended on others can start at the time it became ready in the recording"
 CHECKPOINTS: Final = "the positions of checkpoints in handlers: every call yields as soon as its quantum is used up"
 KEYS_IN_CODE: Final = (
     "concurrency limits per key that handlers set in code: each key allows one call at a time, unless "
-    "--limit key:NAME=NUMBER overrides that"
+    + option("limit", "NUMBER", key="key:NAME")
+    + " overrides that"
 )
 
 

@@ -79,7 +79,7 @@ class _Cells:
         try:
             return self._times.moment_us(self.number(row, column), unit_s)
         except ValueError as error:
-            raise InputError(self.source, _place(row, column), str(error)) from None
+            raise InputError(self.source, _place(row, column), error.args[0]) from None
 
     def integer(self, row: Row, column: str, low: int, high: int) -> int:
         with suppress(ValueError):

@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from typing import Final
 
+from wsaios.kernel.message import option
 from wsaios.simulation.trace import START_US
 from wsaios.tables.formats.dates import date_parts, parse_datetime
 from wsaios.tables.formats.rows import Findings
@@ -62,7 +63,8 @@ class TraceTimes:
         day_first, month_first = (any(day[:2][index] > _MONTHS for day in days) for index in (0, 1))
         # Within a single day, both readings give the same intervals.
         if day_first == month_first and len(days) > 1:
-            raise ValueError("the day or the month may come first; add --dates day-first or --dates month-first")
+            choices = option("dates", "day-first") + " or " + option("dates", "month-first")
+            raise ValueError("the day or the month may come first; add " + choices)
         if day_first != month_first:
             self._findings.add("dates", f"dates have the {'day' if day_first else 'month'} first")
         return day_first
@@ -76,10 +78,12 @@ class TraceTimes:
         has_digits = any(len(text.partition(".")[2]) > _EXCEL_DIGITS for text in texts)
         if has_digits and all(abs(float(text) * _DAY_S - round(float(text) * _DAY_S)) < 1e-4 for text in texts):  # noqa: PLR2004 - ten decimals
             self._findings.add(
-                "dates", f"times such as {texts[0]} are read as Excel dates; if not, add --dates seconds"
+                "dates", f"times such as {texts[0]} are read as Excel dates; if not, add " + option("dates", "seconds")
             )
             return True
-        self._findings.add("dates", f"{texts[0]} is read as seconds; if it is an Excel date, add --dates excel")
+        self._findings.add(
+            "dates", f"{texts[0]} is read as seconds; if it is an Excel date, add " + option("dates", "excel")
+        )
         return False
 
 

@@ -7,6 +7,7 @@ from itertools import chain
 from typing import Final
 
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.tables.formats.rows import Findings
 
 _SAMPLE_BYTES: Final = 1 << 16
@@ -56,15 +57,19 @@ def detect_encoding(chunks: Iterable[bytes], source: str, findings: Findings) ->
     if len(invalid) * 2 <= len(lines):
         return "utf-8"
     if b"\0" in head:
-        raise InputError(source, "", "this is not a text file; save it as CSV, or name its --format or --encoding")
+        remedy = "save it as CSV, or name its " + option("format") + " or " + option("encoding")
+        raise InputError(source, "", "this is not a text file; " + remedy)
     encoding = likely_encoding(b"\n".join(lines))
     if encoding not in {"gb18030", "cp1252"}:
-        guess = f"may be {encoding}; if so, add --encoding {encoding}" if encoding else "is unknown; add --encoding"
-        raise InputError(source, "", f"the text is not UTF-8, and its encoding {guess}, or save the file as UTF-8")
+        guess = f"may be {encoding}; if so, add " if encoding else "is unknown; add "
+        remedy = option("encoding", encoding or ANY_VALUE) + ", or save the file as UTF-8"
+        raise InputError(source, "", f"the text is not UTF-8, and its encoding {guess}" + remedy)
     text = invalid[0].decode(encoding, "replace")
     start = max(0, next(_NON_ASCII.finditer(text)).start() - 10)
     example = text[start : start + 30]
-    findings.add("encoding", f"read as {encoding}, as in {example!r}; if that is wrong, add --encoding")
+    findings.add(
+        "encoding", f"read as {encoding}, as in {example!r}; if that is wrong, add " + option("encoding", ANY_VALUE)
+    )
     return encoding
 
 
@@ -108,7 +113,7 @@ def as_utf8(chunks: Iterable[bytes], encoding: str, source: str) -> Iterator[byt
         except UnicodeError as error:
             if isinstance(error, UnicodeDecodeError):
                 line += error.object.count(b"\n", 0, error.start)
-            reason = f"the text is not valid {encoding}; name the encoding with --encoding"
+            reason = f"the text is not valid {encoding}; name the encoding with " + option("encoding", ANY_VALUE)
             raise InputError(source, f"line {line}", reason) from error
         line += data.count(b"\n")
         yield data

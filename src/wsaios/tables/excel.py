@@ -15,6 +15,7 @@ import openpyxl
 
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.tables.formats.header import SAMPLE_ROWS, Header, Record, find_header, matches, note_header
 from wsaios.tables.formats.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings, Row
 from wsaios.tables.options import TableOptions
@@ -103,9 +104,14 @@ def _read(
         if name is None:
             name = max(sheets.values(), key=rank).title if len(sheets) > 1 else next(iter(sheets))
             if others := [each for each in sheets if each != name]:
-                findings.add("sheet", f"read the sheet {name!r}, not {listed(others)} (choose with --sheet)")
+                findings.add(
+                    "sheet",
+                    f"read the sheet {name!r}, not {listed(others)} (choose with " + option("sheet", ANY_VALUE) + ")",
+                )
         elif name not in sheets:
-            raise InputError(source, "", f"no sheet {name!r:.80}; give --sheet one of {listed(sheets)}")
+            raise InputError(
+                source, "", f"no sheet {name!r:.80}; give " + option("sheet") + f" one of {listed(sheets)}"
+            )
         return list(_lines(sheets[name], source, first, max_bytes))
 
 

@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 
 FORMATS: Final = ("csv", "tsv", "text", "json", "jsonl", "xlsx", "parquet")
 _FORMAT_ALIASES: Final = {"txt": "text", "ndjson": "jsonl"}
@@ -13,7 +14,7 @@ _DELIMITER_NAMES: Final = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": 
 
 
 class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The values of ``--format``, ``--encoding`` and the like. None means to detect it."""
+    """How a table is written. None means to detect it."""
 
     format: str | None = None
     encoding: str | None = None
@@ -30,14 +31,16 @@ class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
         """
         kind = self.format and _FORMAT_ALIASES.get(self.format.lower(), self.format.lower())
         if kind is not None and kind not in FORMATS:
-            raise InvalidInput("--format", f"must be one of {', '.join(FORMATS)}, not {self.format!r:.80}")
+            raise InvalidInput(option("format"), f"must be one of {', '.join(FORMATS)}, not {self.format!r:.80}")
         delimiter = self.delimiter and _DELIMITER_NAMES.get(self.delimiter.lower(), self.delimiter)
         if delimiter is not None and (len(delimiter) != 1 or delimiter in '"\r\n' or "\ud800" <= delimiter <= "\udfff"):
-            raise InvalidInput("--delimiter", f"must be one character, such as ';', or tab, not {delimiter!r:.80}")
+            raise InvalidInput(
+                option("delimiter"), f"must be one character, such as ';', or tab, not {delimiter!r:.80}"
+            )
         if self.decimal not in {None, ".", ","}:
-            raise InvalidInput("--decimal", f"must be '.' or ',', not {self.decimal!r:.80}")
+            raise InvalidInput(option("decimal"), f"must be '.' or ',', not {self.decimal!r:.80}")
         if self.header_line is not None and not 1 <= self.header_line <= 1_000_000:  # noqa: PLR2004 - in the message
-            raise InvalidInput("--header-line", f"must be from 1 to 1,000,000, not {self.header_line}")
+            raise InvalidInput(option("header_line"), f"must be from 1 to 1,000,000, not {self.header_line}")
         encoding = None if self.encoding is None else _codec(self.encoding)
         return msgspec.structs.replace(self, format=kind, delimiter=delimiter, encoding=encoding)
 
@@ -50,5 +53,5 @@ def _codec(name: str) -> str:
         "a".encode(name)  # also refuses codecs that are no text encodings, such as zip
     except (LookupError, ValueError):
         reason = f"unknown encoding {name!r:.80}; examples are utf-8, utf-16, gb18030 and cp1252"
-        raise InvalidInput("--encoding", reason) from None
+        raise InvalidInput(option("encoding"), reason) from None
     return codecs.lookup(name).name

@@ -8,6 +8,7 @@ from typing import IO, Final
 
 from wsaios.kernel.codec.json_errors import DECODE_ERRORS
 from wsaios.kernel.errors import InputError, InvalidInput, MissingExtra
+from wsaios.kernel.message import option
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.encoding import as_utf8, detect_encoding
 from wsaios.tables.formats.csv_layout import CsvLayout, detect_layout
@@ -88,7 +89,7 @@ class Table:
         self._sheet: list[Row] | None = None
         self.kind: Kind = self._detect()
         if self.options.sheet is not None and self.kind != "xlsx":
-            raise InvalidInput("--sheet", f"applies only to .xlsx files, and {name} is read as {self.kind}")
+            raise InvalidInput(option("sheet"), f"applies only to .xlsx files, and {name} is read as {self.kind}")
         decimal = self.options.decimal
         self.decimal_comma = self._layout.decimal_comma if decimal is None else decimal == ","
         if decimal is not None:
@@ -97,7 +98,7 @@ class Table:
     @property
     def notes(self) -> list[str]:
         """What was detected or skipped so far, as lines for the user."""
-        return [f"{self.name}: {note}" for note in self.findings.notes.values()]
+        return [f"{self.name}: " + note for note in self.findings.notes.values()]
 
     def rows(self, on_bytes: OnBytes | None = None) -> Iterator[Row]:
         """Yield all data rows in order. `on_bytes` gets the progress through a text file.
@@ -191,7 +192,8 @@ class Table:
             if not (has_tabs or (layout.has_wanted and (layout.width > 1 or layout.header_line == 1))):
                 return self._as_text()
             findings.add(
-                "format", f"read as a table with a header in line {layout.header_line}; if not, add --format text"
+                "format",
+                f"read as a table with a header in line {layout.header_line}; if not, add " + option("format", "text"),
             )
         self._layout = layout
         self.findings.notes |= findings.notes

@@ -56,7 +56,9 @@ def test_an_error_is_one_line_and_for_programs_one_object(capsys: pytest.Capture
         raise errors.InputError("in.csv", "row 3", "no column 'a'")
     said = capsys.readouterr()
     assert (left.value.exit_code, said.err) == (2, "wsaios: in.csv, row 3: no column 'a'\n")
-    assert json.loads(said.out) == {"error": {"type": "InputError", "message": "in.csv, row 3: no column 'a'"}}
+    assert json.loads(said.out) == {
+        "error": {"type": "InputError", "message": "in.csv, row 3: no column 'a'", "code": "input_error", "options": []}
+    }
 
 
 def test_an_interrupt_leaves_as_shells_expect(capsys: pytest.CaptureFixture[str]) -> None:

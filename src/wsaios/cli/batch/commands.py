@@ -6,6 +6,7 @@ import typer
 
 from wsaios.cli.batch.help import RunCommand
 from wsaios.cli.connect import open_client
+from wsaios.cli.flags import flag_spelling
 from wsaios.cli.options import BatchArgument, ConfigOption, JsonOption, LedgerOption, LimitOption
 from wsaios.cli.table_options import (
     DecimalOption,
@@ -486,7 +487,7 @@ def errors(
         try:
             ids = ids_of(view.meta, {each.row for each in found if each.row})
         except InputError as error:
-            typer.echo(f"wsaios: cannot read the row ids from the input file: {error}", err=True)
+            typer.echo(f"wsaios: cannot read the row ids from the input file: {error.spelled(flag_spelling)}", err=True)
         if as_json:
             print_json([error_json(each, ids.get(each.row or 0)) for each in found])
         else:

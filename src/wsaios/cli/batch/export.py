@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from wsaios.cli.errors import reporting_errors
+from wsaios.cli.flags import flag_spelling
 from wsaios.cli.terminal.output import print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -72,7 +73,7 @@ def _original_input(batch: BatchView, *, keep_columns: bool) -> OriginalInput | 
         effects = ["there is no column input_id"] if batch.meta.get("id") else []
         effects += ["the rows' arguments take the place of its columns"] if keep_columns and not batch.then else []
         effect = f", so {' and '.join(effects)}" if effects else ""
-        print_stderr(printable(f"wsaios: the batch's input cannot be used{effect}: {error}"))
+        print_stderr(printable(f"wsaios: the batch's input cannot be used{effect}: {error.spelled(flag_spelling)}"))
         return None
 
 

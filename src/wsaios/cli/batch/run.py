@@ -15,6 +15,7 @@ import typer
 
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import BAD_USAGE, INTERRUPTED, OK, SOME_FAILED, TRY_AGAIN
+from wsaios.cli.flags import flag_spelling
 from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
@@ -107,7 +108,7 @@ def _stop_message(stop: Stop, request: BatchRequest) -> str:
 def _run(
     request: BatchRequest, runner: asyncio.Runner, ledger: str | None, grace_s: float, *, quiet: bool
 ) -> tuple[Summary, signal.Signals | None]:
-    progress = progress_for(quiet=quiet)
+    progress = progress_for(quiet=quiet, spelling=flag_spelling)
     note = print_stderr if quiet else progress.note
     try:
         refuse_owned(ledger)

@@ -9,11 +9,13 @@ from typing import Final
 import msgspec
 
 from wsaios.cli.errors import exit_with_error, reporting_errors
+from wsaios.cli.flags import flag_spelling
 from wsaios.cli.simulate.options import ReplayOptions, SimulateOptions
 from wsaios.cli.simulate.settings import RECORDED, lanes_of, orderings_of, setting_of, trace_options
 from wsaios.cli.terminal.output import print_json, print_lines, table
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import spell
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.sdk.progress.displays import Progress, progress_for
 from wsaios.simulation.figures import Result, result
@@ -73,12 +75,13 @@ def _print_results(request: SimulateOptions, setting: ReplaySettings, trace: Tra
     slots = setting.all_slots
     if request.as_json:
         shown = {"trace": trace.name, "form": trace.form, "slots": slots, "seed": request.seed}
-        details = {"limits": setting.limits, "left_out": trace.left_out, "policies": results}
+        left_out = [spell(each, flag_spelling) for each in trace.left_out]
+        details = {"limits": setting.limits, "left_out": left_out, "policies": results}
         print_json({**shown, **msgspec.to_builtins(details)})
     else:
         print_lines(_lines(trace, slots, results))
         for each in trace.left_out:
-            print_stderr(f"not replayed: {each}")
+            print_stderr("not replayed: " + each)
 
 
 def _runs(

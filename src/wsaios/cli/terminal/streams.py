@@ -9,6 +9,8 @@ from typing import Any, Final, TextIO
 import typer
 
 from wsaios.bootstrap.log import redirected
+from wsaios.cli.flags import flag_spelling
+from wsaios.kernel.message import spell
 from wsaios.sdk.progress.streams import discard_output, try_write
 
 UNWRITABLE: Final = 74
@@ -70,6 +72,7 @@ def write(texts: Iterable[str]) -> None:
 
 def print_stderr(text: str, level: str = "info") -> None:
     """Print a line to standard error, ignoring write errors. If logs are JSON, log it at this level."""
+    text = spell(text, flag_spelling)
     if not redirected(level, text):
         try_write(lambda: _write_and_flush(sys.stderr, f"{text}\n"), sys.stderr)
 

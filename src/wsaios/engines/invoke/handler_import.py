@@ -10,13 +10,15 @@ from types import ModuleType
 from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
+from wsaios.kernel.message import option
 
 _FORM: Final = "is not of the form module:function, such as work:embed for the function embed in work.py"
 _MAX_LISTED: Final = 20
+_HANDLER: Final = option("handler")
 _IMPORT_FILES: Final = (__file__, "<frozen importlib", importlib.__file__)
 
 
-def import_function(text: str, folder: Path, option: str = "--handler") -> Callable[..., Any]:
+def import_function(text: str, folder: Path, field: str = _HANDLER) -> Callable[..., Any]:
     """Import and return the function that `text` names as ``module:function``, searching `folder` first.
 
     Raises:
@@ -24,19 +26,19 @@ def import_function(text: str, folder: Path, option: str = "--handler") -> Calla
         UnknownHandler: the module or function does not exist, or the import raised. In that case the message ends with
             the user's frames of the traceback.
     """
-    found = import_object(text, folder, option)
+    found = import_object(text, folder, field)
     if not callable(found):
         name, _, attribute = text.partition(":")
         raise UnknownHandler(text, f"{attribute} in {name} is {type(found).__name__}, which cannot be called")
     return found
 
 
-def import_object(text: str, folder: Path, option: str) -> object:
+def import_object(text: str, folder: Path, field: str) -> object:
     """Import and return whatever `text` names as ``module:attribute``; see `import_function`."""
     name, colon, attribute = text.partition(":")
     parts = [*name.split("."), *attribute.split(".")]
     if not colon or not all(part.isidentifier() for part in parts):
-        raise InvalidInput(option, f"{text!r} {_FORM}")
+        raise InvalidInput(field, f"{text!r} {_FORM}")
     # Leave sys.path alone for a module that is already imported. It may have changed the working directory, and files
     # in the new one could shadow other modules in worker processes.
     if name not in sys.modules and str(folder) not in sys.path:

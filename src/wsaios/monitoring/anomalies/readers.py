@@ -12,6 +12,7 @@ import httpx
 import msgspec
 
 from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.message import option
 from wsaios.monitoring.anomalies.series import Series
 from wsaios.tables.formats.dates import date_parts, parse_datetime
 from wsaios.tables.formats.mapping import missing_column
@@ -58,7 +59,8 @@ def read_table(path: Path, time_column: str, value_column: str) -> Series:
     for row in table.rows():
         for column in (time_column, value_column):
             if column not in row.values:
-                raise missing_column(row, column, name, "; name the columns with --time-column and --value-column")
+                hint = "; name the columns with " + option("time_column") + " and " + option("value_column")
+                raise missing_column(row, column, name, hint)
         when, cell = row.values[time_column], row.values[value_column]
         try:
             at = _time(str(when).strip(), table, day_first, excel)
@@ -85,7 +87,7 @@ def read_prometheus(
     """
     steps = math.floor(seconds / step_s) + 1
     if steps > _MAX_POINTS:
-        raise InvalidInput("--step", f"gives more than {_MAX_POINTS:,} points; use a longer one")
+        raise InvalidInput(option("step"), f"gives more than {_MAX_POINTS:,} points; use a longer one")
     points: dict[str, dict[float, float]] = defaultdict(dict)
     with httpx.Client(headers=dict(headers), timeout=_TIMEOUT_S) as http:
         for first in range(0, steps, _POINTS_PER_QUERY):
@@ -95,7 +97,7 @@ def read_prometheus(
             for result in _query(http, url, params):
                 points[_name(result.metric) or query].update((at_s, float(text)) for at_s, text in result.values)
     if not points:
-        raise InvalidInput("--query", "has no data in this period")
+        raise InvalidInput(option("query"), "has no data in this period")
     return [
         _series(name, [(datetime.fromtimestamp(at_s, UTC), value) for at_s, value in found.items()])
         for name, found in points.items()
@@ -112,7 +114,7 @@ def _query(http: httpx.Client, url: str, params: dict[str, str]) -> list[_Result
     except msgspec.DecodeError:
         raise InvalidInput(url, f"answered with the status {response.status_code}, and no query result") from None
     if answer.status != "success":
-        raise InvalidInput("--query", f"Prometheus refused it: {answer.error}")
+        raise InvalidInput(option("query"), f"Prometheus refused it: {answer.error}")
     return answer.data.result
 
 

@@ -7,6 +7,7 @@ from typing import Any, Final, get_args
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.policy import PROFILES, AnyPolicy, FairShare, Mlfq, Ordering
 from wsaios.scheduler.planning.calls import check_name, seconds
 
@@ -124,7 +125,7 @@ def shares(weights: list[str], *, fair_share: bool | None) -> bool | FairShare |
     if not weights:
         return fair_share
     if fair_share is False:
-        raise InvalidInput("weight", "tenant weights require fair share; remove --no-fair-share")
+        raise InvalidInput("weight", "tenant weights require fair share; remove " + option("fair_share", value=False))
     found: dict[str, float] = {}
     for text in weights:
         tenant, value = _pair("weight", text)

@@ -10,6 +10,7 @@ from wsaios.bootstrap.clock import SystemClock
 from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, NotPossible
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.views import amount
 from wsaios.ledger.location import Location, locate
@@ -59,7 +60,7 @@ def prune(ledger: str | None, older_than_days: float | None) -> int:
     """
     age_s = None
     if older_than_days is not None:
-        age_s = seconds("--older-than-days", older_than_days, 0, MAX_DAYS, what="number of days") * _DAY_S
+        age_s = seconds(option("older_than_days"), older_than_days, 0, MAX_DAYS, what="number of days") * _DAY_S
     url = ledger_url(ledger)
     location = locate(url)
     if not location.remote:

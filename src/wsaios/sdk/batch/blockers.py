@@ -7,6 +7,7 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import IdRange, decode, encode
 from wsaios.kernel.limit import EACH, Limit
+from wsaios.kernel.message import joined, option
 from wsaios.kernel.ports.filters import TaskFilter
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
@@ -28,7 +29,9 @@ async def refuse_paused(wiring: Wiring, url: str, plan: BatchPlan, batch: Batch)
     for key in targets.keys() & (core.table.paused if core is not None else set()):
         call = f"Client({url!r}).resume({targets[key]!r})"
         command = f"wsaios batch resume {name}" if targets[key] == name else call
-        raise NotPossible("run", name, "paused", f"resume it first with `{command}`, or use another --ledger")
+        raise NotPossible(
+            "run", name, "paused", f"resume it first with `{command}`, or use another " + option("ledger")
+        )
     rows = await _rows(wiring, batch, (State.PAUSED,), _MAX_LISTED)
     if rows:
         more = "; more may be paused: `wsaios task list --state paused`" if len(rows) == _MAX_LISTED else ""
@@ -46,10 +49,10 @@ async def describe_limits(wiring: Wiring, plan: BatchPlan, batch: Batch) -> list
         each = f"{on.partition(':')[0]}:{EACH}"
         limit, declared = known.get(on) or known.get(each), own.get(on, Limit(on))
         if limit is not None and (bounds := ", ".join(_bounds(limit, declared))):
-            options = " and ".join(_overridden(limit, declared))
-            overrides = f"; this overrides {options}" if options else ""
+            options = joined(" and ", _overridden(limit, declared))
+            overrides = "; this overrides " + options if options else ""
             notes.append(
-                f"this ledger limits {on} to {bounds}{overrides} (`wsaios limit remove {limit.on}` removes it)"
+                f"this ledger limits {on} to {bounds}" + overrides + f" (`wsaios limit remove {limit.on}` removes it)"
             )
     return notes
 
@@ -78,8 +81,8 @@ def _bounds(limit: Limit, own: Limit) -> Iterator[str]:
 
 def _overridden(limit: Limit, own: Limit) -> Iterator[str]:
     if any(limit.rates.get(unit) != rate for unit, rate in own.rates.items()):
-        yield "--rate"
+        yield option("rate")
     if any(limit.running.get(unit) != most for unit, most in own.running.items()):
-        yield "--running"
+        yield option("running")
     if own.learn not in {None, limit.learn}:
-        yield "--learn"
+        yield option("learn")

@@ -10,6 +10,7 @@ from wsaios.inference.serving.identity import changes
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.message import joined, option
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch, BatchState
 from wsaios.kernel.views import BatchView
@@ -20,27 +21,34 @@ from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
 from wsaios.sdk.batch.written_files import has_written, is_unedited
 
+
+def _any_of(*names: str) -> str:
+    return joined(", ", map(option, names[:-1])) + " or " + option(names[-1])
+
+
+_OUT: Final = option("out")
+_FRESH: Final = option("fresh", value=True)
 _SEALED: Final = "sealed"
 _ROW_CONTENT: Final = ("digest", "attachments")
 _META_LABELS: Final = (
     ("digest", "the content of the input"),
     ("reading", "how the input is read"),
-    ("map", "--map"),
-    ("id", "--id"),
-    ("handler", "--handler or --model"),
-    ("limit", "--limit"),
-    ("lane", "--lane"),
-    ("batch_size", "--batch-size"),
-    ("max_attempts", "--max-attempts"),
-    ("way", "--then, --buffer or --overflow"),
+    ("map", option("mapping")),
+    ("id", option("id_column")),
+    ("handler", _any_of("handler", "model")),
+    ("limit", option("limit")),
+    ("lane", option("lane")),
+    ("batch_size", option("batch_size")),
+    ("max_attempts", option("max_attempts")),
+    ("way", _any_of("then", "buffer", "overflow")),
     ("template", "the prompt template"),
-    ("then_prompts", "--then-prompt"),
-    ("attach", "--attach"),
+    ("then_prompts", option("then_prompt")),
+    ("attach", option("attach")),
     ("attachments", "the attached files"),
-    ("system", "--system"),
-    ("params", "--param"),
-    ("schema", "--schema"),
-    ("cheap", "--cheap-model, --agreement or --confidence"),
+    ("system", option("system")),
+    ("params", option("params")),
+    ("schema", option("schema")),
+    ("cheap", _any_of("cheap_model", "agreement", "confidence")),
     ("models", "the model's settings"),
 )
 
@@ -68,7 +76,7 @@ async def updates_out(plan: BatchPlan, batches: Iterable[BatchView], records: Re
     for path in plan.paths.existing():
         if not await is_unedited(records, path):
             reason = f"{path} may have been edited since {earlier.id} wrote it, so it is not updated"
-            raise InvalidInput("--out", f"{reason}; move it away, or {_hint(plan)}")
+            raise InvalidInput(_OUT, f"{reason}; move it away, or " + _hint(plan))
     return True
 
 
@@ -76,7 +84,7 @@ def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
     """Check that no other batch owns the plan's output files; `batches` are those of the ledger, newest first.
 
     Raises:
-        InvalidInput: another batch has this ``--out``; the error says how that batch differs.
+        InvalidInput: another batch has this output file; the error says how that batch differs.
     """
     if plan.request.fresh:
         return
@@ -86,12 +94,12 @@ def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
         if shared:
             if batch.meta.get("key") != plan.key and not _is_false_start(plan, batch, shared):
                 name = plan.request.out if str(plan.paths.results) in shared else plan.paths.errors
-                raise InvalidInput("--out", f"{name} belongs to {describe_other(batch, plan)}; {_hint(plan)}")
+                raise InvalidInput(_OUT, f"{name} belongs to " + describe_other(batch, plan) + "; " + _hint(plan))
             return
 
 
 def refuse_ledger(plan: BatchPlan, ledger: Path | None) -> None:
-    """Check that no output file is one of the ledger's files, which even ``--fresh`` must not replace.
+    """Check that no output file is one of the ledger's files, which even `fresh` must not replace.
 
     Raises:
         InvalidInput: names the file.
@@ -100,11 +108,12 @@ def refuse_ledger(plan: BatchPlan, ledger: Path | None) -> None:
         return
     for path in (plan.paths.results, plan.paths.errors):
         if path in files_of(ledger):
-            raise InvalidInput("--out", f"{path} is a file of the ledger; name another --out, or another --ledger")
+            hint = "name another " + _OUT + ", or another " + option("ledger")
+            raise InvalidInput(_OUT, f"{path} is a file of the ledger; " + hint)
 
 
 def refuse_unknown(plan: BatchPlan, existing: Iterable[Path]) -> None:
-    """Refuse to replace `existing` output files that no batch of this ledger wrote, unless ``--fresh`` is given.
+    """Refuse to replace `existing` output files that no batch of this ledger wrote, unless `fresh` is given.
 
     Raises:
         InvalidInput: names the file.
@@ -112,7 +121,7 @@ def refuse_unknown(plan: BatchPlan, existing: Iterable[Path]) -> None:
     for path in existing:
         if not plan.request.fresh:
             reason = f"{path} exists, and no batch of this ledger is known to have written it"
-            raise InvalidInput("--out", f"{reason}; {_hint(plan)}")
+            raise InvalidInput(_OUT, f"{reason}; " + _hint(plan))
 
 
 def unless_outdated(plan: BatchPlan, found: Batch | None, note: Callable[[str], None]) -> Batch | None:
@@ -129,13 +138,13 @@ def unless_outdated(plan: BatchPlan, found: Batch | None, note: Callable[[str], 
         if not owns_out(plan, found):
             note(f"{what}, so its results are not reused")
             return None
-        plan.warn(f"{what}, and it stays that way for all its rows; use --fresh to ask again")
+        plan.warn(f"{what}, and it stays that way for all its rows; use " + _FRESH + " to ask again")
     changed = changes(found.meta.get("revisions", {}), plan.revisions)
     if not changed:
         return found
     what = f"{' and '.join(changed)} changed after {encode(found.id, 'batch')} started"
     if owns_out(plan, found):
-        note(f"{what}; rows that have finished keep their results (use --fresh to run them again)")
+        note(f"{what}; rows that have finished keep their results (use " + _FRESH + " to run them again)")
         return found
     note(f"{what}, so its results are not reused")
     return None
@@ -150,7 +159,7 @@ def _hint(plan: BatchPlan) -> str:
     out = Path(plan.request.out)
     names = (out.with_name(f"{out.stem}-{number}{out.suffix}") for number in count(2))
     free = next(name for name in names if not (os.path.lexists(name) or os.path.lexists(errors_beside(name))))
-    return f"name another --out, such as {free}, or add --fresh to start over and replace it"
+    return "name another " + _OUT + f", such as {free}, or add " + _FRESH + " to start over and replace it"
 
 
 def _is_false_start(plan: BatchPlan, batch: BatchView, files: Iterable[str]) -> bool:
@@ -179,4 +188,4 @@ def describe_other(writer: BatchView, plan: BatchPlan) -> str:
     differences = [label for name, label in _META_LABELS if theirs.get(name) != mine.get(name)]
     source = Path(str(theirs.get("input", "another file")))
     where = f"{writer.id} of {source.name if source.parent == plan.file.path.parent else source}"
-    return f"{where}, which differs in {', '.join(differences) or 'its version'}"
+    return f"{where}, which differs in " + (joined(", ", differences) or "its version")

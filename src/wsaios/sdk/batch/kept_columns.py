@@ -1,10 +1,11 @@
-"""The columns that results get beside their own: the input's, with ``--keep-columns``, and a schema's fields."""
+"""The columns that results get beside their own: the input's, with `keep_columns`, and a schema's fields."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.sdk.batch.input_file import InputTable
@@ -27,12 +28,13 @@ class KeptColumns:
         found: dict[str, None] = {}
         for row in table.verified_rows(self._count):
             if "result" in row.values:
-                reason = "--keep-columns cannot keep the column 'result', because the results have one of that name"
-                raise InputError(table.name, row.place, f"{reason}; rename the column, or omit --keep-columns")
+                flag = option("keep_columns")
+                reason = flag + " cannot keep the column 'result', because the results have one of that name"
+                raise InputError(table.name, row.place, reason + "; rename the column, or omit " + flag)
             found.update(dict.fromkeys(row.values))
         if selection.id_column == "id":
             del found["id"]
-        # Refusing a column `id` would send the user to --id, which makes another batch and runs every row again.
+        # Refusing a column `id` would send the user to `id_column`, which makes another batch and runs every row again.
         self._names = free_names(found, RESULT_COLUMNS, INPUT_PREFIX)
         self.names = tuple(self._names.values())
 
@@ -54,7 +56,7 @@ def declared_fields(models: Mapping[str, ServedModel], handler: str) -> tuple[st
 
 
 def answer_fields(stages: Sequence[str], prompts: Prompts | None, models: Mapping[str, ServedModel]) -> tuple[str, ...]:
-    """Return the fields of what the last of these handlers answers. ``--schema`` applies only to the first."""
+    """Return the fields of what the last of these handlers answers. The option `schema` applies only to the first."""
     if len(stages) == 1 and prompts is not None:
         if prompts.lines is not None:
             return ()

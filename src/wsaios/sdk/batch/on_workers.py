@@ -13,6 +13,7 @@ from wsaios.engines.invoke.handler_import import import_function
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import setting_digests
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler
+from wsaios.kernel.message import option
 
 
 def _any_columns(*_: object, **__: object) -> None:
@@ -43,9 +44,13 @@ def refuse_untyped(handler: str, kind: str) -> None:
 def refuse_model_settings(declared: ModelConfig | None, *, base_url: str | None, cache: bool) -> None:
     """Refuse the options that would change a model that runs on workers, which take its settings from their files."""
     if base_url is not None and declared is None:
-        raise InvalidInput("--base-url", "does not reach workers; set the model's base_url in their settings")
+        raise InvalidInput(
+            option("base_url"), "does not reach workers; set the model's base_url in their settings", code="no_effect"
+        )
     if cache and not (declared is not None and declared.cache):
-        raise InvalidInput("--cache", "does not reach workers; set the model's cache = true in their settings")
+        raise InvalidInput(
+            option("cache"), "does not reach workers; set the model's cache = true in their settings", code="no_effect"
+        )
 
 
 def refuse_other_model(model: ServedModel, declared: ModelConfig, offered: Mapping[str, str]) -> None:

@@ -1,4 +1,4 @@
-"""Tell the user about a batch's batches at the provider, and find out when ``--no-wait`` may exit."""
+"""Tell the user about a batch's batches at the provider, and find out when a run with `no_wait` may end."""
 
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -9,7 +9,7 @@ from wsaios.kernel.provider_batch import ProviderBatchView
 from wsaios.kernel.views import amount
 
 WAITING: Final = "waiting"
-"""The reason of the stop with which ``--no-wait`` ends a run. The batch itself goes on."""
+"""The reason of the stop with which `no_wait` ends a run. The batch itself goes on."""
 _QUIET_TICKS: Final = 3
 
 

@@ -10,6 +10,7 @@ from typing import Final
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api.requests import ActOn, BatchProgressOf
@@ -19,11 +20,11 @@ from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.provider_progress import ProviderProgress
 
-_DISCARD: Final = "add --fresh to cancel it and discard its answers, which are still billed"
+_DISCARD: Final = "add " + option("fresh", value=True) + " to cancel it and discard its answers, which are still billed"
 
 
 def replaced_at_provider(plan: BatchPlan, scheduler: OwnScheduler, batches: Iterable[BatchView]) -> list[BatchView]:
-    """Return the other batches with the plan's ``--out`` that have rows at a provider; none with ``--fresh``."""
+    """Return the other batches with the plan's output file that have rows at a provider; none with `fresh`."""
     if plan.request.fresh:
         return []
     out = str(plan.paths.results)
@@ -34,8 +35,8 @@ def replaced_at_provider(plan: BatchPlan, scheduler: OwnScheduler, batches: Iter
 def refuse_discarding(plan: BatchPlan, replaced: Iterable[BatchView]) -> None:
     """Raise `InvalidInput` if there is a `replaced` batch. Call it for a plan that does not update their rows."""
     for batch in replaced:
-        owner = f"{plan.request.out} belongs to {describe_other(batch, plan)}, and has rows at the provider"
-        raise InvalidInput("--out", f"{owner}; repeat its command to collect them, or {_DISCARD}")
+        owner = f"{plan.request.out} belongs to " + describe_other(batch, plan) + ", and has rows at the provider"
+        raise InvalidInput(option("out"), owner + "; repeat its command to collect them, or " + _DISCARD)
 
 
 async def collect_answers(
@@ -46,9 +47,9 @@ async def collect_answers(
     Call it before the scheduler releases any work, so that the batch sends no more rows.
     """
     number, provider = decode(batch.id, "batch"), ProviderProgress(note, no_wait=plan.request.provider.no_wait)
-    late = "" if plan.request.provider.finish_within_s is None else ", even past --finish-within"
+    late = "" if plan.request.provider.finish_within_s is None else ", even past " + option("finish_within_s")
     note(f"the input has changed while {batch.id} has rows at the provider")
-    note(f"waiting for their answers{late}, so that no row is paid for twice; or {_DISCARD}")
+    note("waiting for their answers" + late + ", so that no row is paid for twice; or " + _DISCARD)
     if batch.stopped is not None:
         await scheduler.ask(ActOn("resume", Scope("batch", number), ""))
     while scheduler.has_rows_at_provider(number):

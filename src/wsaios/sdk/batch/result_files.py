@@ -14,6 +14,7 @@ import msgspec
 from wsaios.inference.formats.batch_lines import error_line, output_line
 from wsaios.kernel.cascade import is_kept
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Outcome
@@ -41,23 +42,23 @@ class Paths(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, out: str) -> "Paths":
-        """Return the absolute paths for ``--out``, following symlinks.
+        """Return the absolute paths for the option `out`, following symlinks.
 
         Raises:
             InvalidInput: the file cannot be created there, or its extension names an unsupported format.
         """
         results = Path(os.path.realpath(out))
         if not out or out.endswith(os.sep) or results.is_dir():
-            raise InvalidInput("--out", f"{out!r} is a folder; name a file in it, such as results.jsonl")
+            raise InvalidInput(option("out"), f"{out!r} is a folder; name a file in it, such as results.jsonl")
         if not results.parent.is_dir():
-            raise InvalidInput("--out", f"there is no folder {results.parent}; create it, or name another")
+            raise InvalidInput(option("out"), f"there is no folder {results.parent}; create it, or name another")
         if results.exists() and not results.is_file():
-            raise InvalidInput("--out", f"{out} is not a regular file, so it cannot be replaced atomically")
+            raise InvalidInput(option("out"), f"{out} is not a regular file, so it cannot be replaced atomically")
         check_extension(results)
         if not os.access(results.parent, os.W_OK):
-            raise InvalidInput("--out", f"the folder {results.parent} cannot be written")
+            raise InvalidInput(option("out"), f"the folder {results.parent} cannot be written")
         if not is_text(str(results)):
-            raise InvalidInput("--out", f"{str(results)!a} is not UTF-8; name another")
+            raise InvalidInput(option("out"), f"{str(results)!a} is not UTF-8; name another")
         return cls(results, errors_beside(results))
 
     def check_format(self, rows: int, layout: ResultLayout) -> None:
@@ -255,9 +256,9 @@ def result_files(
                 paths, stages, results, errors, kept, layout, openai_format=openai_format, cheap_model=cheap_model
             )
     except OSError as error:
-        hint = f"nothing is lost, run the same command again{rerun_suffix}"
-        reason = f"{paths.results} cannot be written: {error.strerror or error}; {hint}"
-        raise InvalidInput("--out", reason) from error
+        hint = "nothing is lost, run the same command again" + rerun_suffix
+        reason = f"{paths.results} cannot be written: {error.strerror or error}; " + hint
+        raise InvalidInput(option("out"), reason) from error
     finally:
         for path in (paths.results, paths.errors):
             with suppress(OSError):

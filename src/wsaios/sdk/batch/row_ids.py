@@ -14,7 +14,7 @@ from wsaios.tables.options import TableOptions
 
 
 class OriginalInput:
-    """The first `count` rows of the file that a batch's `meta` names. `id_column` is its ``--id``, or None."""
+    """The first `count` rows of the file that a batch's `meta` names. `id_column` has their ids, or is None."""
 
     def __init__(self, meta: Mapping[str, Any], count: int) -> None:
         """Check the file's content.

@@ -54,7 +54,7 @@ class BatchRun:
         cost; the summary then says so.
 
         Raises:
-            InvalidInput, InputError: ``--out`` belongs to another batch or to the ledger, or the input has changed.
+            InvalidInput, InputError: the output file belongs to another batch or the ledger, or the input has changed.
             LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be used.
         """
         plan = self._plan

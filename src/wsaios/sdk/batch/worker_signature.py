@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL
 from wsaios.sdk.batch.plan import BatchPlan, prepare
 from wsaios.sdk.batch.supplied import Supplied
@@ -18,7 +19,8 @@ def planned_for(plan: BatchPlan, info: HandlerInfo) -> BatchPlan:
     """
     request, batched = plan.request, info.fields is not None
     if request.batch_size is not None and not batched:
-        raise InvalidInput("--batch-size", f"the workers' {request.callee} is not batched; give them --batch-size too")
+        reason = f"the workers' {request.callee} is not batched; give them " + option("batch_size") + " too"
+        raise InvalidInput(option("batch_size"), reason, code="no_effect")
     functions = {each.name: each.function for each in plan.registry.handlers if not each.name.startswith(MODEL)}
     functions[request.callee] = function_stand_in(info, batched=batched)
     request = replace(request, batch_size=1 if batched else None, keep_columns=False)

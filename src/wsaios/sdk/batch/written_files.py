@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.service.records import RecordService
 from wsaios.sdk.batch.result_files import Paths, temp_path
@@ -36,7 +37,7 @@ async def is_unedited(records: RecordService, path: Path) -> bool:
     try:
         key = await asyncio.to_thread(_key, path, path)
     except OSError as error:
-        raise InvalidInput("--out", f"{path} cannot be read: {error.strerror or error}") from error
+        raise InvalidInput(option("out"), f"{path} cannot be read: {error.strerror or error}") from error
     return bool(await records.get(WRITTEN, [key]))
 
 

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol, TextIO
 
+from wsaios.kernel.message import Spelling, python_spelling, spell
 from wsaios.kernel.usage import Usage, format_money, format_usage
 from wsaios.sdk.progress.eta import RateEstimator, span, speed
 from wsaios.sdk.progress.streams import try_write
@@ -178,10 +179,14 @@ class BarProgress:
 
 
 class BestEffortProgress:
-    """Wraps a progress display and silences it after a write error, so that a closed or full stream stops no batch."""
+    """Wraps a progress display and silences it after a write error, so that a closed or full stream stops no batch.
 
-    def __init__(self, make: Callable[[], Progress], stream: TextIO) -> None:
+    The options in its notes get the given `spelling`.
+    """
+
+    def __init__(self, make: Callable[[], Progress], stream: TextIO, spelling: Spelling = python_spelling) -> None:
         self._stream = stream
+        self._spelling = spelling
         self._inner: Progress = SilentProgress()
         self._guarded(lambda: setattr(self, "_inner", make()))
 
@@ -199,7 +204,7 @@ class BestEffortProgress:
 
     def note(self, text: str) -> None:
         """Show a message in the wrapped display."""
-        self._guarded(lambda: self._inner.note(text))
+        self._guarded(lambda: self._inner.note(spell(text, self._spelling)))
 
     def close(self) -> None:
         """Close the wrapped display."""
@@ -210,13 +215,13 @@ class BestEffortProgress:
             self._inner = SilentProgress()
 
 
-def progress_for(*, quiet: bool, stream: TextIO | None = None) -> Progress:
+def progress_for(*, quiet: bool, stream: TextIO | None = None, spelling: Spelling = python_spelling) -> Progress:
     """Choose a display: none if `quiet`, a bar on a capable terminal, otherwise plain lines."""
     to = sys.stderr if stream is None else stream
     if quiet:
         return SilentProgress()
     shows_a_bar = to.isatty() and os.environ.get("TERM") not in _PLAIN_TERMINALS
-    return BestEffortProgress(BarProgress if shows_a_bar else lambda: LineProgress(to), to)
+    return BestEffortProgress(BarProgress if shows_a_bar else lambda: LineProgress(to), to, spelling)
 
 
 def progress_line(phase: str, done: int, total: int, failed: int, estimator: RateEstimator) -> str:

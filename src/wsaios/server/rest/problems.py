@@ -9,7 +9,9 @@ from starlette.exceptions import HTTPException
 from starlette.responses import Response
 
 from wsaios.kernel import errors
+from wsaios.kernel.message import Option
 from wsaios.server.access.catalog import MAX_VIOLATIONS
+from wsaios.server.rest.spelling import field_spelling
 
 MEDIA_TYPE: Final = "application/problem+json"
 _MAX_DETAIL_CHARS: Final = 10_000
@@ -48,13 +50,18 @@ class WrongValue(msgspec.Struct, omit_defaults=True):
 
 
 class Problem(msgspec.Struct, omit_defaults=True):
-    """An error, as in RFC 9457. `type` ends in the name of the error; `errors` lists every wrong value."""
+    """An error, as in RFC 9457. `type` ends in the name of the error; `errors` lists every wrong value.
+
+    `code` is the cause for programs, and `options` are the options that `detail` names.
+    """
 
     type: str
     title: str
     status: int
     detail: str
     errors: list[WrongValue] = []
+    code: str = ""
+    options: list[str] = []
 
 
 def status_of(error: Exception) -> int:
@@ -91,12 +98,13 @@ def problem_of(error: Exception) -> Problem:
     if not isinstance(error, errors.WsaiosError):
         return Problem("about:blank", title, status, "the server failed; its log has the cause")
     name = next(kind.__name__ for kind in type(error).__mro__ if kind.__module__ == errors.__name__)
-    detail = str(error)[:_MAX_DETAIL_CHARS].encode(errors="replace").decode()
+    detail = error.spelled(field_spelling)[:_MAX_DETAIL_CHARS].encode(errors="replace").decode()
     if isinstance(error, errors.Unacknowledged):
         detail = "the request may or may not have taken effect; send it again with the same Idempotency-Key"
     elif is_private(error):
         detail = "the scheduler is not available; try again, or see the server's log"
-    return Problem(f"urn:wsaios:error:{name}", title, status, detail, _wrong_values(error))
+    options = [] if is_private(error) else [field_spelling(Option(each)) for each in error.options]
+    return Problem(f"urn:wsaios:error:{name}", title, status, detail, _wrong_values(error), error.code, options)
 
 
 def problem_response(error: Exception) -> Response:

@@ -6,6 +6,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.tables.formats.rows import MAX_ROW_BYTES
 
 WIDE_BOMS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
@@ -91,5 +92,6 @@ def as_text(data: bytes, source: str, offset: int, line: int, *, complete: bool 
         return codecs.utf_8_decode(data, "strict", complete)[0]
     except UnicodeDecodeError as error:
         line += data.count(b"\n", 0, error.start)
-        reason = f"0x{data[error.start]:02x} is not valid UTF-8 ({error.reason}); name the encoding with --encoding"
+        reason = f"0x{data[error.start]:02x} is not valid UTF-8 ({error.reason})"
+        reason += "; name the encoding with " + option("encoding", ANY_VALUE)
         raise InputError(source, f"byte {offset + error.start}, line {line}", reason) from error

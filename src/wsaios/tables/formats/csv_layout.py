@@ -10,6 +10,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final, NamedTuple
 
+from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.tables.formats.header import SAMPLE_ROWS, Record, find_header, matches, note_header, used_width
 from wsaios.tables.formats.numbers import uses_decimal_comma
 from wsaios.tables.formats.rows import MAX_ROW_BYTES, Findings
@@ -79,7 +80,7 @@ def detect_layout(
         note_header(best.records, best.header, wanted, findings)
     if delimiter is None and best.delimiter != usual:
         note = f"fields are separated by {_DELIMITERS[best.delimiter]}" if best.width > 1 else "there is one column"
-        findings.add("delimiter", f"{note} (override with --delimiter)", adjusts=True)
+        findings.add("delimiter", f"{note} (override with " + option("delimiter", ANY_VALUE) + ")", adjusts=True)
     line = best.records[best.header].line
     names = [name for name in next(csv.reader(lines[line - 1 :], delimiter=best.delimiter))[1:] if name]
     spaced = bool(names) and all(name.startswith(" ") and name not in wanted for name in names)

@@ -6,6 +6,7 @@ from itertools import chain, islice
 from typing import Any, Final
 
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.tables.formats.chunks import LineBlock, as_text, line_blocks
 from wsaios.tables.formats.csv_layout import CsvLayout, allow_long_fields
 from wsaios.tables.formats.header import Header, Record
@@ -93,7 +94,9 @@ def _up_to_fault(block: LineBlock, source: str) -> Iterator[str]:
         text = as_text(data, source, block.offset_of(index), line)
         if "\0" in text:
             raise InputError(
-                source, f"line {line}", "contains a NUL byte; check that this is a text file, or set --encoding"
+                source,
+                f"line {line}",
+                "contains a NUL byte; check that this is a text file, or set " + option("encoding", ANY_VALUE),
             )
         yield text
 

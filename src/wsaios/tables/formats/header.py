@@ -8,11 +8,13 @@ from typing import Any, Final, NamedTuple
 
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.kernel.views import amount
 from wsaios.tables.formats.numbers import is_number
 from wsaios.tables.formats.rows import Findings, Row
 
 SAMPLE_ROWS: Final = 200
+_HEADER_LINE: Final = option("header_line", ANY_VALUE)
 _MAX_TITLE_ROWS: Final = 20
 _MAX_KEYS: Final = 10_000
 _SEPARATORS: Final = re.compile(r"[\s_-]+")
@@ -79,14 +81,14 @@ def note_header(records: Sequence[Record], index: int, wanted: Collection[str], 
     names = [cell.strip() for cell in cells if cell.strip()]
     if index:
         title = " ".join(filter(None, map(str.strip, records[0].cells)))
-        note = f"skipped the title {title!r:.60}; line {line} is the header (choose another with --header-line)"
+        note = f"skipped the title {title!r:.60}; line {line} is the header (choose another with " + _HEADER_LINE + ")"
         findings.add("title", note, adjusts=True)
     elif not matches(names, wanted):
         is_prose = len(names) == 1 and not (names[0].isascii() and names[0].isidentifier())
         if is_prose or any(is_number(name) or name.endswith(tuple("?.!？。！")) for name in names):
-            remedy = "add --format text" if len(cells) == 1 else "add a line of column names"
+            remedy = "add " + option("format", "text") if len(cells) == 1 else "add a line of column names"
             taken = listed(name[:60] for name in names)
-            findings.add("header", f"line {line} was taken as the header: {taken}; if it is data, {remedy}")
+            findings.add("header", f"line {line} was taken as the header: {taken}; if it is data, " + remedy)
 
 
 def wanted_names(names: Collection[str], wanted: Collection[str]) -> dict[str, str]:
@@ -164,13 +166,14 @@ class Header:
                 return None
             reason = f"{amount(len(cells), 'field')}, but the header has {self.width}"
             if len(cells) > self.width:
-                reason += "; put quotes around values that contain the separator, or set --delimiter or --header-line"
+                reason += "; put quotes around values that contain the separator, or set "
+                reason += option("delimiter", ANY_VALUE) + " or " + _HEADER_LINE
             raise InputError(self._source, f"row {number}, line {line}", reason)
         for index in self._unnamed:
             if index < len(cells) and filled[index]:
                 reason = f"column {index + 1} of the header has no name, but line {line} has a value in it"
-                remedy = "name the column, or choose the header with --header-line"
-                raise InputError(self._source, f"line {self._line}", f"{reason}; {remedy}")
+                remedy = "name the column, or choose the header with " + _HEADER_LINE
+                raise InputError(self._source, f"line {self._line}", f"{reason}; " + remedy)
         if number == 1 and not filled[0] and all(_UNIT.fullmatch(str(cell).strip()) for cell in cells):
             self._findings.add("units", f"line {line} is read as data; if it holds units, remove it from the file")
         if has_index and filled[0]:

@@ -6,6 +6,7 @@ from typing import Any, Final
 from wsaios.kernel.codec.json_errors import DECODE_ERRORS, fault_of
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.message import option
 from wsaios.tables.formats.chunks import as_text
 from wsaios.tables.formats.header import matches
 from wsaios.tables.formats.json_values import decode_row, without_nan
@@ -56,7 +57,9 @@ def _rows(document: dict[str, Any], source: str, wanted: Collection[str]) -> tup
             return "columns", ({name: column[key] for name, column in document.items()} for key in members[0])
     if _is_list_of(members, list) and "messages" not in document:
         if len(set(map(len, members))) > 1:
-            reason = f"the columns {listed(document)} differ in length; if this is a single row, add --format jsonl"
+            reason = f"the columns {listed(document)} differ in length; if this is a single row, add " + option(
+                "format", "jsonl"
+            )
             raise InputError(source, "", reason)
         return "columns", (dict(zip(document, cells, strict=True)) for cells in zip(*members, strict=True))
     return "a single row", [document] if document else []

@@ -8,6 +8,7 @@ import msgspec
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.tables.formats.rows import Row
 
 _SEPARATORS: Final = frozenset(",;\t|")
@@ -30,11 +31,11 @@ class ColumnMapping(msgspec.Struct, frozen=True):
         for item in items:
             argument, equals, column = item.partition("=")
             if not (argument.strip() and equals and column):
-                raise InvalidInput("--map", f"{item!r} is not of the form argument=column")
+                raise InvalidInput(option("mapping"), f"{item!r} is not of the form argument=column")
             argument = argument.strip()
             if argument in columns:
                 raise InvalidInput(
-                    "--map", f"argument {argument!r} is mapped twice: {columns[argument]!r} and {column!r}"
+                    option("mapping"), f"argument {argument!r} is mapped twice: {columns[argument]!r} and {column!r}"
                 )
             columns[argument] = column
         return cls(tuple(columns.items()))
@@ -81,5 +82,5 @@ def row_id(row: Row, column: str, *, source: str) -> str | int:
 def missing_column(row: Row, column: str, source: str, hint: str = "") -> InputError:
     """Return the error for a missing column. It lists the row's columns and ends with a hint, if there is one."""
     if len(row.values) == 1 and _SEPARATORS & set(next(iter(row.values))):
-        hint += "; if these are several columns, name their separator with --delimiter"
-    return InputError(source, row.place, f"no column {column!r}; available columns: {listed(row.values)}{hint}")
+        hint += "; if these are several columns, name their separator with " + option("delimiter", ANY_VALUE)
+    return InputError(source, row.place, f"no column {column!r}; available columns: {listed(row.values)}" + hint)

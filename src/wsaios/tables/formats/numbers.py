@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from wsaios.kernel.message import option
 from wsaios.tables.formats.rows import Findings
 
 _SPACES: Final = " \u00a0\u202f'’"
@@ -56,7 +57,9 @@ def uses_decimal_comma(rows: Iterable[Iterable[str]], delimiter: str, findings: 
     doubtful = [cell for cell in unclear if found or "," in cell or (not points and (commas or delimiter == ";"))]
     if doubtful:
         value, other = plain_number(doubtful[0], decimal_comma=found), "." if found else ","
-        findings.add("decimal", f"as a number, {doubtful[0]} is read as {value}; if not, add --decimal '{other}'")
+        findings.add(
+            "decimal", f"as a number, {doubtful[0]} is read as {value}; if not, add " + option("decimal", other)
+        )
     elif found:
         findings.add("decimal", f"numbers have decimal commas, as in {commas[0]}")
     return found

@@ -11,6 +11,7 @@ from xlsxwriter import Workbook
 from xlsxwriter.exceptions import FileCreateError
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.tables.output.table import Table, json_text
 
 # Source: Microsoft, "Excel specifications and limits". A cell's length counts UTF-16 code units.
@@ -38,7 +39,7 @@ def check_size(rows: int, columns: int) -> None:
     for count, limit, what in ((rows, MAX_ROWS - 1, "rows below its header"), (columns, MAX_COLUMNS, "columns")):
         if count > limit:
             reason = f"an Excel sheet holds {limit:,} {what}, and this batch needs {count:,}"
-            raise InvalidInput("--out", f"{reason}; use .csv, .parquet or .jsonl")
+            raise InvalidInput(option("out"), f"{reason}; use .csv, .parquet or .jsonl")
 
 
 def write_excel(table: Table, path: Path) -> list[str]:

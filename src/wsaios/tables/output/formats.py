@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.kernel.message import option
 from wsaios.tables.output.table import Table
 
 TableWriter = Callable[[Table, Path], list[str]]
@@ -21,7 +22,7 @@ def check_extension(path: Path) -> None:
     """
     if path.suffix.lower() in _UNSUPPORTED:
         reason = f"results cannot be written as {path.suffix}; use .jsonl (JSON lines), .csv, .xlsx or .parquet"
-        raise InvalidInput("--out", reason)
+        raise InvalidInput(option("out"), reason)
 
 
 def writer_for(path: Path, rows: int = 0, columns: int = 0) -> TableWriter | None:

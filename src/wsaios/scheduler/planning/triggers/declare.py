@@ -7,6 +7,7 @@ import msgspec
 
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.kernel.trigger import (
     OnChange,
     OnCron,
@@ -68,14 +69,14 @@ def declared(when: When, handler: str | None, arguments: Arguments, options: Map
     if workflow is not None:
         return TriggerSpec(name, when, _run(handler, arguments, workflow, given), overlap)
     if handler is None:
-        raise InvalidInput("handler", "name a handler, or a published workflow with workflow=… (--workflow)")
+        raise InvalidInput("handler", "name a handler, or a published workflow with " + option("workflow", ANY_VALUE))
     rows = given.pop("rows", None)
-    for option in given:
-        if option not in _OPTIONS:
+    for named in given:
+        if named not in _OPTIONS:
             known = ", ".join(
                 sorted({*_OPTIONS, "name", "overlap", "rows", "workflow", *(_CRON if isinstance(when, OnCron) else ())})
             )
-            raise InvalidInput(option, f"unknown trigger option; valid options: {known}")
+            raise InvalidInput(named, f"unknown trigger option; valid options: {known}")
     if "then" in given:
         given["then"] = msgspec.to_builtins(stages_of(check_name("handler", handler), given["then"]))
     plain: Any = checked(given, "options")

@@ -10,6 +10,7 @@ import msgspec
 from wsaios.inference.formats.batch_lines import parse_line
 from wsaios.inference.formats.requests import CHAT, is_request
 from wsaios.kernel.errors import InputError, InvalidInput, MissingColumn
+from wsaios.kernel.message import option
 from wsaios.scheduler.planning.model_inputs import (
     TOKEN_LIMITS,
     check_text,
@@ -25,7 +26,7 @@ from wsaios.tables.formats.rows import Findings, Row
 
 _CONVERSATIONS: Final = ("messages", "conversations", "conversation")
 _SENT: Final = {"system": "its system text", "max_tokens": "its token limit"}
-_USE_PARAM: Final = "--param sets it for all rows, and a file in the OpenAI Batch format for each"
+_USE_PARAM: Final = option("params") + " sets it for all rows, and a file in the OpenAI Batch format for each"
 _NOT_SENT: Final = {
     **dict.fromkeys(
         ("tools", "tool_choice", "functions"),
@@ -124,8 +125,8 @@ class Prompts(msgspec.Struct, frozen=True):
         """Note the columns that would be sent or noted without a mapping, which uses only the columns `used`."""
         for name, column in () if self.embeds else _request_columns(tuple(row.values)):
             if column not in used and name not in mapped.values and not _is_empty(row.values[column]):
-                reason = _NOT_SENT.get(name) or f"only mapped columns are; to send it, add --map {name}={column}"
-                findings.add(f"unsent {name}", f"the column {column!r} is not sent: {reason}")
+                reason = _NOT_SENT.get(name) or "only mapped columns are; to send it, add " + _mapping(name, column)
+                findings.add(f"unsent {name}", f"the column {column!r} is not sent: " + reason)
 
     def _input(self, row: Row, source: str) -> dict[str, Any]:
         values, main = row.values, "text" if self.embeds else "prompt"
@@ -139,10 +140,14 @@ class Prompts(msgspec.Struct, frozen=True):
                 column = "messages"
         messages = None if self.embeds else values.get(column)
         if messages is None and main not in values:
-            hint = f"; give a template with --prompt, or choose a column with --map {main}=COLUMN"
+            hint = (
+                "; give a template with " + option("prompt") + ", or choose a column with " + _mapping(main, "COLUMN")
+            )
             raise missing_column(row, main, source, hint)
         if text and messages:
-            reason = "both 'prompt' and 'messages' have a value; choose one with --map, such as --map prompt=prompt"
+            reason = "both 'prompt' and 'messages' have a value; choose one, such as with " + _mapping(
+                "prompt", "prompt"
+            )
             raise InputError(source, row.place, reason)
         if messages or main not in values:
             return {"messages": conversation_of(column, decoded(messages))}
@@ -155,7 +160,7 @@ class Prompts(msgspec.Struct, frozen=True):
             if _is_empty(value) or (name == "params" and self.task_rows and isinstance(value, dict)):
                 continue
             if name in _NOT_SENT:
-                problem: str | None = f": {_NOT_SENT[name]}"
+                problem: str | None = ": " + _NOT_SENT[name]
             elif name == "system":
                 problem = self._add_system(arguments, value, row)
             else:
@@ -163,11 +168,11 @@ class Prompts(msgspec.Struct, frozen=True):
             if problem is None:
                 note(f"sent {name}", f"a row's value in the column {column!r} is sent as {_SENT[name]}")
             else:
-                note(f"unsent {name}", f"the column {column!r} is not sent{problem}")
+                note(f"unsent {name}", f"the column {column!r} is not sent" + problem)
 
     def _add_system(self, arguments: dict[str, Any], value: object, row: Row) -> str | None:
         if "system" in self.shared:
-            return ": --system replaces it"
+            return ": " + option("system") + " replaces it"
         if not isinstance(value, str):
             return f" where it is not text, as in {row.place}"
         if "messages" in arguments and starts_with_system(arguments["messages"]):
@@ -183,6 +188,10 @@ class Prompts(msgspec.Struct, frozen=True):
             return f" where it is not a whole number above 0, as in {row.place}"
         arguments["params"] = params | {self.token_limit: count}
         return None
+
+
+def _mapping(argument: str, column: str) -> str:
+    return option("mapping", column, key=argument)
 
 
 def _in_row(error: InvalidInput, row: Row, source: str) -> InputError:

@@ -9,6 +9,7 @@ import msgspec
 from wsaios.kernel.blobs import Blob, resolved_size, too_large
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
 from wsaios.scheduler.planning.rendering import RESULT, stage_columns
 from wsaios.scheduler.planning.template import path_from, template_of, value_of
@@ -73,7 +74,7 @@ class RowSelection(msgspec.Struct, frozen=True):
 
     def __post_init__(self) -> None:
         if self.limit is not None and not 1 <= self.limit <= MAX_ROWS:
-            raise InvalidInput("--limit", f"must be a number of rows from 1 to {MAX_ROWS:,}, not {self.limit}")
+            raise InvalidInput(option("limit"), f"must be a number of rows from 1 to {MAX_ROWS:,}, not {self.limit}")
 
 
 class InputEntry(msgspec.Struct, frozen=True, gc=False):
@@ -154,7 +155,8 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
                     _leave_out(row, selection, left_out, findings)
             if not arguments.keys() >= required:
                 lacking = min(required - arguments.keys())
-                raise missing_column(row, lacking, source, f"; use --map {lacking}=COLUMN to choose one")
+                hint = "; use " + option("mapping", "COLUMN", key=lacking) + " to choose one"
+                raise missing_column(row, lacking, source, hint)
         _check_placeholders(placeholders, row, source)
         if cells is not None:
             arguments = _typed(arguments, cells, row, selection)
@@ -241,13 +243,17 @@ def _check_arguments(mapping: ColumnMapping, selection: RowSelection) -> None:
     given = {argument for argument, _ in mapping.pairs}
     lacking = sorted(selection.required - given)
     if lacking:
-        raise InvalidInput("--map", f"the handler also needs {listed(lacking)}; map a column to each")
+        raise InvalidInput(option("mapping"), f"the handler also needs {listed(lacking)}; map a column to each")
     if selection.prompts is not None and (replaced := sorted(given & selection.prompts.fixed)):
-        raise InvalidInput("--map", f"another option sets {listed(replaced)} for all rows; give only one of the two")
+        raise InvalidInput(
+            option("mapping"),
+            f"another option sets {listed(replaced)} for all rows; give only one of the two",
+            code="conflict",
+        )
     unknown = [] if selection.accepted is None else sorted(given - selection.accepted)
     if unknown:
         raise InvalidInput(
-            "--map",
+            option("mapping"),
             f"the handler has no argument {listed(unknown)}; it takes {listed(sorted(selection.accepted or ()))}",
         )
 
@@ -259,7 +265,8 @@ def _leave_out(row: Row, selection: RowSelection, left_out: set[str | None], fin
     if accepted and len(unknown) == len(row.values) and not selection.required:
         # Every argument would have its default, which is hardly what the file is for.
         names = listed(sorted(unknown - {selection.id_column}))
-        reason = f"the handler has no argument {names}; choose what to pass with --map argument=column"
+        reason = f"the handler has no argument {names}; choose what to pass with "
+        reason += option("mapping", "column", key="argument")
         raise InputError(selection.source, row.place, reason)
     if findings is not None and not unknown <= left_out and len(left_out) < _MAX_NOTED:
         left_out |= unknown

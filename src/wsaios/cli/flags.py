@@ -1,0 +1,22 @@
+"""Spell the options that the library's messages name as the flags of the command line."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from wsaios.kernel.message import ANY_VALUE, Option
+
+_FLAGS: Final = {"id_column": "--id", "mapping": "--map", "params": "--param", "resources": "--resource"}
+
+
+def flag_spelling(named: Option, given_as: Mapping[str, str] | None = None) -> str:
+    """Return an option as a flag with its value. `given_as` has the flags of options that have more than one."""
+    name, value, key = named
+    words = name.removesuffix("_s").replace("_", "-")
+    flag = (given_as or {}).get(name) or _FLAGS.get(name) or f"--{words}"
+    if value is False:
+        return f"--no-{words}"
+    if value is None or value is True or (value == ANY_VALUE and key is None):
+        return flag
+    if key is not None:
+        return f"{flag} {key}={'N' if value == ANY_VALUE else value}"
+    return f"{flag} {value}" if str(value)[:1].isalnum() else f"{flag} '{value}'"
