@@ -17,16 +17,6 @@ OUTAGE_TIMEOUT_S: Final = 600.0
 RESULT_SEPARATOR: Final = b"\x1e"
 """Precedes each result that a stage appends to a stored row. JSON text never contains it."""
 OnStop = Literal["fail", "pause"]
-CHANGEABLE: Final = (
-    "hold",
-    "outage_timeout_s",
-    "on_stop",
-    "max_cost",
-    "token_budget",
-    "provider_batch",
-    "finish_within_s",
-)
-"""The fields that say how a batch runs. The others say what it asks: they are fixed, and are part of its identity."""
 
 
 class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
@@ -92,12 +82,6 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the batch stores rows, from which the scheduler builds the arguments of each call."""
         needs_columns = self.prompt or self.then_prompts or self.id_column or self.store_columns
         return bool(needs_columns or self.shared or self.cheap_model)
-
-    def split(self) -> tuple["BatchDefinition", "BatchDefinition"]:
-        """Return the part that says how the batch runs, which can change, and the part that says what it asks."""
-        running = {name: getattr(self, name) for name in CHANGEABLE}
-        defaults = {name: getattr(_DEFAULT, name) for name in CHANGEABLE}
-        return BatchDefinition(**running), msgspec.structs.replace(self, **defaults)
 
     @property
     def cap(self) -> Cap | None:

@@ -5,20 +5,31 @@ import contextvars
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any
+from typing import Any, Literal, Unpack, overload
 
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, LedgerOwned
+from wsaios.kernel.message import option
 from wsaios.ledger.location import is_service
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
+from wsaios.sdk.batch.prompts import Preview
 from wsaios.sdk.batch.reusable_rows import answered_rows
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.map.job import MapJob
+from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.working_dir import ledger_from
 
 
-def map(data: Any, /, **options: Any) -> Any:  # noqa: A001  # used as wsaios.map
+@overload
+def map(data: Table | ListInput, /, *, dry_run: Literal[True], **options: Unpack[MapOptions]) -> Preview: ...
+@overload
+def map(data: TableT, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]) -> TableT: ...
+@overload
+def map(
+    data: ListInput, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
+) -> list[dict[str, Any]]: ...
+def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -> Any:  # noqa: A001  # used as wsaios.map
     """Run each row through a model or a function, and return the rows with their results.
 
     The call blocks and shows its progress, in a script or in a notebook. Results are stored in a ledger as they arrive.
@@ -27,18 +38,19 @@ def map(data: Any, /, **options: Any) -> Any:  # noqa: A001  # used as wsaios.ma
 
     Args:
         data: a pandas or Polars DataFrame, an Arrow table, a list of dicts, or the path of a file. It is not changed.
+        dry_run: True to run nothing, and return the first prompts and an estimate.
         **options: the options of ``wsaios batch run``, with underscores for dashes, such as `model`, `base_url`,
             `prompt`, `running`, `max_cost`, `token_budget`, `ledger`, `fresh` and `quiet`. `handler` and `then` also
             accept functions. `schema` also accepts a pydantic class, a dataclass or a dict. `params` and `map` are
             dicts, and `price` is a pair of the input price and the output price. `retry_failed` runs the failed rows of
             an earlier call again. `attach` names one or more columns that hold images or PDFs, as paths, URLs or bytes.
+            `hold`, `on_stop`, `reuse` and `store_columns` work as in `submit_many`.
 
     Returns:
         The rows in the same kind of object as `data`, or in a list if `data` is a path. They keep their order and
             index.
         The columns ``result`` and ``error`` are added, and one for each field of the schema. If the data already has a
             column with such a name, the new one gets the prefix ``result_``.
-        With `dry_run`, nothing runs, and the call returns the first prompts and an estimate.
 
     Raises:
         BatchStopped: the batch reached a cap, or the provider is down or refuses the calls. The error's `rows` has the
@@ -47,15 +59,16 @@ def map(data: Any, /, **options: Any) -> Any:  # noqa: A001  # used as wsaios.ma
         LedgerOwned: another scheduler is running on the ledger. Use `Scheduler.map` or `Client.map`, or pass another
             `ledger`.
     """
-    ledger = options.get("ledger")
+    given: dict[str, Any] = {**options, "dry_run": dry_run}
+    ledger = given.get("ledger")
     if isinstance(ledger, str | None) and is_service(url := ledger_url(ledger)):
         with Client(url) as client:
-            return client.map(data, **options | {"ledger": None})
-    job = MapJob(data, options)
+            return client.map(data, **given | {"ledger": None})
+    job = MapJob(data, given)
     with job.reporting():
         plan = job.prepare()
         if plan.remote and plan.request.callee in job.call.functions:
-            raise InvalidInput("handler", "workers must import it, so give it as 'MODULE:FUNCTION'")
+            raise InvalidInput(option("handler"), "workers must import it, so give it as 'MODULE:FUNCTION'")
         if job.call.run.dry_run:
             return job.preview(plan.models.served.get, answered_rows(plan, job.call.run.ledger))
         if plan.checked.rows:

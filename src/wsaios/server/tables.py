@@ -3,7 +3,6 @@
 import zipfile
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate, islice
-from pathlib import Path
 from typing import IO, Any, Final
 
 import msgspec
@@ -17,10 +16,11 @@ from wsaios.kernel.blobs import MAX_MODEL_BYTES, Blob
 from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
 from wsaios.kernel.message import spell
 from wsaios.kernel.task import MODEL
-from wsaios.scheduler.planning.batch_options import split_options, stage_prompts
+from wsaios.scheduler.planning.batch_definitions import no_effect, stage_prompts
+from wsaios.scheduler.planning.batch_options import BatchOptions, check_options
 from wsaios.sdk.batch.attachments import Attachments
-from wsaios.sdk.batch.openai_file import request_lines
-from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
+from wsaios.sdk.batch.openai_file import refuse_options, request_lines
+from wsaios.sdk.batch.prompts import prompts_of
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import InputEntry, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
@@ -68,19 +68,15 @@ class UploadedRows:
         if found is None:
             raise UnknownHandler(handler)
         model = models.get(handler.removeprefix(MODEL)) if models and handler.startswith(MODEL) else None
-        attach, given = () if attachments is None else attachments.columns, dict(asked or {})
-        # Beside attachments a template needs no placeholder, so only `prompts_of` may check it.
-        unchecked = {"prompt": given.pop("prompt")} if attach and "prompt" in given else {}
-        asked = split_options(given)[0] | unchecked
+        attach, asked = () if attachments is None else attachments.columns, check_options(asked or {})
         prompts, id_column = _prompts(asked, model, mapping, attach), asked.get("id_column")
-        then_prompts = stage_prompts("then_prompt", asked.get("then_prompt", ()), stages)
+        then_prompts = stage_prompts(asked.get("then_prompt", ()), stages)
         content = Content(file, name)
         _check_expanded_size(content)
         if prompts is not None and "prompt" not in asked and not mapping.pairs:
             prompts = replace(prompts, lines=request_lines(content, options, model_given=True))
             if prompts.lines is not None:
-                if unfit := asked.keys() & {"system", "schema"} | ({"attach"} if attach else set()):
-                    raise InvalidInput(min(unfit), "does not apply to a file in the OpenAI Batch format")
+                refuse_options({"attach": attach, "schema": "schema" in asked, "system": "system" in asked})
                 id_column = id_column or ID_FIELD
         self.id_column, self.count = id_column, 0
         self._stages, self._store_columns = stages, asked.get("store_columns")
@@ -188,19 +184,14 @@ def first_rows(file: IO[bytes], name: str, options: TableOptions, count: int) ->
 def _prompts(
     asked: Mapping[str, Any], model: ServedModel | None, mapping: ColumnMapping, attach: tuple[str, ...]
 ) -> Prompts | None:
-    """Return how rows become prompts, or None to pass their columns. Errors name the form's field, not the flag."""
-    shared = {name: asked[name] for name in ("system", "params", "schema") if name in asked}
-    given = shared.keys() | asked.keys() & {"prompt"} | ({"attach"} if attach else set())
+    """Return how rows become prompts, or None to pass their columns."""
+    given = asked.keys() & {"prompt", "system", "params", "schema"} | ({"attach"} if attach else set())
     if model is None:
         if not given:
             return None
-        raise InvalidInput(min(given), "applies only to a model")
-    options = PromptOptions(template=asked.get("prompt"), system=asked.get("system"), attach=attach)
-    try:
-        prompts = prompts_of(options, model, Path(), mapped=bool(mapping.pairs))
-    except InvalidInput as error:
-        raise InvalidInput(error.field.removeprefix("--"), error.reason) from error
-    return prompts and replace(prompts, shared=shared, task_rows=not given)
+        raise no_effect(min(given), "applies only to a model")
+    prompts = prompts_of(BatchOptions(**asked), model, attaches=bool(attach), mapped=bool(mapping.pairs))
+    return prompts and replace(prompts, task_rows=not given)
 
 
 def _check_expanded_size(content: Content) -> None:

@@ -1,29 +1,70 @@
-"""Validate the options that apply to a batch as a whole, and turn them into its definition."""
+"""The options of a batch as a whole. Each is declared here once, and every front end takes its rules from here."""
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, get_args
+from collections.abc import Callable, Mapping
+from functools import cache
+from typing import Annotated, Any, Final, NamedTuple, get_args, get_type_hints
 
 import msgspec
-from msgspec.structs import replace
 
-from wsaios.kernel.batch_definition import CHANGEABLE, DEFINITION, STOP, BatchDefinition, OnStop, put_definition
-from wsaios.kernel.cascade import CASCADE
+from wsaios.kernel.batch_definition import BatchDefinition, OnStop
 from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.provider_batch import PACE, SHOWN
-from wsaios.kernel.reuse import REUSED
-from wsaios.kernel.stage import Meta
-from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
+from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.kernel.usage import BILLION
-from wsaios.scheduler.planning.calls import check_integer, seconds
-from wsaios.scheduler.planning.cascade_options import NEEDS_WAIT, cascade_fields, model_name, share
+from wsaios.scheduler.planning.calls import ATTEMPT_CHECKS, check_integer, seconds
+from wsaios.scheduler.planning.cascade_options import model_name, share
 from wsaios.scheduler.planning.json_schema import check_schema
 from wsaios.scheduler.planning.model_inputs import check_params, check_text
-from wsaios.scheduler.planning.provider_batch_options import check_provider_batch, time_limit_s
+from wsaios.scheduler.planning.provider_batch_options import time_limit_s
 from wsaios.scheduler.planning.template import Template
 
-Specs = Callable[[str], HandlerSpec | None]
-"""Returns the spec of a handler, or None if it is not registered."""
+Check = Callable[[str, Any], object]
+"""Takes an option's name and value, and returns the value in its standard form. Raises `InvalidInput`."""
+
+
+class Rule(NamedTuple):
+    """How an option is checked, and what it means for a batch.
+
+    Attributes:
+        check: Validates a value. Without it, a value only has to be of the option's type.
+        identity: The option says what the batch asks, so another value makes another batch.
+        changeable: The option says how the batch runs, and can be changed after the batch was accepted.
+        setting: The option configures the batch's handler or model, so it cannot apply to one that a scheduler has.
+    """
+
+    check: Check | None = None
+    identity: bool = False
+    changeable: bool = False
+    setting: bool = False
+
+
+def number(low: float, high: float) -> Check:
+    """Return the check for a number from `low` to `high`."""
+    return lambda field, value: seconds(field, value, low, high, what="number")
+
+
+def integer(low: int, high: int) -> Check:
+    """Return the check for an integer from `low` to `high`."""
+    return lambda field, value: check_integer(field, value, low, high)
+
+
+def one_of(*choices: str) -> Check:
+    """Return the check for one of these strings."""
+
+    def check(field: str, value: object) -> str:
+        if not isinstance(value, str) or value not in choices:
+            raise InvalidInput(field, f"must be one of {', '.join(choices)}, not {value!r:.80}")
+        return str.__str__(value)
+
+    return check
+
+
+def text(field: str, value: object) -> str:
+    """Return a string that the ledger can store. Raises `InvalidInput`."""
+    if isinstance(value, str) and storable(value) != value:
+        raise InvalidInput(field, "is not valid UTF-8")
+    return check_text(field, checked(value, field))
 
 
 def _boolean(field: str, value: object) -> bool:
@@ -32,51 +73,97 @@ def _boolean(field: str, value: object) -> bool:
     return value
 
 
-def _on_stop(field: str, value: object) -> str:
-    if not isinstance(value, str) or value not in get_args(OnStop):
-        raise InvalidInput(field, f"must be one of {', '.join(get_args(OnStop))}, not {value!r:.80}")
-    return str.__str__(value)
-
-
-def _text(field: str, value: object) -> str:
-    return check_text(field, checked(value, field))
-
-
 def _template(field: str, value: object) -> str:
-    return Template.parse(_text(field, value), field).text
+    # Whether it needs a placeholder depends on whether the rows have attachments.
+    return Template.parse(text(field, value), field, allow_constant=True).text
 
 
 def _templates(field: str, value: object) -> list[str | None]:
     given = value if isinstance(value, list | tuple) else [value]
-    return [None if each is None or each == "" else _template(field, each) for each in given]
+    return [None if each is None or each == "" else Template.parse(text(field, each), field).text for each in given]
+
+
+def _schema(field: str, value: object) -> dict[str, Any]:
+    return check_schema(field, checked(value, field))
+
+
+def _params(field: str, value: object) -> dict[str, Any]:
+    return check_params(field, checked(value, field))
 
 
 def _column(field: str, value: object) -> str:
-    if not (name := _text(field, value)):
+    if not (name := text(field, value)):
         raise InvalidInput(field, "must be the name of a column, but is empty")
     return name
 
 
-_CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
-    "hold": _boolean,
-    "outage_timeout_s": seconds,
-    "on_stop": _on_stop,
-    "max_cost": lambda field, value: seconds(field, value, 1 / BILLION, 1e9, what="number"),
-    "token_budget": lambda field, value: check_integer(field, value, 1, 10**15),
-    "prompt": _template,
-    "system": _text,
-    "schema": lambda field, value: check_schema(field, checked(value, field)),
-    "params": lambda field, value: check_params(field, checked(value, field)),
-    "then_prompt": _templates,
-    "id_column": _column,
-    "store_columns": _boolean,
-    "reuse": _boolean,
-    "provider_batch": _boolean,
-    "finish_within_s": time_limit_s,
-    "cheap_model": model_name,
-    "agreement": share,
-    "confidence": share,
-}
+class BatchOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options with their types and rules. None means not given. `BatchDefinition` says what they do."""
+
+    hold: Annotated[bool | None, Rule(_boolean, changeable=True)] = None
+    outage_timeout_s: Annotated[float | None, Rule(seconds, changeable=True)] = None
+    on_stop: Annotated[OnStop | None, Rule(one_of(*get_args(OnStop)), changeable=True)] = None
+    max_cost: Annotated[float | None, Rule(number(1 / BILLION, 1e9), changeable=True)] = None
+    token_budget: Annotated[int | None, Rule(integer(1, 10**15), changeable=True)] = None
+    provider_batch: Annotated[bool | None, Rule(_boolean, changeable=True)] = None
+    finish_within_s: Annotated[float | str | None, Rule(time_limit_s, changeable=True)] = None
+    prompt: Annotated[str | None, Rule(_template, identity=True)] = None
+    system: Annotated[str | None, Rule(text, identity=True)] = None
+    schema: Annotated[dict[str, Any] | None, Rule(_schema, identity=True)] = None
+    params: Annotated[dict[str, Any] | None, Rule(_params, identity=True)] = None
+    then_prompt: Annotated[str | list[str | None] | None, Rule(_templates, identity=True)] = None
+    id_column: Annotated[str | None, Rule(_column, identity=True)] = None
+    store_columns: Annotated[bool | None, Rule(_boolean, identity=True)] = None
+    cheap_model: Annotated[str | None, Rule(model_name, identity=True)] = None
+    agreement: Annotated[float | None, Rule(share, identity=True)] = None
+    confidence: Annotated[float | None, Rule(share, identity=True)] = None
+    reuse: Annotated[bool | None, Rule(_boolean)] = None
+
+
+class Declared(NamedTuple):
+    """The type and the rule of one option."""
+
+    type: Any
+    rule: Rule
+
+
+@cache
+def declared(kind: type[msgspec.Struct]) -> dict[str, Declared]:
+    """Return the options that the fields of a class declare. A field without a `Rule` gets the default one."""
+    hints = get_type_hints(kind, include_extras=True)
+    return {
+        name: Declared(*get_args(hint)) if hasattr(hint, "__metadata__") else Declared(hint, Rule())
+        for name, hint in hints.items()
+        if name in kind.__struct_fields__
+    }
+
+
+OPTIONS: Final = declared(BatchOptions)
+CHANGEABLE: Final = tuple(name for name, each in OPTIONS.items() if each.rule.changeable)
+IDENTITY: Final = tuple(name for name, each in OPTIONS.items() if each.rule.identity)
+_DEFAULT: Final = BatchDefinition()
+
+
+def check_options(given: Mapping[str, Any], kind: type[msgspec.Struct] = BatchOptions) -> dict[str, Any]:
+    """Return the validated values of the options that `kind` declares, without those that are None.
+
+    Raises:
+        InvalidInput: a value is invalid.
+    """
+    return {
+        name: _check(option(name), given[name], each)
+        for name, each in declared(kind).items()
+        if given.get(name) is not None
+    }
+
+
+def _check(field: str, value: object, how: Declared) -> object:
+    if how.rule.check is not None:
+        return how.rule.check(field, value)
+    try:
+        return msgspec.convert(value, how.type)
+    except (msgspec.ValidationError, ValueError) as error:
+        raise InvalidInput(field, f"{value!r:.80} is not valid: {error}") from None
 
 
 def split_options(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -86,18 +173,29 @@ def split_options(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str,
         InvalidInput: an option of the batch is invalid.
     """
     if "max_tokens" in options:
-        raise InvalidInput(
-            "max_tokens", "use token_budget to cap the batch, or the model's params to limit each answer"
-        )
-    own = {name: check(name, options[name]) for name, check in _CHECKS.items() if options.get(name) is not None}
-    return own, {name: value for name, value in options.items() if name not in _CHECKS}
+        refuse_max_tokens()
+    own, of_rows = check_options(options), {name: value for name, value in options.items() if name not in OPTIONS}
+    if "prompt" in own:
+        Template.parse(own["prompt"], option("prompt"))
+    for name, check in ATTEMPT_CHECKS.items():
+        if of_rows.get(name) is not None:
+            check(option(name), of_rows[name])
+    return own, of_rows
+
+
+def refuse_max_tokens() -> None:
+    """Raise `InvalidInput` for the option ``max_tokens``, which could mean either of two limits."""
+    each = "to limit each answer, give " + option("params", ANY_VALUE, key="max_tokens")
+    reason = each + "; to cap the whole batch, give " + option("token_budget")
+    raise InvalidInput(option("max_tokens"), reason, code="unknown_option")
 
 
 def changes_of(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the validated options for a batch that exists. Raises `InvalidInput`, also for an option of its rows."""
     own, others = split_options(options)
     if fixed := (own | others).keys() - CHANGEABLE:
-        raise InvalidInput(min(fixed), f"cannot be changed; valid options: {', '.join(CHANGEABLE)}")
+        reason = f"cannot be changed; valid options: {', '.join(CHANGEABLE)}"
+        raise InvalidInput(option(min(fixed)), reason, code="not_changeable")
     return own
 
 
@@ -106,96 +204,15 @@ def identity_of(options: Mapping[str, Any]) -> str:
 
     Two batches with the same text and the same rows make the same requests.
     """
-    asking = _CHECKS.keys() - {*CHANGEABLE, "reuse"}
-    fixed = {name: value for name, value in options.items() if name in asking}
+    fixed = {name: value for name, value in options.items() if name in IDENTITY}
     return msgspec.json.encode(fixed, order="sorted").decode() if fixed else ""
 
 
-def changed(
-    definition: BatchDefinition, options: Mapping[str, Any], handlers: Sequence[str], specs: Specs
-) -> BatchDefinition:
-    """Return a definition with validated `options` applied. `handlers` are those of the batch's stages.
-
-    Raises:
-        InvalidInput: an option could have no effect.
-    """
-    found = replace(definition, **options)
-    if not any(map(found.holds, handlers)):
-        for name in ("outage_timeout_s", "on_stop"):
-            if name in options and not (options[name] == "pause" and found.cap is not None):
-                raise InvalidInput(name, "has no effect on a batch that does not hold; set hold to true")
-    called = [*handlers, found.cheap_handler] if found.cheap_handler else handlers
-    for spec in map(specs, called if "max_cost" in options else ()):
-        if spec is not None and spec.unpriced:
-            raise InvalidInput("max_cost", f"{spec.name} has no price; give it one, or use token_budget")
-    caps = options.keys() & {"max_cost", "token_budget"}
-    if caps and not any(spec is None or spec.reports_usage for spec in map(specs, handlers)):
-        hint = "use a model, or give the handler a Context and call context.used(…)"
-        raise InvalidInput(min(caps), f"no handler of this batch can report usage; {hint}")
-    check_provider_batch(found, options, handlers[0], specs(handlers[0]))
-    return found
+def changeable_part(definition: BatchDefinition) -> BatchDefinition:
+    """Return the part of a definition that says how the batch runs."""
+    return BatchDefinition(**{name: getattr(definition, name) for name in CHANGEABLE})
 
 
-def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, specs: Specs) -> Meta:
-    """Return the metadata of a new batch with the definition that validated `options` give it.
-
-    Raises:
-        InvalidInput: an option could have no effect.
-    """
-    kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP, REUSED, SHOWN, PACE, CASCADE}}
-    handlers = [template.handler, *(stage.handler for stage in template.then)]
-    if options.get("provider_batch") and any(stage.overflow != "wait" for stage in template.then):
-        raise InvalidInput("provider_batch", "its answers arrive all at once, so each stage's overflow must be wait")
-    if "cheap_model" in options and any(stage.overflow != "wait" for stage in template.then):
-        raise InvalidInput("cheap_model", NEEDS_WAIT)
-    put_definition(kept, new_definition(options, handlers, specs))
-    return kept
-
-
-def new_definition(options: Mapping[str, Any], handlers: Sequence[str], specs: Specs) -> BatchDefinition:
-    """Return the definition that validated `options` give a batch with these stages.
-
-    Raises:
-        InvalidInput: an option could have no effect.
-    """
-    fields, first = dict(options), specs(handlers[0])
-    embeds = first is not None and first.model is not None and first.model.embeds
-    for name in ("prompt", "system", "schema", "params"):
-        if name in fields and not handlers[0].startswith(MODEL):
-            raise InvalidInput(name, f"applies only to a model, and {handlers[0]} is not one")
-        if name in fields and embeds and name in {"system", "schema"}:
-            raise InvalidInput(name, f"does not apply to {handlers[0]}, which is an embedding model")
-    unsupported = {} if first is None or first.model is None else first.model.unsupported
-    for name, value in fields.get("params", {}).items():
-        if name in unsupported and value not in (None, unsupported[name]):
-            raise InvalidInput("params", f"the API of {handlers[0]} has no parameter {name!r}")
-    if fields.get("reuse") and not handlers[0].startswith(MODEL):
-        raise InvalidInput("reuse", f"applies only to a model, and {handlers[0]} is not one")
-    if fields.get("reuse") and first is not None and not first.fingerprints:
-        raise InvalidInput(
-            "reuse", f"the scheduler does not know the settings of {handlers[0]}; declare the model there"
-        )
-    if fields.get("reuse") and handlers[1:]:
-        # Otherwise each stage would replace the row, and no later batch could tell what was asked.
-        fields["store_columns"] = True
-    fields |= cascade_fields(fields, handlers, specs)
-    prompts = stage_prompts("then_prompt", fields.pop("then_prompt", ()), handlers[1:])
-    definition = changed(BatchDefinition(then_prompts=prompts), fields, handlers, specs)
-    return replace(definition, embeds=embeds) if definition.renders else definition
-
-
-def stage_prompts(field: str, templates: Sequence[str | None], stages: Sequence[str]) -> dict[str, str]:
-    """Return the templates by handler. They belong to the models among the later `stages`, in order.
-
-    Raises:
-        InvalidInput: their number is not that of the models.
-    """
-    models = [name for name in stages if name.startswith(MODEL)]
-    if templates and not models:
-        raise InvalidInput(field, "applies only to a later stage that is a model, such as model/judge")
-    if templates and len(templates) != len(models):
-        reason = (
-            f"give one for each later model ({', '.join(models)}), in order; an empty one passes the answer as it is"
-        )
-        raise InvalidInput(field, reason)
-    return {name: text for name, text in zip(models, templates, strict=False) if text}
+def fixed_part(definition: BatchDefinition) -> BatchDefinition:
+    """Return the part of a definition that says what the batch asks."""
+    return msgspec.structs.replace(definition, **{name: getattr(_DEFAULT, name) for name in CHANGEABLE})

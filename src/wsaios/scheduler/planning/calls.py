@@ -14,6 +14,7 @@ from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
 from wsaios.kernel.limit import MAX_AMOUNT, REQUESTS, TASKS, UNIT, Amounts, amounts
+from wsaios.kernel.message import option
 from wsaios.kernel.retry import LONGEST_WAIT_S
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.stage import MAX_BUFFER, OVERFLOWS, Stage
@@ -58,6 +59,7 @@ CALL_OPTIONS: Final = (
 )
 CALL_DEFAULTS: Final = ("priority", "delay_s", "concurrency_key")
 MAX_STAGES: Final = 20
+_THEN: Final = option("then")
 _UNIT: Final = re.compile(UNIT)
 _MAX_DEPENDENCIES: Final = 10_000
 
@@ -199,7 +201,7 @@ def retries(given: Mapping[str, Any]) -> Options:
         if key in USAGE_OPTIONS:
             found[key] = amounts_of(key, value, TASKS if key == "resources" else REQUESTS)
         else:
-            _CHECKS[key](key, value)
+            ATTEMPT_CHECKS[key](key, value)
             found[key] = checked(value, key)
     return Options(**found)
 
@@ -291,7 +293,7 @@ def unit_of(field: str, unit: object) -> str:
     return unit
 
 
-def stages_of(handler: str, given: object, field: str = "then") -> tuple[Stage, ...]:
+def stages_of(handler: str, given: object, field: str = _THEN) -> tuple[Stage, ...]:
     """Parse the stages that each result passes through after `handler`.
 
     Each stage is given as a handler name, a `Stage`, or a mapping with the fields of `Stage`.
@@ -446,7 +448,7 @@ _SETTERS: Final[dict[str, Callable[[NewTask, object, int], None]]] = {
     # Only for online calls, so it is not in CALL_OPTIONS.
     "transient": _set_transient,
 }
-_CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
+ATTEMPT_CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
     "max_attempts": lambda field, value: check_integer(field, value, 1, 1_000_000),
     "timeout_s": lambda field, value: seconds(field, value, 0.001),
     "backoff_initial_s": seconds,

@@ -4,11 +4,11 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.scheduler.planning.calls import check_name
 
 WHOLE_REQUEST: Final = "does not apply to whole requests, whose responses name their model and never compare equal"
-NEEDS_WAIT: Final = "the kept answers arrive all at once, so each stage's overflow must be wait"
 
 
 def model_name(field: str, value: object) -> str:
@@ -29,7 +29,7 @@ def share(field: str, value: object) -> float:
 def cheap_handlers(options: Mapping[str, Any]) -> list[str]:
     """Return the handler of the cheap model that a batch's options name, if they name one. Raises `InvalidInput`."""
     name = options.get("cheap_model")
-    return [] if name is None else [MODEL + model_name("cheap_model", name)]
+    return [] if name is None else [MODEL + model_name(option("cheap_model"), name)]
 
 
 def cascade_fields(
@@ -42,10 +42,10 @@ def cascade_fields(
     """
     if "cheap_model" not in options:
         if given := options.keys() & {"agreement", "confidence"}:
-            raise InvalidInput(min(given), "applies only with cheap_model")
+            raise InvalidInput(option(min(given)), "applies only with " + option("cheap_model"), code="no_effect")
         return {}
     if reason := why_no_cascade(MODEL + options["cheap_model"], handlers, specs, options.get("params", {})):
-        raise InvalidInput("cheap_model", reason)
+        raise InvalidInput(option("cheap_model"), reason, code="no_effect")
     return {"expensive_handler": handlers[0]}
 
 

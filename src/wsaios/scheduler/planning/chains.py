@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import HandlerSpec
-from wsaios.scheduler.planning.batch_options import Specs
+from wsaios.scheduler.planning.batch_definitions import Specs
 from wsaios.scheduler.planning.model_inputs import GENERATION_ARGUMENTS
 from wsaios.scheduler.planning.rendering import RESULT
 from wsaios.scheduler.planning.template import path_from, template_of

@@ -20,7 +20,7 @@ from wsaios.kernel.limit import (
 from wsaios.kernel.task import GRADES
 from wsaios.scheduler.planning.calls import check_integer, check_name, mapping_of, seconds, unit_of
 
-_MAX_TASKS: Final = 1_000_000
+MAX_TASKS: Final = 1_000_000
 _SHORTEST_S: Final = 0.001
 _LONGEST_S: Final = 366 * 86_400.0
 _RATE: Final = re.compile(r"([0-9.]+(?:e[0-9]+)?)/([0-9.]*)\s*(ms|s|m|h|d)(?:,\s*burst=([0-9.]+(?:e[0-9]+)?))?")
@@ -76,7 +76,7 @@ def limit_of(field: str, limit: object) -> Limit:
     for unit, most in mapping_of(f"{field}.running", limit.running).items():
         where = f"{field}.running[{unit!r}]"
         if unit_of(where, unit) == TASKS:
-            check_integer(where, int(most) if isinstance(most, float) and most.is_integer() else most, 0, _MAX_TASKS)
+            check_integer(where, int(most) if isinstance(most, float) and most.is_integer() else most, 0, MAX_TASKS)
         else:
             seconds(where, most, _MIN_AMOUNT, MAX_AMOUNT, what="number")
     for unit, rate in mapping_of(f"{field}.rates", limit.rates).items():
@@ -103,7 +103,7 @@ def of_handler(handler: str, running: object, rates: object, learn: object) -> L
     """
     if running is None and rates is None and learn in (None, False):
         return None
-    tasks = {} if running is None else {TASKS: float(check_integer("running", running, 1, _MAX_TASKS))}
+    tasks = {} if running is None else {TASKS: float(check_integer("running", running, 1, MAX_TASKS))}
     found: dict[str, Rate] = {}
     for unit, rate in mapping_of("rates", rates or {}).items():
         found[unit] = rate_of(f"rates[{unit!r}]", rate) if isinstance(rate, str) else rate
@@ -194,7 +194,7 @@ def _check_learn(field: str, learn: object) -> None:
         return
     if not isinstance(learn, Learn):
         raise InvalidInput(field, f"must be Learn(…), not {learn!r:.80}")
-    check_integer(f"{field}.least", learn.least, 1, _MAX_TASKS)
-    check_integer(f"{field}.most", learn.most, learn.least, _MAX_TASKS)
+    check_integer(f"{field}.least", learn.least, 1, MAX_TASKS)
+    check_integer(f"{field}.most", learn.most, learn.least, MAX_TASKS)
     check_integer(f"{field}.start", learn.start, learn.least, learn.most)
     seconds(f"{field}.cut", learn.cut, 0.01, 0.99, what="number")

@@ -1,10 +1,7 @@
 """Validate the arguments of a model task, and turn them into the model's input."""
 
-import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
-
-import msgspec
 
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
@@ -137,30 +134,6 @@ def check_params(field: str, params: object) -> dict[str, Any]:
     if params.get("n", 1) != 1:
         raise InvalidInput(field, "'n' must be 1, because a task has one result; repeat the row instead")
     return params
-
-
-def parse_params(items: Iterable[str]) -> dict[str, Any]:
-    """Parse ``NAME=VALUE`` strings. A value is read as JSON if possible, and otherwise as a string.
-
-    Raises:
-        InvalidInput: an item has another form or repeats a name, or `check_params` fails.
-    """
-    params: dict[str, Any] = {}
-    for item in items:
-        name, equals, text = item.partition("=")
-        name = name.strip()
-        if not (name and equals):
-            raise InvalidInput("--param", f"{item!r:.80} is not of the form NAME=VALUE, such as temperature=0")
-        if name in params:
-            raise InvalidInput("--param", f"{name!r} is given twice")
-        try:
-            params[name] = msgspec.json.decode(text)
-        except msgspec.MsgspecError as error:
-            if text.lstrip().startswith(("{", "[")):
-                hint = f"put it in single quotes for the shell; for a string, write {name}='{json.dumps(text)}'"
-                raise InvalidInput("--param", f"the value of {name!r} is not valid JSON; {hint}") from error
-            params[name] = text
-    return check_params("--param", params)
 
 
 def estimate_tokens(given: ModelInput) -> int:

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.scheduler.planning.calls import seconds
 
@@ -35,10 +36,11 @@ def why_no_batch_api(handler: str, spec: HandlerSpec | None) -> str:
     return ""
 
 
-def check_url(field: str, url: object) -> None:
+def check_url(url: object) -> None:
     """Raise `InvalidInput` if a whole request with this URL cannot go into a provider's batch."""
     if url == "/v1/responses":
-        raise InvalidInput(field, f"does not apply to requests to {url}; use chat completions, or send them online")
+        reason = f"does not apply to requests to {url}; use chat completions, or send them online"
+        raise InvalidInput(option("provider_batch"), reason, code="no_effect")
 
 
 def check_provider_batch(
@@ -47,12 +49,14 @@ def check_provider_batch(
     """Raise `InvalidInput` if a definition to which `options` were applied cannot work. `handler` is the first."""
     if not definition.provider_batch:
         if "finish_within_s" in options:
-            raise InvalidInput("finish_within_s", "applies only with provider_batch")
+            reason = "applies only with " + option("provider_batch", value=True)
+            raise InvalidInput(option("finish_within_s"), reason, code="no_effect")
         return
     if reason := why_no_batch_api(handler, spec):
-        raise InvalidInput("provider_batch", reason)
+        raise InvalidInput(option("provider_batch"), reason, code="no_effect")
     # Without a template, each row may have its own parameters.
     if definition.cap is None or definition.prompt is None or spec is None or spec.model is None:
         return
     if not (spec.model.limits_answers or any((definition.params or {}).get(name) for name in ANSWER_LIMITS)):
-        raise InvalidInput("provider_batch", f"{NEEDS_ANSWER_LIMIT}; set max_tokens in params")
+        reason = f"{NEEDS_ANSWER_LIMIT}; give " + option("params", ANY_VALUE, key="max_tokens")
+        raise InvalidInput(option("provider_batch"), reason, code="conflict")

@@ -8,8 +8,10 @@ import msgspec
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.signature import check_names
-from wsaios.scheduler.planning.batch_options import Specs, new_definition, split_options
+from wsaios.scheduler.planning.batch_definitions import Specs, new_definition
+from wsaios.scheduler.planning.batch_options import split_options
 from wsaios.scheduler.planning.calls import stages_of
 from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.model_inputs import model_input
@@ -28,7 +30,7 @@ class RowCheck:
         self._definition = definition
         self._handler, self._spec = handlers[0], specs(handlers[0])
         self._max_bytes = max_bytes
-        self._chain = Chain("then", handlers, specs, definition.then_prompts)
+        self._chain = Chain(option("then"), handlers, specs, definition.then_prompts)
         self._placeholders = stage_columns(definition.then_prompts.values())
         self._ids: dict[str | int, int] = {}
 
@@ -38,7 +40,7 @@ class RowCheck:
         arguments = self._rendered(row) if definition.renders else row
         self._chain.check_answer(arguments)
         if definition.provider_batch:
-            check_url("provider_batch", arguments.get("url"))
+            check_url(arguments.get("url"))
         for placeholder in self._placeholders:
             value_of(placeholder, row, "then_prompt")
         if definition.id_column is not None:
@@ -76,8 +78,8 @@ def first_calls(
     Raises:
         InvalidInput: an option is invalid, or a row cannot be rendered.
     """
-    stages = [stage.handler for stage in stages_of(handler, options.get("then") or ())]
-    definition, spec = new_definition(split_options(options)[0], [handler, *stages], specs), specs(handler)
+    stages = stages_of(handler, options.get("then") or ())
+    definition, spec = new_definition(split_options(options)[0], handler, stages, specs), specs(handler)
     if not definition.renders:
         yield from rows
         return

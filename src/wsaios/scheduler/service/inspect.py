@@ -27,6 +27,7 @@ from wsaios.kernel.views import BatchView, Overview, Status, Transition, Why, am
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.planning.batch_options import changeable_part
 from wsaios.scheduler.service import explain, explain_steps
 from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.scheduler.service.explain import Blocker
@@ -441,7 +442,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         then=tuple(msgspec.structs.replace(queue) for queue in queues(batch.meta)),
         paused=f"batch:{batch.id}" in paused and not over(batch),
         # Viewers may not read what a batch asks, just as they may not read a task's arguments.
-        definition=msgspec.structs.replace(definition.split()[0], reuse=definition.reuse),
+        definition=msgspec.structs.replace(changeable_part(definition), reuse=definition.reuse),
         stopped=stop_of(batch.meta),
         reused=batch.meta.get(REUSED, 0),
         stores_columns=definition.renders,

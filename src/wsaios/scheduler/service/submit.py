@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from wsaios.kernel.batch_definition import CHANGEABLE, DIGEST, definition_of, pauses, stop_of
+from wsaios.kernel.batch_definition import DIGEST, definition_of, pauses, stop_of
 from wsaios.kernel.blobs import MODEL_BYTES, Blob
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import (
@@ -46,7 +46,8 @@ from wsaios.kernel.ports.events import (
     Token,
 )
 from wsaios.kernel.task import MODEL, Batch, Codec, HandlerSpec, NewTask
-from wsaios.scheduler.planning.batch_options import identity_of, split_options, with_definition
+from wsaios.scheduler.planning.batch_definitions import with_definition
+from wsaios.scheduler.planning.batch_options import CHANGEABLE, identity_of, split_options
 from wsaios.scheduler.planning.callbacks import move_callback_to_batch, refuse_unsigned
 from wsaios.scheduler.planning.calls import TaskBuilder, with_defaults
 from wsaios.scheduler.planning.lanes import check_kind

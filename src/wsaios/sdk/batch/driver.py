@@ -8,18 +8,20 @@ from typing import Any, Final, Literal, Protocol
 
 from msgspec.structs import replace
 
-from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batch_definition import BatchDefinition, Stop, pauses
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
 from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler
 from wsaios.kernel.ids import encode
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch
-from wsaios.kernel.usage import NOTHING, Usage
-from wsaios.kernel.views import amount
+from wsaios.kernel.usage import NOTHING, Usage, format_cost
+from wsaios.kernel.views import BatchView, amount
 from wsaios.scheduler.api.blob_upload import upload_blob
 from wsaios.scheduler.api.requests import A, ActOn, BatchLookUp, BatchProgressOf, BatchResume, Request, WhyOf
+from wsaios.scheduler.core.dispatch.caps import UNCOUNTED
 from wsaios.sdk.batch.cascade_progress import CascadeProgress
 from wsaios.sdk.batch.conflicts import unless_outdated
 from wsaios.sdk.batch.error_counts import one_line
@@ -110,7 +112,7 @@ class BatchDriver:
         self._listener = listener
         self._handler_wait_s = handler_wait_s
         self._held = False
-        self.provider = ProviderProgress(listener.note, no_wait=plan.request.provider.no_wait)
+        self.provider = ProviderProgress(listener.note, no_wait=plan.request.no_wait)
         self.cascade = CascadeProgress(listener.note)
         self.batch: Batch | None = None
         self.before = 0
@@ -134,7 +136,7 @@ class BatchDriver:
             self._listener.note(f"running {amount(int(replayed), 'failed row')} again")
         elif found.has_work:
             self._listener.note(f"resuming {encode(found.batch.id, 'batch')}")
-        options = None if accepted else self._batch_options()
+        options = None if accepted else plan.request.changeable()
         self.batch = await self._host.ask(BatchResume(plan.key, options, plan.meta().get("out", "")))
         self.before = 0 if accepted else sum(self.batch.ended.values())
         return self.batch
@@ -164,15 +166,15 @@ class BatchDriver:
         checked = await self._host.checked(plan, self._listener, self._handler_wait_s)
         self._listener.phase("accept", plan.checked.rows)
         rows = self._counted(checked.rows())
-        options = {"then": plan.request.way, **checked.definition(), **self._batch_options()}
+        options = {"then": plan.request.way, **checked.definition(), **plan.request.changeable()}
         options |= {"reuse": True} if plan.reuses else {}
         try:
             await self._store_attachments()
             accepted = await self._host.submit(plan.request.callee, rows, options, plan.key, plan.meta())
         except (Unacknowledged, Interrupted) as error:
             # Whether or not the batch was accepted, the next run finds out by its key.
-            reason = f"{error.reason or 'it was briefly unavailable'}; nothing is lost, run the same command again"
-            raise LedgerUnavailable("--ledger", reason) from error
+            reason = f"{error.reason or 'it was briefly unavailable'}; nothing is lost, so run this again"
+            raise LedgerUnavailable("the ledger", reason) from error
         # The core counts outcomes in its own record before they are committed.
         return replace(accepted, ended=dict(accepted.ended))
 
@@ -183,12 +185,6 @@ class BatchDriver:
         blobs = self._plan.blobs()
         while (blob := await asyncio.to_thread(next, blobs, None)) is not None:
             await upload_blob(self._host.ask, "", blob)
-
-    def _batch_options(self) -> dict[str, Any]:
-        request = self._plan.request
-        holding = {"hold": True, "outage_timeout_s": request.outage_timeout_s, "on_stop": "pause"}
-        holding = {"hold": False} if request.keep_going else holding
-        return {**request.budget.caps(), **holding, **request.provider.options()}
 
     def _counted(self, rows: Iterator[Mapping[str, object]]) -> Iterator[Mapping[str, object]]:
         for count, row in enumerate(rows, 1):
@@ -202,18 +198,18 @@ class BatchDriver:
             try:
                 progress = await self._host.ask(BatchProgressOf(batch.id))
                 view, now_s = progress.view, time.monotonic()
-                if done < 0 and progress.spent.unpriced and self._plan.request.budget.max_cost is not None:
-                    unpriced = progress.spent.unpriced
-                    self._listener.note(f"--max-cost leaves out the earlier calls without a price ({unpriced:,})")
+                if done < 0 and progress.spent.unpriced and self._plan.request.max_cost is not None:
+                    unpriced = f"the earlier calls without a price ({progress.spent.unpriced:,})"
+                    self._listener.note(option("max_cost") + f" leaves out {unpriced}")
                 self._report(batch, progress)
-                if view.stopped is not None and not view.finished:
+                if view.stopped is not None and not view.finished and not self._fails_rows(view.stopped):
                     stop = replace(view.stopped, message=one_line(view.stopped.message))
-                    self.stopped = self._plan.request.budget.explain(stop, self.spent)
+                    self.stopped = self._explained(stop)
                     return
                 if (waiting := self.provider.stop(progress)) is not None:
                     self.stopped = waiting
                     return
-                self._report_outage(progress.outage)
+                self._report_outage(view, progress.outage)
                 if view.done + self.cascade.asked != done or self._held or progress.waits_for_provider:
                     done, moved_s, explained_s, stall_s = view.done + self.cascade.asked, now_s, now_s, STALL_S
                 elif now_s - explained_s > stall_s:
@@ -227,6 +223,28 @@ class BatchDriver:
                 unavailable = True
             await asyncio.wait([finished], timeout=TICK_S)
 
+    def _fails_rows(self, stop: Stop) -> bool:
+        """Return whether the request wants this stop to fail the remaining rows, so that the batch finishes."""
+        return self._plan.request.on_stop == "fail" and not pauses(BatchDefinition(on_stop="fail"), stop)
+
+    def _explained(self, stop: Stop) -> Stop:
+        """Return a stop at a cap in the terms of the request's options, and any other stop as it is."""
+        request, spent = self._plan.request, self.spent
+        if stop == UNCOUNTED:
+            caps = option("max_cost") + " and " + option("token_budget")
+            message = "the model reports no token counts, so " + caps + " cannot work"
+        elif stop.reason != "cap":
+            return stop
+        elif request.token_budget is not None and spent.tokens >= request.token_budget:
+            cap = option("token_budget", request.token_budget)
+            message = f"the batch has used {amount(spent.tokens, 'token')}, which reaches " + cap
+        elif request.max_cost is not None:
+            cap = option("max_cost") + f" {request.max_cost:g}"
+            message = f"the batch has cost {format_cost(spent.view().cost)}, which reaches " + cap
+        else:
+            return stop
+        return Stop(stop.reason, message)
+
     def _report(self, batch: Batch, progress: BatchProgress) -> None:
         view, self.spent = progress.view, progress.spent
         ended = {state: view.ended.get(state.word, 0) for state in ENDED}
@@ -237,9 +255,9 @@ class BatchDriver:
             self._listener.used(self.spent.view())
         self._listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))
 
-    def _report_outage(self, outage: str | None) -> None:
+    def _report_outage(self, view: BatchView, outage: str | None) -> None:
         if outage is not None and not self._held:
-            holding = f"holding the batch for up to {self._plan.request.outage_timeout_s:g} s"
+            holding = f"holding the batch for up to {view.definition.outage_timeout_s:g} s"
             self._listener.note(f"the provider is not answering; {holding}: {one_line(outage)}")
         elif outage is None and self._held:
             self._listener.note("the batch continues")

@@ -6,6 +6,8 @@ from typing import Final
 
 from wsaios.inference.formats.batch_lines import is_batch_line, parse_line
 from wsaios.kernel.errors import InputError, InvalidInput, InvalidLine
+from wsaios.kernel.message import option
+from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.batch.rows.prompts import RequestLines
 from wsaios.tables.content import Content
 from wsaios.tables.formats.rows import Row
@@ -30,17 +32,21 @@ def request_lines(content: Content, options: TableOptions, *, model_given: bool)
     except InvalidLine as error:
         raise InputError(source, first.place, f"{error.field!r} {error.reason}") from None
     if not (model_given or line.model):
-        raise InputError(source, first.place, "'body.model' is missing; add it, or give --model")
+        raise InputError(source, first.place, "'body.model' is missing; add it, or give " + option("model"))
     return RequestLines(line.url, None if model_given else line.model)
 
 
-def refuse_options(out: str, options: Mapping[str, object]) -> None:
-    """Raise `InvalidInput` if `out` is not JSON Lines, or if any of `options`, which are by flag, is set."""
-    for flag, value in options.items():
+def refuse_options(options: Mapping[str, object]) -> None:
+    """Raise `InvalidInput` if any of these options is set."""
+    for name, value in options.items():
         if value:
-            raise InvalidInput(flag, "does not apply to a file in the OpenAI Batch format")
+            raise no_effect(name, "does not apply to a file in the OpenAI Batch format")
+
+
+def refuse_other_output(out: str) -> None:
+    """Raise `InvalidInput` unless the results go to JSON Lines."""
     if writer_for(Path(out)) is not None:
-        raise InvalidInput("--out", "a file in the OpenAI Batch format gives JSON Lines; name a .jsonl file")
+        raise InvalidInput(option("out"), "a file in the OpenAI Batch format gives JSON Lines; name a .jsonl file")
 
 
 def _first_row(content: Content, options: TableOptions) -> Row | None:

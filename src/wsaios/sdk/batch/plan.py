@@ -11,7 +11,6 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
 from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes, routes_of
-from wsaios.config.models import check_base_url
 from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
@@ -23,26 +22,28 @@ from wsaios.inference.serving.registry import Models
 from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS
-from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
-from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
-from wsaios.scheduler.planning.calls import check_integer, check_name, seconds, stages_of
+from wsaios.kernel.message import option
+from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.scheduler.planning.batch_definitions import new_definition, no_effect, stage_prompts
+from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS, BatchOptions
+from wsaios.scheduler.planning.calls import stages_of
+from wsaios.scheduler.planning.cascade_options import WHOLE_REQUEST
 from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.scheduler.planning.provider_batch_options import check_url
 from wsaios.scheduler.service.batch_results import FIELDS
 from wsaios.sdk.batch.attachments import RUNNING_WITH_ATTACHMENTS, Attachments
-from wsaios.sdk.batch.budget import Budget
-from wsaios.sdk.batch.cheap_model import CheapModelOptions
 from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.sdk.batch.kept_columns import KeptColumns, answer_fields
 from wsaios.sdk.batch.on_workers import (
     function_or_stand_in,
+    is_stand_in,
     refuse_model_settings,
     with_own_actors,
 )
-from wsaios.sdk.batch.openai_file import refuse_options, request_lines
-from wsaios.sdk.batch.prompts import PromptOptions, prompts_of, then_prompts_of
-from wsaios.sdk.batch.provider_batch import ProviderBatchOptions
+from wsaios.sdk.batch.openai_file import refuse_options, refuse_other_output, request_lines
+from wsaios.sdk.batch.prompts import prompts_of
+from wsaios.sdk.batch.request import BatchRequest, check_combination
 from wsaios.sdk.batch.result_files import Paths, RowId
 from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
@@ -53,61 +54,7 @@ from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.registry import Registry
 from wsaios.tables.content import OnBytes
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
-from wsaios.tables.options import TableOptions
 from wsaios.tables.output.layout import ResultLayout
-
-
-class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of a ``batch run``. It needs either `handler` or `model`, unless the input's lines name the model."""
-
-    source: str
-    out: str
-    handler: str | None = None
-    model: str | None = None
-    base_url: str | None = None
-    config: str | None = None
-    prompt: PromptOptions = PromptOptions()
-    mapping: tuple[str, ...] = ()
-    id_column: str | None = None
-    limit: int | None = None
-    lane: str | None = None
-    batch_size: int | None = None
-    max_attempts: int | None = None
-    then: tuple[str, ...] = ()
-    then_prompts: tuple[str, ...] = ()
-    buffer: int = BUFFER
-    overflow: str = "wait"
-    running: int | None = None
-    rate: str | None = None
-    learn: bool = False
-    resume: bool = False
-    fresh: bool = False
-    retry_failed: bool = False
-    keep_columns: bool = False
-    keep_failed: bool = False
-    outage_timeout_s: float = 600.0
-    keep_going: bool = False
-    request_timeout_s: float | None = None
-    reading: TableOptions = TableOptions()
-    budget: Budget = Budget()
-    cache: bool = False
-    provider: ProviderBatchOptions = ProviderBatchOptions()
-    cheap: CheapModelOptions = CheapModelOptions()
-
-    @property
-    def callee(self) -> str:
-        """The handler's name in the ledger."""
-        return self.handler if self.handler is not None else f"{MODEL}{self.model}"
-
-    def rerun_suffix(self, *, accepted: bool) -> str:
-        """Return the suffix for a "run the same command again" hint: once accepted, ``--fresh`` must be dropped."""
-        return " without --fresh" if self.fresh and accepted else ""
-
-    @property
-    def way(self) -> list[dict[str, object]] | None:
-        """The ``--then`` stages in the form that the ledger stores, or None if there are none."""
-        way = [{"handler": each, "buffer": self.buffer, "overflow": self.overflow} for each in self.then]
-        return way or None
 
 
 class BatchPlan(msgspec.Struct, frozen=True):
@@ -120,9 +67,9 @@ class BatchPlan(msgspec.Struct, frozen=True):
         key: identifies the batch; equal for the same input, mapping, handlers, prompt, model and options.
         folder: the working directory of the command.
         revisions: fingerprints of each handler's source or server address, by its name, and of the schema's order.
-        kept: the input columns to copy into the results, or None without ``--keep-columns``.
+        kept: the input columns to copy into the results, or None without `keep_columns`.
         layout: the columns of the results.
-        warn: shows a note on how the input is used, also with ``--quiet``.
+        warn: shows a note on how the input is used, also in a quiet run.
     """
 
     request: BatchRequest
@@ -144,7 +91,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     def paths(self) -> Paths:
         """The output files of a batch that has them."""
         if self.files is None:
-            raise InvalidInput("--out", "this batch has no output file")
+            raise InvalidInput(option("out"), "this batch has no output file")
         return self.files
 
     @property
@@ -156,7 +103,9 @@ class BatchPlan(msgspec.Struct, frozen=True):
     def reuses(self) -> bool:
         """Whether rows take earlier answers. A model that only a scheduler's workers know has an empty revision."""
         is_known = not self.revisions.get(self.request.callee, "").endswith(":")
-        return self.request.model is not None and not self.request.fresh and is_known
+        request = self.request
+        by_default = request.model is not None and not request.fresh and is_known
+        return by_default if request.reuse is None else request.reuse
 
     @property
     def openai_format(self) -> bool:
@@ -180,7 +129,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         """The lane of each handler that runs on workers."""
         request, remote = self.request, remote_lanes(self.models.config.lanes)
         lanes = {request.callee: request.lane} | {
-            name: self.registry.specs[name].lane for name in request.cheap.handlers
+            name: self.registry.specs[name].lane for name in request.cheap_handlers
         }
         return {name: lane for name, lane in lanes.items() if lane is not None and lane in remote}
 
@@ -204,8 +153,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "way": request.way,
             "revisions": self.revisions,
             **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
-            **({"attach": list(request.prompt.attach)} if request.prompt.attach else {}),
-            **({"cheap": cheap} if (cheap := request.cheap.options()) else {}),
+            **({"attach": list(request.attach)} if request.attach else {}),
+            **({"cheap": request.identity(BatchOptions)} if request.cheap_model else {}),
             "sent_columns": self.sent_columns,
             **_model_fingerprints(self.intake, self.models),
         }
@@ -222,8 +171,9 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
     def definition(self) -> dict[str, Any]:
         """Return the options to submit with `rows`, which say what each row asks. None are needed for plain calls."""
-        plain = self.openai_format or (self.request.model is None and not self.intake.then_prompts)
-        return {} if plain else definition_options(self.intake, self.request.then) | self.request.cheap.options()
+        request, others = self.request, self.request.identity(BatchOptions)
+        plain = self.openai_format or (request.model is None and not self.intake.then_prompts)
+        return {} if plain and not others else definition_options(self.intake, request.then) | others
 
     def rows(self) -> Iterator[Mapping[str, object]]:
         """Yield every row as it is submitted, in order.
@@ -271,7 +221,7 @@ def prepare(
     """Validate the request and its whole input, and return the plan. Nothing is created.
 
     Args:
-        request: the options of the command.
+        request: the options, as `request_of` returns them.
         folder: searched first for handler modules.
         on_size: called once with the size of the input in bytes, before it is read.
         on_bytes: called with the number of bytes read so far.
@@ -285,35 +235,34 @@ def prepare(
     given = supplied or Supplied()
     file = given.rows or InputFile(request.source)
     request, lines = _with_request_lines(request, file)
-    _check_choices(request)
-    columns = ColumnMapping.parse(request.mapping)
+    check_combination(request)
+    columns = ColumnMapping(tuple(request.mapping.items()))
     paths = _paths(request, file) if supplied is None else None
     registry = _registry_with_models(request, folder, given.config)
     handlers, models = registry.handlers, registry.models
     if models.config.limits:
-        on_note("the file's [limits] apply only once a scheduler has stored them; for this run use --running or --rate")
+        instead = "for this run use " + option("running") + " or " + option("rate")
+        on_note("the file's [limits] apply only once a scheduler has stored them; " + instead)
     _add_cheap_model(request, registry)
     request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
     _check_model_settings(request, models)
     handler, required, accepted = _add_callee(request, registry, folder, given, whole_requests=lines is not None)
-    prompts = _prompts(request, models, folder, lines)
-    if request.overflow not in OVERFLOWS:
-        raise InvalidInput("--overflow", f"must be one of {', '.join(OVERFLOWS)}, not {request.overflow!r:.80}")
-    check_integer("--buffer", request.buffer, 1, MAX_BUFFER)
-    stages_of(request.callee, request.way or (), "--then")
+    prompts = _prompts(request, models, lines)
+    stages_of(request.callee, request.way or ())
     for stage in request.then:
         _add_stage(stage, _attempt_options(request), registry, folder, given)
-    then_prompts = then_prompts_of(request.then_prompts, request.then)
+    then_prompts = stage_prompts(request.then_prompt or (), request.then)
     if request.then:
-        chain = Chain("--then", (request.callee, *request.then), registry.specs.get, then_prompts)
+        chain = Chain(option("then"), request.stages, registry.specs.get, then_prompts)
         chain.check_answer({} if prompts is None else prompts.shared)
     specs = tuple(registry.specs.values())
-    _check_spending(request, registry, prompts)
+    _check_definition(request, registry, prompts)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
     attachments = _attachments(request, file, folder, models, from_file=given.rows is None)
-    wanted = tuple(dict.fromkeys((*wanted, *request.prompt.attach)))
+    wanted = tuple(dict.fromkeys((*wanted, *request.attach)))
     on_size(file.size_bytes)
     only_wanted = bool(columns.pairs) or (accepted is not None if prompts is None else prompts.template is not None)
+    only_wanted = only_wanted and not request.store_columns
     table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
     try:
         intake = RowSelection(
@@ -337,8 +286,8 @@ def prepare(
         for note in table.notes:
             on_note(note)
     kept = KeptColumns(table, intake, checked) if request.keep_columns else None
-    fields = answer_fields((request.callee, *request.then), prompts, models.served)
-    inputs, names_model = () if kept is None else kept.names, bool(request.cheap.handlers)
+    fields = answer_fields(request.stages, prompts, models.served)
+    inputs, names_model = () if kept is None else kept.names, bool(request.cheap_handlers)
     layout = ResultLayout.of(inputs=inputs, fields=fields, keep_failed=request.keep_failed, names_model=names_model)
     if paths is not None:
         paths.check_format(checked.rows, layout)
@@ -360,39 +309,27 @@ def handler_options(plan: BatchPlan, name: str) -> dict[str, Any]:
     return _attempt_options(request) | (_limit_options(request, plan.models) if name == request.callee else {})
 
 
-def _check_choices(request: BatchRequest) -> None:
-    """Refuse options that exclude each other."""
-    if (request.handler is None) == (request.model is None):
-        raise InvalidInput("--handler", "give either --handler module:function or --model NAME")
-    if request.resume and request.fresh:
-        raise InvalidInput("--fresh", "it starts over, while --resume continues; give only one of them")
-    # What the models' settings rule out is checked once they are known.
-    request.cheap.check((request.callee, *request.then), {}, None, request.overflow)
-
-
 def _paths(request: BatchRequest, file: InputFile) -> Paths:
     paths = Paths.of(request.out)
     if file.path.resolve() in {paths.results, paths.errors}:
-        raise InvalidInput("--out", f"{request.out} would overwrite the input; name another file")
+        raise InvalidInput(option("out"), f"{request.out} would overwrite the input; name another file")
     return paths
 
 
 def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRequest, RequestLines | None]:
     """Fill in the model and the id column if the input is in the OpenAI Batch format and is not read as plain rows."""
-    prompt = request.prompt
-    plain = request.handler is not None or request.mapping or prompt.template is not None or prompt.file is not None
+    plain = request.handler is not None or request.mapping or request.prompt is not None
     lines = None if plain else request_lines(file.content, request.reading, model_given=request.model is not None)
     if lines is None:
         return request, None
-    options = {"--system": prompt.system, "--schema": prompt.schema, "--id": request.id_column not in {None, ID_FIELD}}
-    options["--keep-failed"] = request.keep_failed
-    options["--attach"] = bool(prompt.attach)
-    refuse_options(request.out, options | {"--then": request.then, "--keep-columns": request.keep_columns})
+    unfit = request.given(("system", "schema", "keep_failed", "attach", "then", "keep_columns"))
+    refuse_options(unfit | {"id_column": request.id_column not in {None, ID_FIELD}})
+    refuse_other_output(request.out)
     return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines
 
 
 def _registry_with_models(request: BatchRequest, folder: Path, config: Config | None) -> Registry:
-    """Find the models that ``--model`` and ``--then`` name. The configuration is read only if it can matter."""
+    """Find the models that the request names. The configuration is read only if it can matter."""
     names = [each.removeprefix(MODEL) for each in request.then if each.startswith(MODEL)]
     wanted = names or request.model is not None or request.config is not None
     wanted = wanted or request.lane not in {None, *lanes_of(Settings())}
@@ -400,70 +337,97 @@ def _registry_with_models(request: BatchRequest, folder: Path, config: Config | 
     # Only the first handler may run in the lane that lists it; `prepare` looks that up.
     registry = Registry(config, lanes_of(Settings(local_lanes(config.lanes))), StderrLog(), routes={})
     models = registry.models
-    base_url = None if request.base_url is None else check_base_url("--base-url", request.base_url)
-    settings: dict[str, Any] = {"cache": True} if request.cache else {}
-    if request.request_timeout_s is not None:
-        settings["timeout_s"] = seconds("--request-timeout", request.request_timeout_s, 0.001, 86_400)
+    base_url, timeout_s = request.base_url, request.request_timeout_s
+    settings = _without_none(cache=request.cache or None, timeout_s=timeout_s)
     for name in names:
         models.find(name, base_url, **settings)
     if request.model is not None:
-        check_name("--model", request.callee)
-        _limit_options(request, models)  # rejects an invalid --running before the model gets it
-        models.find(request.model, base_url, request.running, **request.budget.model_settings(), **settings)
-    if (cheap := request.cheap.name) is not None:
-        models.find(cheap, base_url, **request.cheap.model_settings(), **settings)
+        own = _without_none(price=request.price, requests_per_minute=request.rpm, tokens_per_minute=request.tpm)
+        models.find(request.model, base_url, request.running, **own, **settings)
+    if request.cheap_model is not None:
+        models.find(request.cheap_model, base_url, **_without_none(price=request.cheap_price), **settings)
     if request.cache and not models.served:
-        raise InvalidInput("--cache", "applies only to a model, and not to the built-in one")
+        raise no_effect("cache", "applies only to a model, and not to the built-in one")
     if base_url is not None and models.served.keys() <= models.config.models.keys():
-        raise InvalidInput(
-            "--base-url", "applies only to a model that is not declared or built in, such as openai:NAME"
-        )
+        raise no_effect("base_url", "applies only to a model that is not declared or built in, such as openai:NAME")
     for model in models.served.values():
         # The checks of the rows need its kind, and the reuse of answers needs the version of its weights.
         model.backend.find()
     return registry
 
 
+def _without_none(**settings: object) -> dict[str, Any]:
+    return {name: value for name, value in settings.items() if value is not None}
+
+
 def _check_model_settings(request: BatchRequest, models: Models) -> None:
-    """Refuse ``--base-url``, ``--cache`` and ``--request-timeout`` where they would have no effect."""
+    """Refuse the settings of a model where they would have no effect."""
+    for name in request.given(("price", "rpm", "tpm")):
+        if request.model not in models.served:
+            raise no_effect(name, "applies only to a model that is not built in; to limit calls, use " + option("rate"))
     if request.model is not None and _remote_lane(request, models):
         refuse_model_settings(models.config.models.get(request.model), base_url=request.base_url, cache=request.cache)
     if request.request_timeout_s is None:
         return
     on_server = {name for name, model in models.served.items() if model.backend.remote}
     if not on_server:
-        raise InvalidInput("--request-timeout", "applies only to a model on a server")
+        raise no_effect("request_timeout_s", "applies only to a model on a server")
     if request.model in on_server and _remote_lane(request, models):
-        raise InvalidInput("--request-timeout", "does not reach workers; set the model's timeout_s in their settings")
+        raise no_effect("request_timeout_s", "does not reach workers; set the model's timeout_s in their settings")
 
 
-def _check_spending(request: BatchRequest, registry: Registry, prompts: Prompts | None) -> None:
-    """Refuse a cheap model, a cap or a provider's batch that cannot work with these handlers."""
-    request.cheap.check((request.callee, *request.then), registry.specs, prompts, request.overflow)
-    request.budget.check(request.model, registry.models, registry.handlers)
-    spec = registry.specs[request.callee]
-    params: Any = None if prompts is None or prompts.template is None else prompts.shared.get("params", {})
-    request.provider.check(spec, params, capped=any(request.budget.caps().values()), overflow=request.overflow)
-    if request.provider.provider_batch and prompts is not None and prompts.lines is not None:
-        check_url("--provider-batch", prompts.lines.url)
+def _check_definition(request: BatchRequest, registry: Registry, prompts: Prompts | None) -> None:
+    """Refuse what the scheduler would refuse when the batch is submitted, before the input is read."""
+
+    def spec_of(name: str) -> HandlerSpec | None:
+        handler = registry.handlers.get(name)
+        return None if handler is None or is_stand_in(handler.function) else registry.specs[name]
+
+    options = {name: value for name, value in request.given(OPTIONS).items() if name not in CHANGEABLE}
+    try:
+        new_definition(
+            options | request.changeable(), request.callee, stages_of(request.callee, request.way or ()), spec_of
+        )
+    except InvalidInput as error:
+        if error.code == "no_price":
+            _explain_missing_price(request, registry.models)
+        raise
+    if prompts is not None and prompts.lines is not None:
+        if request.provider_batch:
+            check_url(prompts.lines.url)
+        if request.cheap_model is not None:
+            raise no_effect("cheap_model", WHOLE_REQUEST)
 
 
-def _prompts(request: BatchRequest, models: Models, folder: Path, lines: RequestLines | None) -> Prompts | None:
+def _explain_missing_price(request: BatchRequest, models: Models) -> None:
+    """Raise the error for a cost cap on a model without a price, with the ways in which this run can give it one."""
+    options = {request.model: "price", request.cheap_model: "cheap_price"}
+    for name, served in models.served.items():
+        if served.price is None:
+            how = (
+                "give " + option(options[name], "INPUT,OUTPUT") + " per million tokens, or " if name in options else ""
+            )
+            why = f" ({why})" if (why := models.why_unpriced(name)) else ""
+            reason = f"{name} has no price{why}; " + how + "set its price in wsaios.toml"
+            raise InvalidInput(option("max_cost"), reason, code="no_price") from None
+
+
+def _prompts(request: BatchRequest, models: Models, lines: RequestLines | None) -> Prompts | None:
     if request.model is not None:
         model = models.served.get(request.model)
-        return prompts_of(request.prompt, model, folder, mapped=bool(request.mapping), lines=lines)
-    if request.prompt.given:
-        raise InvalidInput(min(request.prompt.given), "applies only to --model, not to --handler")
+        return prompts_of(request, model, attaches=bool(request.attach), mapped=bool(request.mapping), lines=lines)
+    if request.attach:
+        raise no_effect("attach", f"applies only to a model, and {request.callee} is not one")
     return None
 
 
 def _attachments(
     request: BatchRequest, file: InputFile, folder: Path, models: Models, *, from_file: bool
 ) -> Attachments | None:
-    if not request.prompt.attach:
+    if not request.attach:
         return None
     folders = [folder, file.path.parent] if from_file else [folder]
-    return Attachments(request.prompt.attach, file.source, folders, models.config.payloads.model_bytes)
+    return Attachments(request.attach, file.source, folders, models.config.payloads.model_bytes)
 
 
 def _cells(handler: Handler, *, spreadsheet: bool) -> TypedCells | None:
@@ -480,8 +444,6 @@ def _add_callee(
 ) -> tuple[Handler, frozenset[str], frozenset[str] | None]:
     """Register the first handler, and return it with the required and accepted argument names (None: any)."""
     size, lane, models = request.batch_size, request.lane, registry.models
-    if size is not None:
-        check_integer("--batch-size", size, 1, MAX_BATCH_SIZE)
     options = _attempt_options(request) | _limit_options(request, models)
     if request.model is None:
         find = function_or_stand_in if _remote_lane(request, models) else import_function
@@ -509,12 +471,12 @@ def _add_callee(
 
 def _add_cheap_model(request: BatchRequest, registry: Registry) -> None:
     """Register the cheap model. It runs in the lane that the request names, or else in its own."""
-    if (name := request.cheap.name) is None:
+    if (name := request.cheap_model) is None:
         return
     models = registry.models
     if (served := models.served.get(name)) is None:
         resolve(name)  # raises the error for an unknown name
-        raise InvalidInput("--cheap-model", f"compares the texts of two models, and {name} is an embedding model")
+        raise no_effect("cheap_model", f"compares the texts of two models, and {name} is an embedding model")
     lane = request.lane or routes_of(models.config.lanes).get(MODEL + name)
     if lane in remote_lanes(models.config.lanes):
         refuse_model_settings(models.config.models.get(name), base_url=request.base_url, cache=request.cache)
@@ -523,11 +485,11 @@ def _add_cheap_model(request: BatchRequest, registry: Registry) -> None:
 
 
 def _add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder: Path, given: Supplied) -> None:
-    """Register a ``--then`` handler."""
+    """Register the handler of a later stage."""
     if stage in given.functions:
         registry.add_handler(stage, given.functions[stage], options)
     elif not stage.startswith(MODEL):
-        registry.add_handler(stage, import_function(stage, folder, "--then"), options)
+        registry.add_handler(stage, import_function(stage, folder, option("then")), options)
     elif (served := registry.models.served.get(stage.removeprefix(MODEL))) is not None:
         registry.install_model(served, options)
     else:
@@ -546,11 +508,11 @@ def _limit_options(request: BatchRequest, models: Models) -> dict[str, Any]:
         running = request.running
     elif request.learn and served.backend.remote:
         running = served.config.running
-    elif request.prompt.attach and served.config.running is None:
+    elif request.attach and served.config.running is None:
         running = min(served.running or RUNNING_WITH_ATTACHMENTS, RUNNING_WITH_ATTACHMENTS)
     else:
         running = served.running
-    rates = None if request.rate is None else {REQUESTS: rate_of("--rate", request.rate)}
+    rates = None if request.rate is None else {REQUESTS: rate_of(option("rate"), request.rate)}
     of_handler(request.callee, running, rates, request.learn)
     return {"running": running, "rates": rates, "learn": request.learn}
 
@@ -596,13 +558,6 @@ def _key(
         mapping=columns,
         id_column=request.id_column,
         handler=request.callee,
-        options={
-            "lane": request.lane,
-            "batch_size": request.batch_size,
-            "max_attempts": request.max_attempts,
-            "way": request.way,
-            **request.cheap.options(),
-            **fingerprints,
-        },
+        options={"way": request.way, **request.identity(BatchRequest), **fingerprints},
         limit=request.limit,
     )

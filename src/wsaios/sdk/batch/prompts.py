@@ -1,48 +1,24 @@
-"""The prompt options of a ``batch run``, and the preview that ``--dry-run`` prints."""
+"""How a batch's rows become prompts, and the preview of a dry run."""
 
 import time
-from collections.abc import Container, Iterable, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Container, Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
 
-from wsaios.config.documents import read_document
-from wsaios.config.schema_file import read_schema
 from wsaios.inference.serving.cost_estimates import Candidate, CostEstimator, WayEstimate
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.prices import format_price
-from wsaios.scheduler.planning.batch_options import stage_prompts
-from wsaios.scheduler.planning.model_inputs import model_input, parse_params
+from wsaios.scheduler.planning.batch_definitions import no_effect
+from wsaios.scheduler.planning.batch_options import BatchOptions
+from wsaios.scheduler.planning.model_inputs import model_input
 from wsaios.scheduler.planning.template import Template
 from wsaios.sdk.batch.abbreviation import abbreviated, count_attachments
-from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines
 
 _SHOWN_ROWS: Final = 3
-
-
-class PromptOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The values of ``--prompt``, ``--prompt-file``, ``--system``, ``--param``, ``--schema`` and ``--attach``.
-
-    `schema` is the name of a file, or a checked schema.
-    """
-
-    template: str | None = None
-    file: str | None = None
-    system: str | None = None
-    params: tuple[str, ...] = ()
-    schema: str | dict[str, Any] | None = None
-    attach: tuple[str, ...] = ()
-
-    @property
-    def given(self) -> dict[str, str]:
-        """The text of each option that is set, by flag."""
-        params = " ".join(self.params) if self.params else None
-        every = {"--prompt": self.template, "--prompt-file": self.file, "--system": self.system, "--param": params}
-        every["--attach"] = " ".join(self.attach) if self.attach else None
-        return {flag: str(text) for flag, text in (every | {"--schema": self.schema}).items() if text is not None}
 
 
 class Preview(msgspec.Struct, frozen=True):
@@ -72,50 +48,45 @@ class Preview(msgspec.Struct, frozen=True):
 
 
 def prompts_of(
-    options: PromptOptions, model: ServedModel | None, folder: Path, *, mapped: bool, lines: RequestLines | None = None
+    options: BatchOptions,
+    model: ServedModel | None,
+    *,
+    attaches: bool = False,
+    mapped: bool = False,
+    lines: RequestLines | None = None,
 ) -> Prompts | None:
     """Return how rows become arguments for `model`, which is None for a built-in one; None to pass them unchanged.
+
+    `options` have been validated. `attaches` says that rows have attachments, and `mapped` that columns are mapped.
 
     Raises:
         InvalidInput: names the option that is invalid or does not apply to this model.
     """
-    for flag, text in options.given.items():
-        if not is_text(text):
-            raise InvalidInput(flag, "is not valid UTF-8")
-    template = _template(options, folder)
+    # Rows with attachments differ even if their text does not.
+    template = (
+        None if options.prompt is None else Template.parse(options.prompt, option("prompt"), allow_constant=attaches)
+    )
     if template is not None and mapped:
-        raise InvalidInput("--map", "cannot be combined with a template, whose placeholders name the columns")
+        reason = "cannot be combined with a template, whose placeholders name the columns"
+        raise InvalidInput(option("mapping"), reason, code="conflict")
+    given = (("system", options.system), ("params", options.params or None), ("schema", options.schema))
+    shared: dict[str, Any] = {name: value for name, value in given if value is not None}
     embeds = model is None or model.embeds
-    for flag, what in (("--system", "system text"), ("--schema", "schema"), ("--attach", "attachments")):
-        if embeds and flag in options.given:
-            raise InvalidInput(flag, f"an embedding model takes no {what}")
+    for name, what in (("system", "system text"), ("schema", "schema"), ("attach", "attachments")):
+        if embeds and (attaches if name == "attach" else name in shared):
+            raise no_effect(name, f"an embedding model takes no {what}")
     if model is None:
         if lines is not None:
-            raise InvalidInput("--model", "the built-in model cannot answer a file in the OpenAI Batch format")
+            raise InvalidInput(option("model"), "the built-in model cannot answer a file in the OpenAI Batch format")
         if options.params:
-            raise InvalidInput("--param", "the built-in model takes no parameters")
+            raise no_effect("params", "the built-in model takes no parameters")
         return None if template is None else Prompts(embeds=True, template=template)
-    shared = _shared(options, folder)
-    _check_backend(model, options, shared.get("params", {}))
+    if attaches and model.backend.text_only:
+        raise no_effect("attach", "a local Hugging Face model reads only text; use a model on a server")
+    model.backend.check_params(option("params"), shared.get("params", {}))
     # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
     limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"
     return Prompts(embeds, template, shared, lines, limit)
-
-
-def _check_backend(model: ServedModel, options: PromptOptions, params: dict[str, Any]) -> None:
-    """Refuse the options that this model's backend would refuse for every row."""
-    if options.attach and model.backend.text_only:
-        raise InvalidInput("--attach", "a local Hugging Face model reads only text; use a model on a server")
-    model.backend.check_params("--param", params)
-
-
-def then_prompts_of(texts: Sequence[str], stages: Sequence[str]) -> dict[str, str]:
-    """Return the templates of ``--then-prompt`` by handler. Raises `InvalidInput` if they do not fit the `stages`."""
-    for text in filter(None, texts):
-        if not is_text(text):
-            raise InvalidInput("--then-prompt", "is not valid UTF-8")
-        Template.parse(text, "--then-prompt")
-    return stage_prompts("--then-prompt", texts, stages)
 
 
 def preview(
@@ -151,28 +122,3 @@ def _candidate(model: ServedModel | None) -> Candidate:
     if model is None:
         return Candidate("the built-in model", None, batch_api=False)
     return Candidate(model.name, model.price, batch_api=model.backend.batch_api)
-
-
-def _shared(options: PromptOptions, folder: Path) -> dict[str, Any]:
-    shared: dict[str, Any] = {} if options.system is None else {"system": options.system}
-    if options.params:
-        shared["params"] = parse_params(options.params)
-    if options.schema is not None:
-        shared["schema"] = read_schema(options.schema, folder) if isinstance(options.schema, str) else options.schema
-    return shared
-
-
-def _template(options: PromptOptions, folder: Path) -> Template | None:
-    constant = bool(options.attach)  # the rows then differ in their attachments
-    if options.file is None:
-        return (
-            None if options.template is None else Template.parse(options.template, "--prompt", allow_constant=constant)
-        )
-    if options.template is not None:
-        raise InvalidInput("--prompt-file", "give either --prompt or --prompt-file")
-    try:
-        text = read_document(folder / options.file, options.file)
-    except OSError as error:
-        raise InputError(options.file, "", f"cannot be read: {error.strerror or error}") from None
-    # Editors end a file with a line break that is not meant as part of the prompt.
-    return Template.parse(text.removesuffix("\n"), "--prompt-file", allow_constant=constant)

@@ -46,8 +46,8 @@ async def collect_answers(
 
     Call it before the scheduler releases any work, so that the batch sends no more rows.
     """
-    number, provider = decode(batch.id, "batch"), ProviderProgress(note, no_wait=plan.request.provider.no_wait)
-    late = "" if plan.request.provider.finish_within_s is None else ", even past " + option("finish_within_s")
+    number, provider = decode(batch.id, "batch"), ProviderProgress(note, no_wait=plan.request.no_wait)
+    late = "" if plan.request.finish_within_s is None else ", even past " + option("finish_within_s")
     note(f"the input has changed while {batch.id} has rows at the provider")
     note("waiting for their answers" + late + ", so that no row is paid for twice; or " + _DISCARD)
     if batch.stopped is not None:

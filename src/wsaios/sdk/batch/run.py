@@ -123,15 +123,14 @@ class BatchRun:
         self._listener.phase("write", batch.rows)
         ranges = [IdRange(*part) for part in batch.ranges]
         expected_rows = zip(walk(ranges), plan.row_ids(), strict=True)
-        stages = (plan.request.callee, *plan.request.then)
         with result_files(
             plan.paths,
-            stages,
+            plan.request.stages,
             self.rerun_suffix,
             plan.kept,
             plan.layout,
             openai_format=plan.openai_format,
-            cheap_model=plan.request.cheap.name,
+            cheap_model=plan.request.cheap_model,
         ) as files:
             number = 0
             async for outcome, result in wiring.service.waits.outcomes(batch.ranges):

@@ -5,7 +5,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, cast, overload
 
 import msgspec
 
@@ -61,6 +61,7 @@ from wsaios.sdk.embedded.view import Role, SchedulerView
 from wsaios.sdk.handler_info import describe
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
+from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.provider_batches import connect_provider_batches
 from wsaios.sdk.registry import Registry
@@ -68,9 +69,13 @@ from wsaios.sdk.reload.follower import checked_setting
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings
 from wsaios.sdk.remote.call_client import away_from_owner, call_client
+from wsaios.sdk.remote.encoding import with_json_schema
 from wsaios.sdk.subtasks import Subtasks
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
+
+if TYPE_CHECKING:
+    from wsaios.sdk.batch.prompts import Preview
 
 if TYPE_CHECKING:
     from wsaios.sdk.cluster.members import Health
@@ -496,7 +501,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
           pauses the batch.
         - `max_cost`, `token_budget`: pause the batch when it has used that much.
         - `prompt`: for a model, a template that is filled in from each row. `system`, `schema` and `params` apply to
-          all rows.
+          all rows. `schema` is a JSON Schema, a pydantic class or a dataclass.
         - `then_prompt`: a template for each model in `then`. It can also use the previous stage's ``{result}``.
         - `id_column`: the column that identifies each row.
         - `store_columns`: store all columns of the rows, so that exports include them. The prompt options above and
@@ -513,14 +518,26 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             InvalidInput: names the invalid row (counted from 1).
             IdempotencyConflict: the key belongs to a batch with other rows.
         """
-        options = self._subtasks.options(options)
+        options = self._subtasks.options(with_json_schema(options))
         meta, traced, rows = {"name": name} if name else {}, continued(options), self._subtasks.rows(options, rows)
         batch = await self._service.submissions.submit_many(handler, rows, traced, keep=keep, meta=meta)
         await self._keep_with_caller("batch", options)
         return Batch(self, batch)
 
+    @overload
+    async def map(
+        self, data: Table | ListInput, /, *, dry_run: Literal[True], **options: Unpack[MapOptions]
+    ) -> "Preview": ...
+    @overload
+    async def map(
+        self, data: TableT, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
+    ) -> TableT: ...
+    @overload
+    async def map(
+        self, data: ListInput, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
+    ) -> list[dict[str, Any]]: ...
     @on_scheduler_loop
-    async def map(self, data: Any, /, **options: Any) -> Any:
+    async def map(self, data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -> Any:
         """Run each row through a model or a function, and return the rows with their results; see `wsaios.map`.
 
         `handler` and `model` may name a handler or model that is registered with this scheduler. Options that would
@@ -533,13 +550,14 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         """
         from wsaios.sdk.map.in_scheduler import LocalScheduler  # noqa: PLC0415  # most programs never need it
 
+        given: dict[str, Any] = {**options, "dry_run": dry_run}
         if self._is_remote():
-            return await call_client().map(data, **options)
+            return await call_client().map(data, **given)
         if not self._started:
             raise self._wiring.loop.not_running()
         if self.on_standby:
             raise NotPossible("use map on", "this scheduler", "on standby", "use a client's map")
-        return await LocalScheduler(self, self._registry, self._service.submissions, self._subtasks).map(data, options)
+        return await LocalScheduler(self, self._registry, self._service.submissions, self._subtasks).map(data, given)
 
     async def as_completed(self, tasks: Batch | Iterable[Task]) -> AsyncIterator[Task]:
         """Yield each task once, as it finishes in any state; tasks that have already finished come first."""

@@ -9,11 +9,12 @@ from typing import Any, Final
 from wsaios.config.file import Config
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.cascade import describe_cascade
-from wsaios.kernel.errors import BatchStopped, InvalidInput, LedgerUnavailable, UnknownHandler
+from wsaios.kernel.errors import BatchStopped
 from wsaios.kernel.ids import encode
 from wsaios.kernel.reuse import REUSED
-from wsaios.kernel.usage import Usage, format_usage
+from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import amount
+from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.batch.driver import BatchDriver, Host
 from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.plan import BatchPlan, prepare
@@ -21,10 +22,11 @@ from wsaios.sdk.batch.prompts import Preview, preview
 from wsaios.sdk.batch.supplied import InputRows, Supplied
 from wsaios.sdk.map.frames import DictRows, Frame
 from wsaios.sdk.map.inputs import frame_of
-from wsaios.sdk.map.options import OPTIONS, in_python, parse
+from wsaios.sdk.map.options import parse
 from wsaios.sdk.map.results import Results
 from wsaios.sdk.progress.displays import SilentProgress, progress_for
 from wsaios.sdk.progress.notebook import notebook_progress
+from wsaios.tables.options import TableOptions
 
 HANDLER_WAIT_S: Final = 30.0
 """How long rows may wait for a worker that has their handler."""
@@ -46,31 +48,24 @@ class MapJob:
     plan: BatchPlan
 
     def __init__(self, data: object, options: Mapping[str, Any]) -> None:
-        """Validate the kind of input and the options' names and types. Raises `InvalidInput`."""
+        """Validate the kind of input and the options. Raises `InvalidInput`."""
         is_path = isinstance(data, str | os.PathLike)
         self.call = parse(os.fsdecode(data) if isinstance(data, str | os.PathLike) else "", options)
         for name, spelled in self.call.given.items():
-            if OPTIONS[name].group == "reading" and not is_path:
-                raise InvalidInput(spelled, "applies only to a file")
+            if name in TableOptions.__struct_fields__ and not is_path:
+                raise no_effect(spelled, "applies only to a file")
         self._frame: Frame = DictRows([]) if is_path else frame_of(data)
         self._is_path = is_path
         self._folder = Path.cwd()
-        self._listener = _PythonListener(quiet=self.call.run.quiet)
+        self._listener = SilentProgress() if self.call.run.quiet else notebook_progress() or progress_for(quiet=False)
         self._results = Results()
         self._driver: BatchDriver | None = None
 
     @contextmanager
     def reporting(self) -> Iterator[None]:
-        """Show the progress during the block, and name options instead of flags in its errors."""
+        """Show the progress during the block."""
         try:
             yield
-        except InvalidInput as error:
-            error.field, error.reason = in_python(error.field), in_python(error.reason)
-            error.args = (f"{error.field}: {error.reason}",)
-            raise
-        except (LedgerUnavailable, UnknownHandler) as error:
-            error.args = (in_python(str(error)),)
-            raise
         finally:
             self._listener.close()
 
@@ -107,9 +102,9 @@ class MapJob:
 
     def preview(self, model_named: Callable[[str], ServedModel | None], reused: Container[int] = ()) -> Preview:
         """Return what the batch would send to its model. The rows with the 0-based numbers `reused` send nothing."""
-        model, cheap = self.call.request.model, self.call.request.cheap.name
+        model, cheap = self.call.request.model, self.call.request.cheap_model
         if model is None:
-            raise InvalidInput("dry_run", "applies only to a model; to try a handler, use limit")
+            raise no_effect("dry_run", "applies only to a model; to try a handler, use limit")
         return preview(self.plan.arguments(), model_named(model), reused, None if cheap is None else model_named(cheap))
 
     async def run(self, host: Host, alone: AbstractAsyncContextManager[Any] | None = None) -> None:
@@ -139,10 +134,10 @@ class MapJob:
             return rows
         name, done = encode(driver.batch.id, "batch"), self._results.errors.count(None)
         if (stop := driver.stopped) is not None:
-            without = " without fresh=True" if self.plan.request.fresh else ""
+            without = self.plan.request.rerun_suffix(accepted=True)
             how = f"{_BEFORE_RESUMING.get(stop.reason, '')}call map again{without} to resume"
             so_far = f"{done:,} of {amount(self.plan.checked.rows, 'row')} have a result"
-            raise BatchStopped(name, stop.reason, f"{in_python(str(stop))}; {so_far}; {how}", rows)
+            raise BatchStopped(name, stop.reason, f"{stop}; {so_far}; {how}", rows)
         for line in self._summary(driver, name, done):
             self._listener.note(line)
         return rows
@@ -164,17 +159,3 @@ class MapJob:
             yield "to run the failed rows again, add retry_failed=True"
         if driver.before >= rows:
             yield "the batch had already finished; nothing was run (fresh=True starts over)"
-
-
-class _PythonListener:
-    """A progress display that starts with its first use, and names options instead of flags."""
-
-    def __init__(self, *, quiet: bool) -> None:
-        self._display = SilentProgress() if quiet else notebook_progress() or progress_for(quiet=False)
-        self.phase, self.advance, self.close = self._display.phase, self._display.advance, self._display.close
-
-    def used(self, usage: Usage) -> None:
-        self._display.used(usage)
-
-    def note(self, text: str) -> None:
-        self._display.note(in_python(text))

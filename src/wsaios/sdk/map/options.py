@@ -1,39 +1,37 @@
-"""The options of `map`: the fields of a `BatchRequest`, named like the flags of ``batch run``."""
+"""Turn the keyword arguments of `map` into a `BatchRequest`."""
 
 import os
-import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from difflib import get_close_matches
 from functools import partial
-from typing import Any, Final, NamedTuple
+from pathlib import Path
+from typing import Any, Final, NoReturn
 
 import msgspec
 
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.inference.answer_schema import answer_schema
-from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.batch.plan import BatchRequest
+from wsaios.kernel.message import option
+from wsaios.scheduler.planning.batch_options import check_options, refuse_max_tokens, text
+from wsaios.sdk.batch.request import BatchRequest, request_of
+from wsaios.sdk.batch.text_forms import parse_params, parse_price
+from wsaios.sdk.map.option_types import MapOptions
+from wsaios.tables.formats.mapping import ColumnMapping
 
-_RENAMED: Final = {
-    "prompt.template": "prompt",
-    "prompt.file": "prompt_file",
-    "then_prompts": "then_prompt",
-    "budget.requests_per_minute": "rpm",
-    "budget.tokens_per_minute": "tpm",
-    "budget.max_tokens": "token_budget",
+NAMES: Final = frozenset({*MapOptions.__annotations__, "dry_run"})
+ALIASES: Final = {"id": "id_column", "map": "mapping", "param": "params"} | {
+    name.removesuffix("_s"): name for name in NAMES if name.endswith("_s")
 }
-_NO_OPTIONS: Final = frozenset({"source", "out", "keep_columns", "keep_failed", "budget.tokens_flag"})
+"""The flags whose options have another name. `map` takes both."""
 REFUSED: Final = {
     "out": "map returns the rows; write them yourself, or use `wsaios batch run`",
     "keep_columns": "map always returns the input's columns",
     "keep_failed": "map always returns failed rows, with the cause in the column error",
     "json": "map returns the rows, and prints no JSON",
-    "max_tokens": 'to limit each answer, give params={"max_tokens": N}; to cap the whole batch, give token_budget',
 }
 """The flags of ``batch run`` that are no options, with the reason."""
-_FLAG: Final = re.compile(r"(?<![\w-])--([a-z][a-z-]*)(?: (\w+)=(\w+))?")
 
 
 class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -45,39 +43,12 @@ class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
     dry_run: bool = False
 
 
-class Option(NamedTuple):
-    """The place of an option's value: a field of `RunOptions` or `BatchRequest`, or of a struct in the latter."""
-
-    owner: type[msgspec.Struct]
-    group: str
-    field: str
-    type: Any
-
-
-def _options() -> Iterator[tuple[str, Option]]:
-    for owner in (BatchRequest, RunOptions):
-        for field in msgspec.structs.fields(owner):
-            is_group = isinstance(field.default, msgspec.Struct)
-            for inner in msgspec.structs.fields(field.default) if is_group else (field,):
-                path = f"{field.name}.{inner.name}" if is_group else field.name
-                if path not in _NO_OPTIONS:
-                    option = Option(owner, field.name if is_group else "", inner.name, inner.type)
-                    yield _RENAMED.get(path, inner.name), option
-
-
-OPTIONS: Final = dict(_options())
-ALIASES: Final = {"id": "id_column", "map": "mapping", "param": "params"} | {
-    name.removesuffix("_s"): name for name in OPTIONS if name.endswith("_s")
-}
-"""The flags whose options have another name. `map` takes both."""
-
-
 class MapCall(msgspec.Struct, frozen=True):
     """The validated options of one call.
 
     Attributes:
         functions: The functions among the handlers, by the names that they got.
-        given: The name under which each option was given, by its name in `OPTIONS`.
+        given: The name under which each option was given, by its standard name.
     """
 
     request: BatchRequest
@@ -90,78 +61,59 @@ def parse(source: str, options: Mapping[str, Any]) -> MapCall:
     """Return the call that these keyword arguments describe. None counts as not given.
 
     Raises:
-        InvalidInput: names an option that is unknown, does not apply to `map`, or has a value of the wrong type.
+        InvalidInput: names an option that is unknown, does not apply to `map`, or has an invalid value.
     """
-    values: dict[tuple[type, str], dict[str, Any]] = {}
+    values: dict[str, Any] = {"source": source, "out": ""}
     functions: dict[str, Callable[..., Any]] = {}
     given: dict[str, str] = {}
     for spelled, value in options.items():
         name = ALIASES.get(spelled, spelled)
         if name in {"keep_columns", "keep_failed"} and value is True:
             continue
-        option = OPTIONS.get(name) or _refuse(spelled)
+        if name not in NAMES or name in REFUSED:
+            _refuse(spelled)
         if value is None:
             continue
         if name in given:
-            raise InvalidInput(spelled, f"is another name for {given[name]}; give only one")
-        given[name] = spelled
-        converted = _convert(name, spelled, value, option.type, functions)
-        values.setdefault((option.owner, option.group), {})[option.field] = converted
+            raise InvalidInput(option(spelled), f"is another name for {given[name]}; give only one", code="conflict")
+        given[name], values[name] = spelled, _convert(name, value, functions)
     if ("handler" in given) == ("model" in given):
-        raise InvalidInput("model", "give either model=NAME or handler=FUNCTION")
-    run = RunOptions(**values.pop((RunOptions, ""), {}))
-    request = BatchRequest(source=source, out="", **values.pop((BatchRequest, "")))
-    groups = {group: msgspec.structs.replace(getattr(request, group), **each) for (_, group), each in values.items()}
-    return MapCall(msgspec.structs.replace(request, **groups), run, functions, given)
+        raise InvalidInput(option("model"), "give either model=NAME or handler=FUNCTION", code="conflict")
+    return MapCall(request_of(values, Path.cwd()), RunOptions(**check_options(values, RunOptions)), functions, given)
 
 
-def in_python(text: str) -> str:
-    """Return a message of ``batch run`` with the names of `map`'s options in place of its flags."""
-
-    def option(found: re.Match[str]) -> str:
-        flag, key, value = found.groups()
-        name = {"param": "params"}.get(flag, flag.replace("-", "_"))
-        known = OPTIONS.get(ALIASES.get(name, name))
-        if known is None:
-            return found[0]
-        if key is not None:
-            return f'{name}={{"{key}": "{value}"}}'
-        return f"{name}=True" if known.type is bool and found[0] != text else name
-
-    text = text.replace("--price INPUT,OUTPUT", "price=(INPUT, OUTPUT)")
-    return _FLAG.sub(option, text).replace("run the same command again", "call map again")
-
-
-def _refuse(name: str) -> Any:
-    close = get_close_matches(name, [*OPTIONS, *ALIASES], 1, 0.75)
+def _refuse(name: str) -> NoReturn:
+    if name == "max_tokens":
+        refuse_max_tokens()
+    close = get_close_matches(name, sorted(NAMES - REFUSED.keys()), 1, 0.75)
     hint = f"did you mean {close[0]}?" if close else f'for a parameter of the model, give params={{"{name}": …}}'
-    raise InvalidInput(name, REFUSED.get(name, f"map has no such option; {hint}"))
+    raise InvalidInput(option(name), REFUSED.get(name, f"map has no such option; {hint}"), code="unknown_option")
 
 
-def _convert(name: str, spelled: str, value: Any, kind: Any, functions: dict[str, Callable[..., Any]]) -> Any:
-    """Return a value in the form that ``batch run`` gets from its command line. Add any function to `functions`."""
-    value = os.fspath(value) if isinstance(value, os.PathLike) else value
+def _convert(name: str, value: Any, functions: dict[str, Callable[..., Any]]) -> Any:
+    """Return a value with the type that the option is declared with. Add any function to `functions`."""
+    if isinstance(value, os.PathLike):
+        value = os.fspath(value)
+    elif type(value).__module__ == "numpy":
+        value = value.tolist()
+    items = list(value) if isinstance(value, list | tuple) else [value]
     if name == "schema" and not isinstance(value, str):
-        return answer_schema(value)
-    if name == "handler":
+        value = answer_schema(value, option(name))
+    elif name == "handler":
         value = _handler_name(value, functions)
     elif name == "then":
-        value = [_handler_name(each, functions) for each in (value if isinstance(value, list | tuple) else [value])]
-    elif name == "params" and isinstance(value, Mapping):
-        plain: Any = checked(dict(value), spelled)
-        value = [f"{key}={msgspec.json.encode(each).decode()}" for key, each in plain.items()]
+        value = [_handler_name(each, functions) for each in items]
+    elif name == "params":
+        value = dict(value) if isinstance(value, Mapping) else parse_params(items)
     elif name == "mapping" and isinstance(value, Mapping):
-        value = [f"{argument}={column}" for argument, column in value.items()]
-    elif name in {"price", "cheap_price"} and isinstance(value, list | tuple):
-        value = ",".join(map(str, value))
+        value = {argument: str(column) for argument, column in value.items()}
+    elif name == "mapping":
+        value = dict(ColumnMapping.parse(text(option(name), each) for each in items).pairs)
+    elif name in {"price", "cheap_price"}:
+        value = parse_price(option(name), value if isinstance(value, str) else items)
     elif name == "id_column" and type(value) is int:
         value = str(value)
-    elif kind == tuple[str, ...] and isinstance(value, str):
-        value = [value]
-    try:
-        return msgspec.convert(value.item() if type(value).__module__ == "numpy" else value, kind)
-    except (msgspec.ValidationError, ValueError) as error:
-        raise InvalidInput(spelled, f"{value!r:.80} is not valid: {error}") from None
+    return value
 
 
 def _handler_name(handler: Any, functions: dict[str, Callable[..., Any]]) -> Any:

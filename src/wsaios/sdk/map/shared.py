@@ -14,28 +14,23 @@ from msgspec.structs import replace
 from wsaios.config.file import Config
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.batch_progress import HandlerInfo
-from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, UnknownHandler, WsaiosError
+from wsaios.kernel.errors import Forbidden, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Request
+from wsaios.scheduler.planning.batch_definitions import no_effect
+from wsaios.scheduler.planning.batch_options import declared
 from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.batch.request import BatchRequest
 from wsaios.sdk.handler_info import function_stand_in, model_stand_in
 from wsaios.sdk.map.job import HANDLER_WAIT_S, MapJob
-from wsaios.sdk.map.options import OPTIONS, MapCall
+from wsaios.sdk.map.options import MapCall
 from wsaios.sdk.operations import Operations
 
 _OF_SCHEDULER: Final = ("ledger", "config", "grace_s")
-_OF_BATCH: Final = frozenset(
-    {
-        *("handler", "model", "then", "then_prompt", "buffer", "overflow", "mapping", "id_column", "limit", "attach"),
-        *("lane", "max_attempts", "outage_timeout_s", "keep_going", "max_cost", "token_budget"),
-        *("resume", "fresh", "reuse", "retry_failed", "quiet", "dry_run"),
-        *("cheap_model", "agreement", "confidence"),
-    }
-) | {name for name, option in OPTIONS.items() if option.group in {"prompt", "reading", "provider"}}
-"""The options that travel with a batch. All others are settings of a handler or a model."""
+_OF_HANDLER: Final = frozenset(name for name, each in declared(BatchRequest).items() if each.rule.setting)
 _PAUSE_S: Final = 5.0
 
 
@@ -108,7 +103,7 @@ class SharedScheduler(Host):
 
     def _model_to_preview(self, plan: BatchPlan, name: str) -> ServedModel | None:  # noqa: ARG002  # for subclasses
         """Return one of the plan's models, for `dry_run`; None for a built-in one."""
-        raise InvalidInput("dry_run", f"only the scheduler knows the settings of {MODEL}{name}; use limit")
+        raise no_effect("dry_run", f"only the scheduler knows the settings of {MODEL}{name}; use limit")
 
     def _config(self) -> Config:
         """Return the configuration for the handlers that a call adds."""
@@ -117,18 +112,17 @@ class SharedScheduler(Host):
     async def _prepare(self, job: MapJob) -> BatchPlan:
         call, request = job.call, job.call.request
         if refused := call.given.keys() & _OF_SCHEDULER:
-            raise InvalidInput(call.given[min(refused)], "is a setting of the scheduler; only wsaios.map takes it")
+            raise no_effect(call.given[min(refused)], "is a setting of the scheduler; only wsaios.map takes it")
         offered: dict[str, HandlerInfo] = {}
-        for name in (request.callee, *request.then, *request.cheap.handlers):
+        for name in (*request.stages, *request.cheap_handlers):
             if not self._adds(name, call):
                 offered[name] = await self._described(name)
-        for option in sorted(call.given.keys() - _OF_BATCH):
-            owners = request.cheap.handlers if option == "cheap_price" else (request.callee,)
+        for setting in sorted(call.given.keys() & _OF_HANDLER):
+            owners = request.cheap_handlers if setting == "cheap_price" else (request.callee,)
             for name in offered.keys() & owners:
                 where = "the scheduler's configuration, add_model or add_handler"
-                raise InvalidInput(call.given[option], f"the scheduler already has {name}; set this in {where}")
-        of_rows = {"lane": request.lane, "max_attempts": request.max_attempts}
-        self._row_options = {name: value for name, value in of_rows.items() if value is not None}
+                raise no_effect(call.given[setting], f"the scheduler already has {name}; set this in {where}")
+        self._row_options = request.given(("lane", "max_attempts"))
         job.call = replace(call, request=replace(request, lane=None))
         models = {name.removeprefix(MODEL): model_stand_in(each) for name, each in offered.items() if each.model}
         return await asyncio.to_thread(

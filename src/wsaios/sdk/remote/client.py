@@ -16,7 +16,7 @@ from collections.abc import (
 from contextlib import aclosing, contextmanager
 from itertools import count
 from types import TracebackType
-from typing import Any, Final, Self, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overload
 
 import msgspec
 
@@ -34,6 +34,7 @@ from wsaios.scheduler.service.timeouts import wait_with_timeout
 from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
+from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.blocking import (
     Blocking,
@@ -44,13 +45,16 @@ from wsaios.sdk.remote.blocking import (
     BlockingTriggers,
     blocking,
 )
-from wsaios.sdk.remote.encoding import chunked, chunked_async, plain
+from wsaios.sdk.remote.encoding import chunked, chunked_async, plain, with_json_schema
 from wsaios.sdk.remote.goals import BlockingGoals, RemoteGoals
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.transport.connect import OpenUpload, Transport, open_upload, transport_for
 from wsaios.sdk.transport.retry import RETRY_S
 from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES
 from wsaios.sdk.triggers import Triggers
+
+if TYPE_CHECKING:
+    from wsaios.sdk.batch.prompts import Preview
 
 _MARGIN_BYTES: Final = 1 << 16
 _PAUSE_S: Final = 10.0
@@ -176,7 +180,19 @@ class AsyncClient(Operations):
             await outgoing.abort()
             raise
 
-    async def map(self, data: Any, /, **options: Any) -> Any:
+    @overload
+    async def map(
+        self, data: Table | ListInput, /, *, dry_run: Literal[True], **options: Unpack[MapOptions]
+    ) -> "Preview": ...
+    @overload
+    async def map(
+        self, data: TableT, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
+    ) -> TableT: ...
+    @overload
+    async def map(
+        self, data: ListInput, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
+    ) -> list[dict[str, Any]]: ...
+    async def map(self, data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -> Any:
         """Run each row through a model or a handler of the scheduler, and return the rows; see `wsaios.map`.
 
         `handler` is a name. Options that would change a handler or a model, such as `running` or `base_url`, are
@@ -191,13 +207,13 @@ class AsyncClient(Operations):
         async def upload(opening: requests.BatchOpen, rows: Rows) -> object:
             return await self._add_rows(await open_upload(self._transport, opening), rows)
 
-        return await RemoteScheduler(self, upload).map(data, options)
+        return await RemoteScheduler(self, upload).map(data, {**options, "dry_run": dry_run})
 
     async def outgoing(self, handler: str, *, keep: bool, name: str | None, options: Mapping[str, Any]) -> OpenUpload:
         """Open a batch upload to which encoded rows can be added. Prefer `submit_many`."""
         meta = {"name": name} if name else {}
         called = check_name("handler", handler)
-        opening = requests.BatchOpen(called, plain(options), keep, meta, f"client:{self._token()}")
+        opening = requests.BatchOpen(called, plain(with_json_schema(options)), keep, meta, f"client:{self._token()}")
         return await open_upload(self._transport, opening)
 
     def encoded(self, row: Mapping[str, object]) -> bytes:
@@ -368,16 +384,27 @@ class Client(Blocking[AsyncClient]):
             self._wait(outgoing.abort())
             raise
 
-    def map(self, data: Any, /, **options: Any) -> Any:
+    @overload
+    def map(
+        self, data: Table | ListInput, /, *, dry_run: Literal[True], **options: Unpack[MapOptions]
+    ) -> "Preview": ...
+    @overload
+    def map(self, data: TableT, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]) -> TableT: ...
+    @overload
+    def map(
+        self, data: ListInput, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
+    ) -> list[dict[str, Any]]: ...
+    def map(self, data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -> Any:
         """Run each row through a model or a handler, and return the rows with their results.
 
         See `AsyncClient.map`. Ctrl-C cancels the call, which pauses the batch.
         """
+        given: dict[str, Any] = {**options, "dry_run": dry_run}
         ended = threading.Event()
 
         async def call() -> Any:
             try:
-                return await self._inner.map(data, **options)
+                return await self._inner.map(data, **given)
             finally:
                 ended.set()
 

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Ma
 from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.scheduler.planning.calls import instant_us
 
@@ -79,3 +80,12 @@ def plain(options: Mapping[str, Any]) -> dict[str, Any]:
         several = not isinstance(parents, str) and hasattr(parents, "__iter__") and not hasattr(parents, "id")
         found["depends_on"] = [str(getattr(each, "id", each)) for each in (parents if several else [parents])]
     return found
+
+
+def with_json_schema(options: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the options of a batch, with a class that is given as `schema` replaced by its JSON Schema."""
+    if not isinstance(options.get("schema"), type):
+        return options
+    from wsaios.inference.answer_schema import answer_schema  # noqa: PLC0415  # most clients never need it
+
+    return {**options, "schema": answer_schema(options["schema"], option("schema"))}

@@ -6,6 +6,7 @@ from typing import Any, Final, cast
 
 from wsaios.kernel.batch_progress import FoundBatch
 from wsaios.kernel.errors import InvalidInput, Unacknowledged
+from wsaios.kernel.message import option
 from wsaios.kernel.task import Batch
 from wsaios.scheduler.api.requests import A, BatchLookUp, BatchOpen, BatchResume, Request
 from wsaios.sdk.batch.driver import TICK_S
@@ -65,10 +66,8 @@ class RemoteScheduler(SharedScheduler):
 
     def _adds(self, name: str, call: MapCall) -> bool:
         if name in call.functions:
-            option = "handler" if name == call.request.callee else "then"
-            raise InvalidInput(
-                option, "a client cannot send a function; give the name under which the scheduler has it"
-            )
+            field = option("handler" if name == call.request.callee else "then")
+            raise InvalidInput(field, "a client cannot send a function; give the name under which the scheduler has it")
         return False
 
 

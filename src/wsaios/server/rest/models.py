@@ -1,5 +1,6 @@
 """The bodies that several routes share, and JSON objects for the views that are stored as arrays."""
 
+from collections.abc import Iterable
 from datetime import datetime
 from typing import Annotated, Any, Final
 
@@ -8,6 +9,7 @@ import msgspec
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.task import PRIORITY_INPUT_MAX, Delivery, Failure
 from wsaios.kernel.views import RunView, Status, StepView
+from wsaios.scheduler.planning.batch_options import OPTIONS
 from wsaios.server.rest.parameters import Name
 
 NULL: Final = msgspec.Raw(b"null")
@@ -24,6 +26,12 @@ class Body(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
         """Return the fields that are not null, except `others`."""
         fields = msgspec.structs.asdict(self)
         return {name: value for name, value in fields.items() if value is not None and name not in others}
+
+
+def with_batch_options(base: type[Body], names: Iterable[str]) -> Any:
+    """Return a body that has these options of a batch beside the fields of `base`, with their declared types."""
+    fields = [(name, OPTIONS[name].type, None) for name in names]
+    return msgspec.defstruct(f"{base.__name__}WithBatchOptions", fields, bases=(base,), kw_only=True)
 
 
 class NewStage(Stage, frozen=True, forbid_unknown_fields=True):

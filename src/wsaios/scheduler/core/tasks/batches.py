@@ -17,7 +17,8 @@ from wsaios.kernel.task import Batch, BatchState
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make
-from wsaios.scheduler.planning.batch_options import changed
+from wsaios.scheduler.planning.batch_definitions import changed
+from wsaios.scheduler.planning.batch_options import fixed_part
 
 STAGED: Final = "waiting for the rest of its batch to be uploaded"
 _FIRST_RANGE: Final = 4096
@@ -110,7 +111,7 @@ class Batches:
 
         def change(batch: Batch) -> None:
             before = definition_of(batch.meta)
-            before = before.split()[1] if event.anew else before
+            before = fixed_part(before) if event.anew else before
             put_definition(
                 batch.meta, changed(before, event.options, handlers_of(batch), self._table.executor.handlers.get)
             )

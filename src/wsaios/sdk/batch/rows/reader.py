@@ -72,10 +72,6 @@ class RowSelection(msgspec.Struct, frozen=True):
     attachments: RowAttachments | None = None
     model_bytes: int | None = None
 
-    def __post_init__(self) -> None:
-        if self.limit is not None and not 1 <= self.limit <= MAX_ROWS:
-            raise InvalidInput(option("limit"), f"must be a number of rows from 1 to {MAX_ROWS:,}, not {self.limit}")
-
 
 class InputEntry(msgspec.Struct, frozen=True, gc=False):
     """A row ready to become a task: its number, its line, its id in the results, its arguments and its columns."""

@@ -47,7 +47,8 @@ from wsaios.scheduler.api.requests import (
     ResultOf,
     SubmitOne,
 )
-from wsaios.scheduler.planning.batch_options import split_options, with_definition
+from wsaios.scheduler.planning.batch_definitions import with_definition
+from wsaios.scheduler.planning.batch_options import split_options
 from wsaios.scheduler.planning.callbacks import move_callback_to_batch
 from wsaios.scheduler.planning.calls import TaskBuilder
 from wsaios.scheduler.planning.intake import intake_task, intake_template

@@ -11,18 +11,19 @@ import msgspec
 from starlette.datastructures import FormData, UploadFile
 
 from wsaios.engines.turns import in_turn, turn
-from wsaios.kernel.batch_definition import CHANGEABLE, OnStop, definition_of
+from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode
+from wsaios.kernel.message import option
 from wsaios.kernel.task import Batch, BatchState, HandlerSpec
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.blob_upload import upload_blob
-from wsaios.scheduler.planning.batch_options import identity_of
+from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS, check_options, identity_of
 from wsaios.scheduler.planning.row_checks import first_calls
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.gateway import Attached, Upload
-from wsaios.server.rest.models import Accepted, Count, Seconds, TaskOptions
+from wsaios.server.rest.models import Accepted, Count, TaskOptions, with_batch_options
 from wsaios.server.rest.parameters import Name, idempotency_key, token_of
 from wsaios.server.rest.routing import Call, Routes
 from wsaios.server.rest.row_work import bounded_calls, paced
@@ -65,7 +66,7 @@ UPLOAD_FORM: Final[dict[str, Any]] = {
 }
 
 
-class BatchOptions(TaskOptions, kw_only=True):
+class BatchOptions(with_batch_options(TaskOptions, OPTIONS), kw_only=True):  # type: ignore[misc]  # a computed base
     """The options of a batch. `name` is a label, and `keep` exempts its rows from pruning.
 
     `hold` keeps rows from failing while their provider is down, for up to `outage_timeout_s`; it is the default for
@@ -86,24 +87,6 @@ class BatchOptions(TaskOptions, kw_only=True):
 
     name: Name | None = None
     keep: bool = False
-    hold: bool | None = None
-    outage_timeout_s: Seconds | None = None
-    on_stop: OnStop | None = None
-    max_cost: float | None = None
-    token_budget: int | None = None
-    prompt: str | None = None
-    system: str | None = None
-    schema: dict[str, Any] | None = None
-    params: dict[str, Any] | None = None
-    then_prompt: str | list[str | None] | None = None
-    id_column: str | None = None
-    store_columns: bool | None = None
-    reuse: bool | None = None
-    provider_batch: bool | None = None
-    finish_within_s: float | None = None
-    cheap_model: Name | None = None
-    agreement: float | None = None
-    confidence: float | None = None
 
 
 class NewBatch(BatchOptions, kw_only=True):
@@ -222,7 +205,7 @@ def _limit(form: FormData) -> int | None:
     try:
         return msgspec.convert(text, Count, strict=False) if text else None
     except msgspec.ValidationError as error:
-        raise InvalidInput("limit", str(error)) from error
+        raise InvalidInput(option("limit"), str(error)) from error
 
 
 def _attached(form: FormData, limit_bytes: int) -> Attached | None:
@@ -275,8 +258,8 @@ async def _submit(
 def _check_same_options(batch: Batch, options: Mapping[str, Any]) -> None:
     """Refuse a repeated submission that asks for another cap or hold, since only an operator may change those."""
     definition, batch_id = definition_of(batch.meta), encode(batch.id, "batch")
-    for name in CHANGEABLE:
-        if name in options and options[name] != getattr(definition, name):
+    for name, value in check_options({name: options.get(name) for name in CHANGEABLE}).items():
+        if value != getattr(definition, name):
             hint = f"change it with PATCH /batches/{batch_id}"
             raise NotPossible("repeat", batch_id, f"a batch with another {name}", hint)
 

@@ -9,15 +9,15 @@ import msgspec
 from starlette.responses import FileResponse, Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from wsaios.kernel.batch_definition import OnStop
 from wsaios.kernel.errors import InvalidInput, WrongVersion
 from wsaios.kernel.views import BatchView, RowResult, Why
 from wsaios.scheduler.api import requests
+from wsaios.scheduler.planning.batch_options import CHANGEABLE
 from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.scheduler.service.inspect import ID_COLUMN
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
-from wsaios.server.rest.models import NULL, Body, Error, Seconds, error_of
+from wsaios.server.rest.models import NULL, Body, Error, error_of, with_batch_options
 from wsaios.server.rest.parameters import (
     PAGE_SIZE,
     Cursor,
@@ -51,16 +51,8 @@ class Batch(BatchView, frozen=True):
     finished: bool = False
 
 
-class BatchChanges(Body, kw_only=True):
+class BatchChanges(with_batch_options(Body, CHANGEABLE), kw_only=True):  # type: ignore[misc]  # a computed base
     """The options to change, as for a new batch. Those that are left out or null stay as they are."""
-
-    hold: bool | None = None
-    outage_timeout_s: Seconds | None = None
-    on_stop: OnStop | None = None
-    max_cost: float | None = None
-    token_budget: int | None = None
-    provider_batch: bool | None = None
-    finish_within_s: float | None = None
 
 
 class Row(msgspec.Struct):
