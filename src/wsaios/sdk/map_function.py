@@ -29,7 +29,7 @@ def map(data: TableT, /, *, dry_run: Literal[False] = False, **options: Unpack[M
 def map(
     data: ListInput, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
 ) -> list[dict[str, Any]]: ...
-def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -> Any:  # noqa: A001  # used as wsaios.map
+def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -> Any:
     """Run each row through a model or a function, and return the rows with their results.
 
     The call blocks and shows its progress, in a script or in a notebook. Results are stored in a ledger as they arrive.

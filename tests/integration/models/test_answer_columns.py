@@ -8,9 +8,8 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_dialects import LOGPROBS, Dialect
-from tests.unit.sdk.batches import Listener
-from wsaios.sdk.batch.plan import BatchRequest, prepare
-from wsaios.sdk.batch.prompts import PromptOptions
+from tests.unit.sdk.batches import Listener, request_with
+from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.run import BatchRun
 
 DOSE = {"type": "object", "properties": {"mg": {"type": "integer"}}, "required": ["mg"]}
@@ -23,7 +22,7 @@ def run(request, environment, service):
     model = {"model": "small", "base_url": service.url}
 
     async def from_file(**prompt):
-        asked = BatchRequest(source="in.csv", out="out.csv", prompt=PromptOptions(**prompt), **model)
+        asked = request_with(source="in.csv", out="out.csv", **prompt, **model)
         plan = prepare(asked, Path.cwd(), lambda _: None, lambda _: None)
         await BatchRun(plan, Listener(), ledger="sqlite:///work.db").go()
         return list(csv.DictReader(Path("out.csv").read_text("utf-8-sig").splitlines()))

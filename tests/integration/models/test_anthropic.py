@@ -162,7 +162,7 @@ async def test_a_batch_with_an_unsupported_parameter_is_refused_at_submission(cl
 
 def test_an_unsupported_parameter_is_refused_when_a_batch_is_planned():
     Path("in.csv").write_text("prompt\ntea\n")
-    with pytest.raises(InvalidInput, match=r"--param.*'seed'"):
+    with pytest.raises(InvalidInput, match=r"params.*'seed'"):
         plan(model="anthropic:claude", params=("seed=1",))
 
 

@@ -7,10 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.model_service import error
-from tests.unit.sdk.batches import Listener
+from tests.unit.sdk.batches import Listener, request_with
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
-from wsaios.sdk.batch.plan import BatchPlan, BatchRequest, prepare
-from wsaios.sdk.batch.prompts import PromptOptions
+from wsaios.sdk.batch.plan import BatchPlan, prepare
 from wsaios.sdk.batch.run import BatchRun
 
 MESSAGES = [{"role": "user", "content": "tea"}]
@@ -26,10 +25,9 @@ def files(environment, service, monkeypatch):
     sys.modules.pop("edited_job", None)
 
 
-def plan(source="in.csv", template=None, file=None, system=None, params=(), **options):
-    prompt = PromptOptions(template=template, file=file, system=system, params=params)
+def plan(source="in.csv", template=None, file=None, **options):
     defaults = {"out": "out.jsonl"} | ({} if "handler" in options else {"model": "small"})
-    request = BatchRequest(source=source, prompt=prompt, **defaults | options)
+    request = request_with(source=source, prompt=template, prompt_file=file, **defaults | options)
     return prepare(request, Path.cwd(), lambda _: None, lambda _: None)
 
 
@@ -95,10 +93,10 @@ def test_parameters_are_json_if_possible():
         ({"a": 1}, {"template": "{a.__class__}"}, "{a.__class__} has no value: 'a' is a number"),
         ({"a": 1}, {"template": "{a} }"}, "for literal braces"),
         ({"a": 1}, {"template": "{{a}}"}, "every row would get the same prompt"),
-        ({"a": 1}, {"template": "{a}", "file": "p.txt"}, "either --prompt or --prompt-file"),
+        ({"a": 1}, {"template": "{a}", "file": "p.txt"}, "either prompt or prompt_file"),
         ({"a": 1}, {"template": "{a}", "mapping": ("prompt=a",)}, "cannot be combined with a template"),
         ({"a": 1}, {"file": "p.txt"}, "p.txt: cannot be read"),
-        ({"a": 1}, {}, "give a template with --prompt"),
+        ({"a": 1}, {}, "give a template with prompt"),
         ({"prompt": 1}, {}, "'prompt' must be a string"),
         ({"messages": "hello"}, {}, "must be a list of messages"),
         ({"prompt": "a", "messages": MESSAGES}, {}, "both 'prompt' and 'messages'"),
@@ -106,11 +104,11 @@ def test_parameters_are_json_if_possible():
         ({"prompt": "a"}, {"params": ("stop=[.]",)}, "not valid JSON"),
         ({"prompt": "a"}, {"params": ("seed=1", "seed=2")}, "given twice"),
         ({"prompt": "a"}, {"system": "\udcff"}, "not valid UTF-8"),
-        ({"prompt": "a"}, {"base_url": "localhost:8000"}, "--base-url: must be an http or https URL"),
+        ({"prompt": "a"}, {"base_url": "localhost:8000"}, "base_url: must be an http or https URL"),
         ({"prompt": "a"}, {"running": 0}, "running: must be an integer"),
         ({"text": "a"}, {"model": "embed", "system": "x"}, "takes no system text"),
-        ({"s": "1"}, {"handler": "json:loads", "system": "x"}, "--system: applies only to --model"),
-        ({"s": "1"}, {"handler": "json:loads", "base_url": "http://127.0.0.1"}, "--base-url: applies only"),
+        ({"s": "1"}, {"handler": "json:loads", "system": "x"}, "system: applies only to a model"),
+        ({"s": "1"}, {"handler": "json:loads", "base_url": "http://127.0.0.1"}, "base_url: applies only"),
     ],
 )
 def test_a_mistake_is_refused_while_planning(row, options, reason):

@@ -5,10 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.sdk.batches import Listener
+from tests.unit.sdk.batches import Listener, request_with
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.sdk.batch.plan import BatchRequest, prepare
-from wsaios.sdk.batch.prompts import PromptOptions
+from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.run import BatchRun
 
@@ -24,12 +23,11 @@ def server(environment, service, monkeypatch):
     monkeypatch.setenv("OPENAI_BASE_URL", service.url)
 
 
-def plan(rows, notes=None, template=None, system=None, params=(), **options):
+def plan(rows, notes=None, template=None, **options):
     """Plan a batch of these rows, or of this CSV text."""
     source = Path("in.csv" if isinstance(rows, str) else "in.jsonl")
     source.write_text(rows if isinstance(rows, str) else "".join(f"{json.dumps(row)}\n" for row in rows))
-    prompt = PromptOptions(template=template, system=system, params=params)
-    request = BatchRequest(source=str(source), prompt=prompt, **{"out": "out.jsonl", "model": "small"} | options)
+    request = request_with(source=str(source), prompt=template, **{"out": "out.jsonl", "model": "small"} | options)
     return prepare(request, Path.cwd(), lambda _: None, lambda _: None, ([] if notes is None else notes).append)
 
 
@@ -98,12 +96,12 @@ def test_a_token_limit_replaces_the_default_of_the_model_under_its_name():
     [
         ({"tools": [{"type": "function"}]}, {}, {}, "'tools' is not sent"),
         ({"temperature": 0}, {}, {}, "'temperature' is not sent"),
-        ({"system": "a"}, {"system": "b"}, {"system": "b"}, "--system replaces it"),
+        ({"system": "a"}, {"system": "b"}, {"system": "b"}, "system replaces it"),
         ({"max_tokens": 5}, {"params": ("max_tokens=9",)}, {"params": {"max_tokens": 9}}, "max_tokens replaces it"),
         ({"system": 3}, {}, {}, "where it is not text, as in row 1"),
         ({"max_tokens": "1.000"}, {}, {}, "not a whole number"),
         ({"max_tokens": 0}, {}, {}, "not a whole number"),
-        ({"system": "a"}, {"mapping": ("prompt=prompt",)}, {}, "add --map system=system"),
+        ({"system": "a"}, {"mapping": {"prompt": "prompt"}}, {}, 'add mapping={"system": "system"}'),
         ({"role": "a"}, {"mapping": ("prompt=prompt", "system=role")}, {"system": "a"}, "is sent as its system text"),
     ],
 )
@@ -120,7 +118,7 @@ def test_empty_columns_need_no_note():
 
 def test_a_mapped_column_cannot_be_replaced_by_an_option():
     with pytest.raises(InvalidInput, match="another option sets 'system'"):
-        plan([{"prompt": "tea", "role": "a"}], mapping=("prompt=prompt", "system=role"), system="b")
+        plan([{"prompt": "tea", "role": "a"}], mapping={"prompt": "prompt", "system": "role"}, system="b")
 
 
 @pytest.mark.parametrize("column", ["conversations", "Conversation", "messages"])

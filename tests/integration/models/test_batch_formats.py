@@ -6,10 +6,9 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.model_service import Reply, chat, error
-from tests.unit.sdk.batches import Listener
+from tests.unit.sdk.batches import Listener, request_with
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.sdk.batch.plan import BatchRequest, prepare
-from wsaios.sdk.batch.prompts import PromptOptions
+from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.run import BatchRun
 
 
@@ -25,7 +24,7 @@ def line(custom_id, text="tea", **changes):
 
 def plan(rows, **options):
     Path("in.jsonl").write_text("".join(f"{json.dumps(row)}\n" for row in rows))
-    request = BatchRequest(source="in.jsonl", **{"out": "out.jsonl"} | options)
+    request = request_with(source="in.jsonl", **{"out": "out.jsonl"} | options)
     return prepare(request, Path.cwd(), lambda _: None, lambda _: None)
 
 
@@ -52,7 +51,7 @@ async def test_a_batch_file_gives_an_output_file_and_an_error_file(service):
 
 async def test_the_command_overrides_the_model_and_parameters_of_the_lines(service):
     rows = [line("a", body={"seed": 1}), line("b", body={"model": "other"})]
-    await run(rows, model="large", prompt=PromptOptions(params=("seed=2",)))
+    await run(rows, model="large", params={"seed": 2})
     assert [(each.body["model"], each.body["seed"]) for each in service.requests] == [("large", 2)] * 2
 
 
@@ -75,10 +74,10 @@ def test_a_bad_line_is_refused_before_any_call(second, reason):
 @pytest.mark.parametrize(
     "options, flag",
     [
-        ({"out": "out.csv"}, "--out"),
-        ({"keep_columns": True}, "--keep-columns"),
-        ({"keep_failed": True}, "--keep-failed"),
-        ({"id_column": "url"}, "--id"),
+        ({"out": "out.csv"}, "out"),
+        ({"keep_columns": True}, "keep_columns"),
+        ({"keep_failed": True}, "keep_failed"),
+        ({"id_column": "url"}, "id_column"),
     ],
 )
 def test_options_that_cannot_apply_to_a_batch_file_are_refused(options, flag):
@@ -87,19 +86,19 @@ def test_options_that_cannot_apply_to_a_batch_file_are_refused(options, flag):
 
 
 def test_with_a_template_a_batch_file_is_plain_rows():
-    planned = plan([line("a")], model="small", prompt=PromptOptions(template="{custom_id}"))
+    planned = plan([line("a")], model="small", prompt="{custom_id}")
     assert list(planned.arguments()) == [{"prompt": "a"}]
 
 
 async def test_a_schema_gives_parsed_results_and_identifies_the_batch(service):
     service.script = lambda _: chat('```json\n{"stars": 4}\n```')
-    options = {"model": "small", "prompt": PromptOptions(schema="schema.json")}
+    options = {"model": "small", "schema": {"type": "object"}}
     Path("schema.json").write_text('{"type": "object"}')
     await run([{"prompt": "tea"}], **options)
     assert read("out.jsonl")[0]["result"] == {"stars": 4}
     Path("schema.json").write_text('{"type": "object", "required": ["stars"]}')
     Path("out-2.jsonl").touch()
-    with pytest.raises(InvalidInput, match=r"differs in --schema; name another --out, such as out-3\.jsonl,"):
+    with pytest.raises(InvalidInput, match=r"differs in schema; name another out, such as out-3\.jsonl,"):
         await run([{"prompt": "tea"}], **options)
 
 

@@ -16,7 +16,6 @@ from wsaios.cli.batch.run import summary_lines
 from wsaios.cli.root import app
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.usage import format_usage
-from wsaios.sdk.batch.budget import Budget
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.embedded.scheduler import view_of
 
@@ -136,7 +135,7 @@ async def test_a_cap_binds_at_the_published_price_and_the_summary_names_its_sour
     monkeypatch.setenv("OPENAI_BASE_URL", "http://api.openai.com/v1")
     service.script = lambda _: answer({"prompt_tokens": 100_000, "completion_tokens": 0})
     await asyncio.to_thread(Path("in.csv").write_text, "prompt\n" + "".join(f"row {n}\n" for n in range(20)))
-    planned = plan(model="gpt-4o-mini", budget=Budget(max_cost=0.04))
+    planned = plan(model="gpt-4o-mini", max_cost=0.04)
     summary = await BatchRun(planned, Listener(), ledger=LEDGER).go()
     assert summary.stopped.reason == "cap"
     assert summary.usage.cost == summary.usage.cost_usd == pytest.approx(0.015 * len(service.requests))
@@ -166,7 +165,7 @@ def test_a_cap_that_lacks_a_price_because_of_its_currency_says_so():
     Path("in.csv").write_text("prompt\ntea\n")
     Path("wsaios.toml").write_text("[prices]\nother = {input = 7}\n")
     with pytest.raises(InvalidInput, match=r'has no price.*currency = "USD"'):
-        plan(model="openai:gpt-4o-mini", budget=Budget(max_cost=1))
+        plan(model="openai:gpt-4o-mini", max_cost=1)
 
 
 def test_prices_in_two_currencies_are_refused():

@@ -13,7 +13,6 @@ from tests.unit.sdk.batches import Listener
 from wsaios import Limit, Rate, Scheduler, Usage
 from wsaios.cli.batch.run import summary_lines
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.batch.budget import Budget
 from wsaios.sdk.batch.prompts import preview
 from wsaios.sdk.batch.run import BatchRun
 
@@ -32,15 +31,15 @@ async def run(listener=None, **options):
     return await BatchRun(plan(**options), listener or Listener(), ledger=LEDGER).go()
 
 
-@pytest.mark.parametrize("cap", [{"max_tokens": 45}, {"max_cost": 0.075}])
+@pytest.mark.parametrize("cap", [{"token_budget": 45}, {"max_cost": 0.075}])
 async def test_a_cap_stops_the_batch_within_one_round_until_it_is_raised(service, cap):
-    options = {"running": 3, "budget": Budget(price=PRICE, **cap)}
+    options = {"running": 3, "price": PRICE, **cap}
     stopped = await run(**options)
     assert (stopped.stopped.reason, stopped.finished) == ("cap", False)
     assert 5 <= len(service.requests) == stopped.succeeded == stopped.usage.calls < 5 + 3
     assert (await run(**options)).usage == stopped.usage
     listener = Listener()
-    done = await run(listener, budget=Budget(price=PRICE, max_cost=0.3))
+    done = await run(listener, price=PRICE, max_cost=0.3)
     assert (done.finished, len(service.requests)) == (True, 20)
     assert done.usage == listener.usage == Usage(20, 140, 40, 180, 0.3)
     assert "usage: 180 tokens (140 in, 40 out), cost 0.30" in summary_lines(done, plan().request)
@@ -48,7 +47,7 @@ async def test_a_cap_stops_the_batch_within_one_round_until_it_is_raised(service
 
 async def test_a_cap_binds_on_estimates_if_the_server_reports_no_tokens(service):
     service.script = lambda _: Reply(200, {"choices": [{"message": {"content": "x"}}]})
-    summary = await run(running=2, budget=Budget(max_tokens=35))
+    summary = await run(running=2, token_budget=35)
     assert (summary.stopped.reason, summary.usage.estimated) == ("cap", len(service.requests))
     assert 35 <= summary.usage.tokens < 50
 
@@ -56,19 +55,19 @@ async def test_a_cap_binds_on_estimates_if_the_server_reports_no_tokens(service)
 @pytest.mark.parametrize(
     "budget, options, message",
     [
-        (Budget(max_cost=1), {}, "--max-cost: small has no price"),
-        (Budget(max_cost=1, price=PRICE), {"then": ("model/openai:other",)}, "openai:other has no price"),
-        (Budget(max_cost=float("nan"), price=PRICE), {}, "--max-cost: must be a number"),
-        (Budget(price="-1,2"), {}, "--price: must be INPUT,OUTPUT"),
-        (Budget(price="1"), {}, "--price: must be INPUT,OUTPUT"),
-        (Budget(requests_per_minute=0), {}, "--rpm: must be a number"),
-        (Budget(max_tokens=5), {"handler": "textwrap:dedent"}, "nothing in this run reports tokens"),
-        (Budget(tokens_per_minute=5), {"handler": "textwrap:dedent"}, "--tpm: applies only to a --model"),
+        ({"max_cost": 1}, {}, "max_cost: small has no price"),
+        ({"max_cost": 1, "price": PRICE}, {"then": ("model/openai:other",)}, "openai:other has no price"),
+        ({"max_cost": float("nan"), "price": PRICE}, {}, "max_cost: must be a number"),
+        ({"price": "-1,2"}, {}, "price: must be INPUT,OUTPUT"),
+        ({"price": "1"}, {}, "price: must be INPUT,OUTPUT"),
+        ({"rpm": 0}, {}, "rpm: must be a number"),
+        ({"token_budget": 5}, {"handler": "textwrap:dedent"}, "no handler of this batch can report usage"),
+        ({"tpm": 5}, {"handler": "textwrap:dedent"}, "tpm: applies only to a model"),
     ],
 )
 def test_options_that_cannot_work_are_refused(budget, options, message):
     with pytest.raises(InvalidInput, match=message):
-        plan(budget=budget, **options)
+        plan(**budget, **options)
 
 
 @pytest.mark.parametrize("model", ["gpt-4.1", "openai:gpt-4.1", "chat"])
@@ -129,7 +128,7 @@ async def test_the_tokens_of_an_answer_are_charged_to_any_limit_on_tokens(servic
 
 async def test_cached_answers_use_none_of_the_requests_per_minute(service):
     await run(cache=True)
-    summary = await run(cache=True, fresh=True, budget=Budget(requests_per_minute=0.1))
+    summary = await run(cache=True, fresh=True, rpm=0.1)
     assert (summary.succeeded, summary.usage, len(service.requests)) == (20, None, 20)
 
 

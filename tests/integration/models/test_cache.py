@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.model_service import chat, error
-from tests.unit.sdk.batches import Listener
+from tests.unit.sdk.batches import Listener, request_with
 from wsaios import Scheduler
 from wsaios.cli.batch.run import summary_lines
 from wsaios.kernel.errors import TaskFailed
-from wsaios.sdk.batch.plan import BatchRequest, prepare
+from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.run import BatchRun
 
 
@@ -31,7 +31,7 @@ async def test_a_later_batch_pays_only_for_new_prompts(service):
     async def run(name, prompts, *, cache=True):
         Path(f"{name}.csv").write_text("\n".join(["prompt", *prompts]))
         options = {"model": "m", "base_url": service.url, "cache": cache, "fresh": True}  # no reuse, only the cache
-        request = BatchRequest(source=f"{name}.csv", out=f"{name}.out", **options)
+        request = request_with(source=f"{name}.csv", out=f"{name}.out", **options)
         plan = prepare(request, Path.cwd(), lambda _: None, lambda _: None)
         summary = await BatchRun(plan, Listener(), ledger="sqlite:///work.db").go()
         results = [json.loads(line)["result"] for line in plan.paths.results.read_text().splitlines()]

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.unit.sdk.batches import request_with
 from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
@@ -12,8 +13,7 @@ from wsaios.config.file import Config
 from wsaios.config.models import ModelConfig
 from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.planning.chains import Chain
-from wsaios.sdk.batch.plan import BatchRequest, prepare
-from wsaios.sdk.batch.prompts import PromptOptions
+from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.registry import Registry
 
 
@@ -104,7 +104,8 @@ def test_a_template_that_needs_a_field_that_the_answer_lacks_is_refused(chain, p
 def test_batch_run_checks_the_chain_with_its_schema():
     Path("in.csv").write_text("prompt\ntea\n")
     Path("mood.json").write_text(json.dumps(fields("mood")))
-    prompt = PromptOptions(schema="mood.json")
-    request = BatchRequest(source="in.csv", out="o.jsonl", model="openai:a", then=("model/openai:b",), prompt=prompt)
-    with pytest.raises(InvalidInput, match="--then: model/openai:a answers with the JSON"):
+    request = request_with(
+        source="in.csv", out="o.jsonl", model="openai:a", then=("model/openai:b",), schema="mood.json"
+    )
+    with pytest.raises(InvalidInput, match="then: model/openai:a answers with the JSON"):
         prepare(request, Path.cwd(), lambda _: None, lambda _: None)

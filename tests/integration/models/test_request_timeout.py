@@ -37,5 +37,5 @@ def test_it_applies_to_every_model_and_makes_no_new_batch():
     "options", [{"request_timeout_s": 0}, {"request_timeout_s": 5, "handler": "json:dumps"}], ids=["zero", "no server"]
 )
 def test_it_is_refused_where_it_cannot_work(options):
-    with pytest.raises(InvalidInput, match="--request-timeout"):
+    with pytest.raises(InvalidInput, match="request_timeout_s"):
         plan(**options)

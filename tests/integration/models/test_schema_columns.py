@@ -8,12 +8,11 @@ import pytest
 from msgspec.structs import replace
 
 from tests.acceptance.model_service import chat
-from tests.unit.sdk.batches import Listener
+from tests.unit.sdk.batches import Listener, request_with
 from tests.unit.sdk.read_back import read_back
 from wsaios import Scheduler
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.batch.plan import BatchRequest, prepare
-from wsaios.sdk.batch.prompts import PromptOptions
+from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.server.app import Server
 
@@ -30,8 +29,8 @@ def plan(service):
     Path("schema.json").write_text(json.dumps(SCHEMA))
 
     def make(out, **options):
-        prompt = PromptOptions(template="{review}", schema="schema.json")
-        request = BatchRequest(source="in.csv", out=out, model="small", base_url=service.url, prompt=prompt, **options)
+        options |= {"prompt": "{review}", "schema": "schema.json"}
+        request = request_with(source="in.csv", out=out, model="small", base_url=service.url, **options)
         return prepare(request, Path.cwd(), lambda _: None, lambda _: None)
 
     return make

@@ -15,10 +15,10 @@ from tests.acceptance.model_service import error
 from tests.integration.openai_api import batch_helpers
 from tests.integration.provider_batches.helpers import HANDLER, LEDGER, outcome, rows_of
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
+from tests.unit.sdk.batches import request_with
 from wsaios import Scheduler
 from wsaios.cli.batch.dry_run import print_preview
 from wsaios.kernel.errors import BatchStopped, InvalidInput
-from wsaios.sdk.batch.plan import BatchRequest
 
 COMMAND = [sys.executable, "-m", "wsaios", "batch", "run", "in.jsonl", "--model", "chat", "--out", "out.jsonl"]
 ANSWERS = [f"ROW N{number}" for number in range(4)]
@@ -59,7 +59,7 @@ def test_map_refuses_before_anything_runs(openai, tmp_path, options, message):
 
 def test_dry_run_without_a_price_says_why_it_has_no_estimates(openai, tmp_path, capsys):
     (tmp_path / "in.jsonl").write_text(json.dumps(rows_of(1)[0]) + "\n")
-    print_preview(BatchRequest(source="in.jsonl", out="out.jsonl", model="openai:other"), as_json=False)
+    print_preview(request_with(source="in.jsonl", out="out.jsonl", model="openai:other"), as_json=False)
     assert "openai:other has no price; give --price" in capsys.readouterr().out
 
 

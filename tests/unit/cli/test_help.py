@@ -5,7 +5,7 @@ import re
 import typer
 from typer.testing import CliRunner
 
-from wsaios.cli.batch.help import RunCommand
+from wsaios.cli.batch.flags import RunCommand
 from wsaios.cli.root import app
 
 

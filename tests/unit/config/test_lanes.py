@@ -55,10 +55,10 @@ async def test_a_local_lane_runs_the_handlers_that_it_lists(tmp_path):
         ({"lane": "near"}, "must be one of the remote lanes: far"),
         ({"handlers": []}, "give at least one"),
         ({"handlers": ["bare"]}, "give MODULE:FUNCTION"),
-        ({"slots": 0}, "--slots"),
-        ({"weight": float("nan")}, "--weight"),
+        ({"slots": 0}, "slots"),
+        ({"weight": float("nan")}, "weight"),
         ({"resources": {"gpu": 0.5}}, "whole number"),
-        ({"labels": {"a b": "c"}}, "--label"),
+        ({"labels": {"a b": "c"}}, "label"),
     ],
 )
 def test_a_worker_refuses_an_invalid_option(tmp_path, options, message):

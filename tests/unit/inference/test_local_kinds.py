@@ -13,7 +13,8 @@ from wsaios.inference.huggingface.params import GenerationParams, parse
 from wsaios.inference.huggingface.prompts import render_chat, text_messages
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
-from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
+from wsaios.scheduler.planning.batch_options import BatchOptions
+from wsaios.sdk.batch.prompts import prompts_of
 
 
 def backend_of(folder, architecture, api=None, **config):
@@ -109,5 +110,5 @@ def test_the_completions_api_gets_logprobs_in_its_own_shape():
 
 def test_attachments_are_refused_before_a_batch_starts(tmp_path):
     model = SimpleNamespace(backend=backend_of(tmp_path, "Qwen2ForCausalLM"), embeds=False)
-    with pytest.raises(InvalidInput, match="--attach: a local Hugging Face model reads only text"):
-        prompts_of(PromptOptions(template="Describe it", attach=("photo",)), model, tmp_path, mapped=False)
+    with pytest.raises(InvalidInput, match="attach: a local Hugging Face model reads only text"):
+        prompts_of(BatchOptions(prompt="Describe it"), model, attaches=True)

@@ -67,7 +67,7 @@ def test_an_owner_in_another_process_is_named_at_once(tmp_path: Path) -> None:
         with pytest.raises(LedgerOwned) as caught:
             SqliteLedger(tmp_path / "work.db", lock_wait_s=60).open(1, "me")
         process.kill()
-    for part in ("'the holder'", f"pid {process.pid} ", "2026-01-01 00:00:00 UTC", "work.db", "--ledger"):
+    for part in ("'the holder'", f"pid {process.pid} ", "2026-01-01 00:00:00 UTC", "work.db", "WSAIOS_LEDGER"):
         assert part in str(caught.value)
 
 

@@ -6,9 +6,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from wsaios.sdk.batch.plan import BatchPlan, BatchRequest, prepare
+from wsaios.sdk.batch.plan import BatchPlan, prepare
+from wsaios.sdk.batch.request import BatchRequest, request_of
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.batch.summary import Summary
+from wsaios.sdk.batch.text_forms import parse_params, parse_price
 
 HANDLERS = """
 from wsaios import RetryAfter
@@ -29,6 +31,15 @@ async def picky(text):
         raise ValueError(text)
     return text
 """
+
+
+def request_with(**options: Any) -> BatchRequest:
+    """Return the request with these options. `params` and `price` may be given as on the command line."""
+    if isinstance(options.get("params"), tuple):
+        options["params"] = parse_params(options["params"]) or None
+    if "price" in options:
+        options["price"] = parse_price("price", options["price"])
+    return request_of(options, Path.cwd())
 
 
 class Listener:
@@ -71,8 +82,8 @@ class Bench:
         self.source.write_text("name,text\n" + "".join(f"n-{text},{text}\n" for text in texts))
 
     def request(self, handler: str = "shout", **changed: Any) -> BatchRequest:
-        base: dict[str, Any] = {"mapping": ("text=text",), "id_column": "name", "max_attempts": 1}
-        return BatchRequest(
+        base: dict[str, Any] = {"mapping": {"text": "text"}, "id_column": "name", "max_attempts": 1}
+        return request_with(
             source=str(self.source), out=str(self.out), handler=f"rows_of_test:{handler}", **base | changed
         )
 

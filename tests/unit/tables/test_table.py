@@ -129,7 +129,9 @@ def test_text_has_one_row_a_line_and_a_csv_without_a_header_is_noted():
     text = 'Tea, or coffee?\n\n"Hello", you\n'
     expected = [{"prompt": "Tea, or coffee?"}, {"prompt": '"Hello", you'}]
     assert values(opened(text, "in.txt")) == values(opened(text, format="text")) == expected
-    assert "line 1 was taken as the header: 'Why?'; if it is data, add --format text" in opened("Why?\nHow?\n").notes[0]
+    assert (
+        "line 1 was taken as the header: 'Why?'; if it is data, add format=\"text\"" in opened("Why?\nHow?\n").notes[0]
+    )
 
 
 @pytest.mark.parametrize(
@@ -154,7 +156,7 @@ def test_an_encoding_is_detected_even_if_its_first_sign_comes_late(text, encodin
     [("Какая сегодня погода?", "cp1251"), ("今日の天気はどうですか", "cp932"), ("오늘 날씨 어때요", "cp949")],
 )
 def test_another_encoding_needs_the_option(text, encoding):
-    with pytest.raises(InputError, match=r"not UTF-8.*--encoding"):
+    with pytest.raises(InputError, match=r"not UTF-8.*encoding="):
         opened(text.encode(encoding), "in.txt")
     assert values(opened(text.encode(encoding), "in.txt", encoding=encoding)) == [{"prompt": text}]
 
@@ -205,7 +207,7 @@ def test_options_override_the_separator_and_the_header():
     [("format", "xml"), ("encoding", "zip"), ("delimiter", ""), ("decimal", ";"), ("header_line", 0), ("sheet", "a")],
 )
 def test_an_invalid_option_is_named(option, value):
-    with pytest.raises(InvalidInput, match=f"^--{option.replace('_', '-')}: "):
+    with pytest.raises(InvalidInput, match=f"^{option}: "):
         opened(CSV, **{option: value})
 
 
@@ -272,7 +274,7 @@ def test_a_workbook_is_read_from_the_sheet_that_has_the_columns():
     ]
     assert "read the sheet 'Data', not 'Notes'" in table.notes[0]
     assert values(opened(stream.getvalue(), "upload", sheet="Notes")) == [{"note": "for me"}]
-    with pytest.raises(InputError, match="give --sheet one of 'Notes', 'Data'"):
+    with pytest.raises(InputError, match="give sheet one of 'Notes', 'Data'"):
         values(opened(stream.getvalue(), sheet="Other"))
     with pytest.raises(InputError, match=r"not a readable \.xlsx workbook"):
         values(opened(stream.getvalue()[:-50], "in.xlsx"))

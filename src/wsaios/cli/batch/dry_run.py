@@ -6,15 +6,15 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
 
-from wsaios.cli.errors import reporting_errors
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.inference.serving.cost_estimates import WayEstimate
-from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
-from wsaios.sdk.batch.plan import BatchRequest, prepare
+from wsaios.scheduler.planning.batch_definitions import no_effect
+from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.prompts import Preview, preview
+from wsaios.sdk.batch.request import BatchRequest
 from wsaios.sdk.batch.reusable_rows import answered_rows
 
 _WAYS: Final = {
@@ -27,19 +27,18 @@ _WAYS: Final = {
 
 def print_preview(request: BatchRequest, *, ledger: str | None = None, as_json: bool) -> None:
     """Validate the request and its input, and print the first prompts and the estimates. Changes no ledger."""
-    with reporting_errors(as_json=as_json):
-        if request.handler is not None:
-            raise InvalidInput("--dry-run", "applies only to --model; to try a handler, use --limit")
-        with only_json() if as_json else nullcontext():
-            plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr)
-        model = str(plan.request.model)
-        cheap = plan.models.served.get(plan.request.cheap.name or "")
-        served = plan.models.served.get(model)
-        found = preview(plan.arguments(), served, answered_rows(plan, ledger), cheap)
-        if as_json:
-            print_json(plain(found))
-        else:
-            print_lines(map(printable, _lines(found, model, needs_price=served is not None)))
+    if request.handler is not None:
+        raise no_effect("dry_run", "applies only to --model; to try a handler, use --limit")
+    with only_json() if as_json else nullcontext():
+        plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr)
+    model = str(plan.request.model)
+    cheap = plan.models.served.get(plan.request.cheap_model or "")
+    served = plan.models.served.get(model)
+    found = preview(plan.arguments(), served, answered_rows(plan, ledger), cheap)
+    if as_json:
+        print_json(plain(found))
+    else:
+        print_lines(map(printable, _lines(found, model, needs_price=served is not None)))
 
 
 def _lines(found: Preview, model: str, *, needs_price: bool) -> Iterator[str]:

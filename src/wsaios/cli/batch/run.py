@@ -6,13 +6,16 @@ import signal
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
+from functools import partial
 from pathlib import Path
 from shlex import quote
 from types import FrameType
-from typing import Final, NoReturn
+from typing import Final
 
 import typer
+from msgspec.structs import asdict, replace
 
+from wsaios.cli.batch.flags import RunFlags
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import BAD_USAGE, INTERRUPTED, OK, SOME_FAILED, TRY_AGAIN
 from wsaios.cli.flags import flag_spelling
@@ -21,17 +24,21 @@ from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.cascade import describe_cascade
+from wsaios.kernel.message import Spelling, option, spell
 from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import amount
 from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
-from wsaios.sdk.batch.plan import BatchRequest, prepare
+from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.provider_progress import WAITING
+from wsaios.sdk.batch.request import BatchRequest, request_of
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.batch.summary import Summary
+from wsaios.sdk.batch.text_forms import parse_params, parse_price
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.progress.displays import progress_for
 from wsaios.sdk.progress.eta import speed
 from wsaios.sdk.remote.owner_lookup import refuse_owned
+from wsaios.tables.formats.mapping import ColumnMapping
 
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 _BEFORE_RESUMING: Final = {
@@ -61,9 +68,8 @@ class Interrupts:
             self._print_notice(f"{self.first.name}: {grace}; press Ctrl-C again to exit immediately")
             self._loop.call_soon_threadsafe(self._run.stop)
         elif number == signal.SIGINT:
-            self._print_notice(
-                f"exited immediately; nothing is lost, run the same command again{self._run.rerun_suffix} to resume"
-            )
+            suffix = spell(self._run.rerun_suffix, flag_spelling)
+            self._print_notice(f"exited immediately; nothing is lost, run the same command again{suffix} to resume")
             with suppress(OSError):
                 if sys.stderr.isatty():
                     os.write(2, _SHOW_CURSOR)
@@ -76,21 +82,47 @@ class Interrupts:
                 os.write(2, (_CLEAR_LINE if sys.stderr.isatty() else b"") + text.encode() + b"\n")
 
 
-def run_batch(request: BatchRequest, *, ledger: str | None, grace_s: float, quiet: bool, as_json: bool) -> NoReturn:
-    """Run the batch and exit with its status."""
-    START_UP.finish()
-    with reporting_errors(as_json=as_json):
+def run_batch(flags: RunFlags) -> None:
+    """Run the batch and exit with its status, or print its preview."""
+    if flags.token_budget is not None and flags.max_tokens is not None:
+        raise typer.BadParameter("is another name for --token-budget; give only one", param_hint="--max-tokens")
+    given_as = {} if flags.max_tokens is None else {"token_budget": "--max-tokens"}
+    if flags.prompt_file is not None and flags.prompt is None:
+        given_as["prompt"] = "--prompt-file"
+    spelling, as_json = partial(flag_spelling, given_as=given_as), flags.as_json
+    with reporting_errors(as_json=as_json, spelling=spelling):
+        request = _request_of(flags)
+        if flags.dry_run:
+            from wsaios.cli.batch.dry_run import print_preview
+
+            print_preview(request, ledger=flags.ledger, as_json=as_json)
+            return
+        START_UP.finish()
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             with only_json() if as_json else nullcontext():
-                summary, interrupt = _run(request, runner, ledger, grace_s, quiet=quiet)
+                summary, interrupt = _run(request, runner, flags, spelling)
             if summary.stopped is not None:
-                print_stderr(_stop_message(summary.stopped, request))
-            _print_summary(summary, request, quiet=quiet, as_json=as_json)
+                stop = replace(summary.stopped, message=spell(summary.stopped.message, spelling))
+                summary = replace(summary, stopped=stop)
+                print_stderr(_stop_message(stop, flags.outage_timeout_s))
+            _print_summary(summary, request, quiet=flags.quiet, as_json=as_json)
             if interrupt is not None:
                 # A handler may have left threads that cannot be stopped, and a normal exit would wait for them.
                 sys.stderr.flush()
                 os._exit(128 + interrupt)
         raise typer.Exit(_exit_status(summary))
+
+
+def _request_of(flags: RunFlags) -> BatchRequest:
+    """Parse the flags whose values are not yet of their options' types, and validate all."""
+    options = asdict(flags) | {
+        "params": parse_params(flags.params) if flags.params else None,
+        "mapping": dict(ColumnMapping.parse(flags.mapping or ()).pairs),
+        "token_budget": flags.token_budget if flags.max_tokens is None else flags.max_tokens,
+    }
+    for name in ("price", "cheap_price"):
+        options[name] = None if options[name] is None else parse_price(option(name), options[name])
+    return request_of(options, Path.cwd())
 
 
 def _exit_status(summary: Summary) -> int:
@@ -99,16 +131,17 @@ def _exit_status(summary: Summary) -> int:
     return SOME_FAILED if summary.unsuccessful else OK
 
 
-def _stop_message(stop: Stop, request: BatchRequest) -> str:
+def _stop_message(stop: Stop, outage_timeout_s: float) -> str:
     if stop.reason != "outage":
         return f"wsaios: {stop}"
-    return f"wsaios: the provider has been down for {request.outage_timeout_s:g} s (--outage-timeout): {stop.message}"
+    return f"wsaios: the provider has been down for {outage_timeout_s:g} s (--outage-timeout): {stop.message}"
 
 
 def _run(
-    request: BatchRequest, runner: asyncio.Runner, ledger: str | None, grace_s: float, *, quiet: bool
+    request: BatchRequest, runner: asyncio.Runner, flags: RunFlags, spelling: Spelling
 ) -> tuple[Summary, signal.Signals | None]:
-    progress = progress_for(quiet=quiet, spelling=flag_spelling)
+    ledger, grace_s, quiet = flags.ledger, flags.grace_s, flags.quiet
+    progress = progress_for(quiet=quiet, spelling=spelling)
     note = print_stderr if quiet else progress.note
     try:
         refuse_owned(ledger)
@@ -146,7 +179,7 @@ def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_j
 
 def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     """Yield the summary lines: row counts, output files and what to do next."""
-    source, suffix = Path(request.source).name, request.rerun_suffix(accepted=bool(summary.id))
+    source, suffix = Path(request.source).name, spell(request.rerun_suffix(accepted=bool(summary.id)), flag_spelling)
     name = f"{summary.id} of {source}" if summary.id else source
     counts = [(word, getattr(summary, word)) for word in ("succeeded", "failed", "cancelled", "expired", "lost")]
     parts = ", ".join(f"{count:,} {word}" for word, count in counts if count or word in {"succeeded", "failed"})
@@ -159,7 +192,7 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{suffix} to resume"
         if reason in {"account", "outage", "refused", "unusable"}:
             yield "if the error concerns only some rows, add --keep-going to let them fail"
-        elif reason == WAITING and request.provider.finish_within_s is not None:
+        elif reason == WAITING and request.finish_within_s is not None:
             yield "--finish-within can send the rest online only while the command runs"
         elif reason == "cap" and summary.succeeded:
             yield f"to write the results so far: wsaios batch export {summary.id} --out FILE"

@@ -74,19 +74,7 @@ def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[St
             reason = "its answers arrive all at once, so each stage needs " + option("overflow", "wait")
             raise InvalidInput(option(name), reason, code="conflict")
     embeds = first is not None and first.model is not None and first.model.embeds
-    for name in ("prompt", "system", "schema", "params"):
-        if name in fields and not handler.startswith(MODEL):
-            raise no_effect(name, f"applies only to a model, and {handler} is not one")
-        if name in fields and embeds and name in {"system", "schema"}:
-            raise no_effect(name, f"does not apply to {handler}, which is an embedding model")
-    unsupported = {} if first is None or first.model is None else first.model.unsupported
-    for name, value in fields.get("params", {}).items():
-        if name in unsupported and value not in (None, unsupported[name]):
-            raise no_effect("params", f"the API of {handler} has no parameter {name!r}")
-    if fields.get("reuse") and not handler.startswith(MODEL):
-        raise no_effect("reuse", f"applies only to a model, and {handler} is not one")
-    if fields.get("reuse") and first is not None and not first.fingerprints:
-        raise no_effect("reuse", f"the scheduler does not know the settings of {handler}; declare the model there")
+    _check_model_options(fields, handler, first)
     if fields.get("reuse") and handlers[1:]:
         # Otherwise each stage would replace the row, and no later batch could tell what was asked.
         fields["store_columns"] = True
@@ -94,6 +82,22 @@ def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[St
     prompts = stage_prompts(fields.pop("then_prompt", ()), handlers[1:])
     definition = changed(BatchDefinition(then_prompts=prompts), fields, handlers, specs)
     return replace(definition, embeds=embeds) if definition.renders else definition
+
+
+def _check_model_options(options: Mapping[str, Any], handler: str, spec: HandlerSpec | None) -> None:
+    """Refuse the options that are meant for a model, unless the first handler is one that can use them."""
+    model = None if spec is None else spec.model
+    for name in ("prompt", "system", "schema", "params", "reuse"):
+        if options.get(name, False) is not False and not handler.startswith(MODEL):
+            raise no_effect(name, f"applies only to a model, and {handler} is not one")
+        if name in options and name in {"system", "schema"} and model is not None and model.embeds:
+            raise no_effect(name, f"does not apply to {handler}, which is an embedding model")
+    unsupported = {} if model is None else model.unsupported
+    for name, value in options.get("params", {}).items():
+        if name in unsupported and value not in (None, unsupported[name]):
+            raise no_effect("params", f"the API of {handler} has no parameter {name!r}")
+    if options.get("reuse") and spec is not None and not spec.fingerprints:
+        raise no_effect("reuse", f"the scheduler does not know the settings of {handler}; declare the model there")
 
 
 def stage_prompts(templates: Sequence[str | None], stages: Sequence[str]) -> dict[str, str]:

@@ -18,6 +18,7 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.inference.models import downloaded
 from wsaios.inference.verify import verify
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, ModelUnavailable, WsaiosError
+from wsaios.kernel.message import option
 from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Overview, amount
 from wsaios.ledger.disk import sync_data
@@ -196,9 +197,8 @@ def _paused(overview: Overview | None) -> list[Problem]:
         count = counts.get("paused", 0)
         if count:
             what = f"{amount(count, noun)} {'is' if count == 1 else 'are'} paused"
-            found.append(
-                Problem(what, f"`{command} list --state paused` lists them, `{command} resume ID` resumes one")
-            )
+            listing = f"`{command} list " + option("state", "paused") + "` lists them"
+            found.append(Problem(what, listing + f", `{command} resume ID` resumes one"))
     return found
 
 

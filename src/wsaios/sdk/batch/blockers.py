@@ -34,7 +34,7 @@ async def refuse_paused(wiring: Wiring, url: str, plan: BatchPlan, batch: Batch)
         )
     rows = await _rows(wiring, batch, (State.PAUSED,), _MAX_LISTED)
     if rows:
-        more = "; more may be paused: `wsaios task list --state paused`" if len(rows) == _MAX_LISTED else ""
+        more = "; if more are paused, the next run names them" if len(rows) == _MAX_LISTED else ""
         hint = f"resume them first with `wsaios task resume {' '.join(rows)}`{more}"
         raise NotPossible("run", name, "blocked by paused rows", hint)
 

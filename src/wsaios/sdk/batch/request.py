@@ -4,6 +4,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Annotated, Any, Final
 
+import msgspec
+
 from wsaios.config.documents import read_document
 from wsaios.config.models import check_base_url
 from wsaios.config.prices import Price
@@ -66,7 +68,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     handler: Annotated[str | None, Rule(identity=True)] = None
     model: Annotated[str | None, Rule(_model, identity=True)] = None
     attach: Annotated[tuple[str, ...], Rule(_names, identity=True)] = ()
-    mapping: Annotated[dict[str, str], Rule(identity=True)] = {}
+    mapping: Annotated[dict[str, str], Rule(identity=True)] = msgspec.field(default_factory=dict)
     limit: Annotated[int | None, Rule(integer(1, MAX_ROWS), identity=True)] = None
     lane: Annotated[str | None, Rule(check_name, identity=True)] = None
     max_attempts: Annotated[int | None, Rule(ATTEMPT_CHECKS["max_attempts"], identity=True)] = None
@@ -126,7 +128,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
         return defaults | {name: value for name, value in self.given(sorted(names)).items() if value is not False}
 
     def changeable(self) -> dict[str, Any]:
-        """Return the options that say how the batch runs. By default it holds, and a stop pauses it, so it can resume."""
+        """Return the options that say how the batch runs. By default it holds, and a stop pauses it."""
         given = self.given(CHANGEABLE)
         if self.keep_going:
             return {name: value for name, value in given.items() if name != "outage_timeout_s"} | {"hold": False}

@@ -92,10 +92,8 @@ def _refuse(name: str) -> NoReturn:
 
 def _convert(name: str, value: Any, functions: dict[str, Callable[..., Any]]) -> Any:
     """Return a value with the type that the option is declared with. Add any function to `functions`."""
-    if isinstance(value, os.PathLike):
-        value = os.fspath(value)
-    elif type(value).__module__ == "numpy":
-        value = value.tolist()
+    value = os.fspath(value) if isinstance(value, os.PathLike) else value
+    value = value.tolist() if type(value).__module__ == "numpy" else value
     items = list(value) if isinstance(value, list | tuple) else [value]
     if name == "schema" and not isinstance(value, str):
         value = answer_schema(value, option(name))

@@ -2,12 +2,12 @@
 
 from msgspec.structs import replace
 
+from tests.unit.sdk.batches import request_with
 from wsaios.cli.batch.run import summary_lines
 from wsaios.sdk.batch.error_counts import ErrorCount
-from wsaios.sdk.batch.plan import BatchRequest
 from wsaios.sdk.batch.summary import Summary
 
-IN = BatchRequest(source="in.csv", out="out.jsonl")
+IN = request_with(source="in.csv", out="out.jsonl")
 DONE = Summary(
     id="batch_1",
     finished=True,

@@ -36,7 +36,7 @@ def test_the_folder_comes_first(tmp_path: Path) -> None:
     "text", ["work", "work:", ":f", "work.f", "a b:f", "work:f:g", "work:f()", "./work.py:f", "work:1"]
 )
 def test_another_form_is_refused_with_an_example(tmp_path: Path, text: str) -> None:
-    with pytest.raises(InvalidInput, match=r"--handler: .*module:function, such as work:embed"):
+    with pytest.raises(InvalidInput, match=r"handler: .*module:function, such as work:embed"):
         import_function(text, tmp_path)
 
 

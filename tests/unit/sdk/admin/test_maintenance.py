@@ -102,7 +102,7 @@ def test_a_ledger_in_memory_cannot_be_reached() -> None:
 
 @pytest.mark.parametrize("days", [-1, float("nan"), float("inf"), 1e9])
 def test_days_that_are_no_time_are_refused(days: float, tmp_path: Path) -> None:
-    with pytest.raises(InvalidInput, match="--older-than-days: must be a number of days from 0 to 36500"):
+    with pytest.raises(InvalidInput, match="older_than_days: must be a number of days from 0 to 36500"):
         prune(f"sqlite:///{tmp_path}/work.db", days)
 
 

@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
+from tests.unit.sdk.batches import request_with
 from wsaios.kernel.errors import InputError
-from wsaios.sdk.batch.plan import BatchRequest, prepare
-from wsaios.sdk.batch.prompts import PromptOptions
+from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.row_ids import ids_of
 from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.tables.formats.mapping import ColumnMapping
@@ -45,12 +45,12 @@ FILES = {
 
 
 def prompted(folder, source):
-    request = BatchRequest(
+    request = request_with(
         source=source,
         out=str(folder / "out.jsonl"),
         model="any",
         base_url="http://127.0.0.1:9/v1",  # planning calls no server
-        prompt=PromptOptions(template="Explain {text}"),
+        prompt="Explain {text}",
         id_column="name",
         keep_columns=True,
     )

@@ -28,7 +28,7 @@ def test_whatever_changes_what_is_computed_changes_the_key(bench: Bench) -> None
     plans = [
         bench.plan(),
         bench.plan("picky"),
-        bench.plan(mapping=("text=name",)),
+        bench.plan(mapping={"text": "name"}),
         bench.plan(id_column=None),
         bench.plan(limit=2),
         bench.plan(max_attempts=2),

@@ -3,14 +3,17 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-import msgspec
 import pytest
 import typer.main
 
+import wsaios
 from wsaios.cli.batch.commands import batch
+from wsaios.cli.batch.flags import RunFlags
+from wsaios.config.prices import Price
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.batch.plan import BatchRequest
-from wsaios.sdk.map.options import ALIASES, OPTIONS, REFUSED, in_python, parse
+from wsaios.sdk.batch.request import BatchRequest
+from wsaios.sdk.map.options import ALIASES, NAMES, RunOptions, parse
+from wsaios.tables.options import TableOptions
 
 
 @dataclass
@@ -21,41 +24,46 @@ class Verdict:
 def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
     command = typer.main.get_command(batch).commands["run"]
     flags = {flag[2:].replace("-", "_") for each in command.params for flag in each.opts if flag.startswith("--")}
-    assert flags - {*OPTIONS, *ALIASES} == set(REFUSED)
-    assert set(OPTIONS) - {ALIASES.get(flag, flag) for flag in flags} == set()
+    assert flags - NAMES == {"out", "json", "max_tokens"}
+    assert NAMES - flags - set(ALIASES.values()) == {"hold", "on_stop", "reuse", "store_columns"}
 
 
-def test_every_field_of_the_request_has_an_option_of_its_own():
-    request = BatchRequest(source="", out="")
-    groups = {
-        name: value for name, value in msgspec.structs.asdict(request).items() if isinstance(value, msgspec.Struct)
-    }
-    fields = {("", name) for name in request.__struct_fields__ if name not in groups}
-    fields |= {(group, name) for group, value in groups.items() for name in value.__struct_fields__}
-    without = fields - {(option.group, option.field) for option in OPTIONS.values()}
-    assert {name for _, name in without} == {"source", "out", "keep_columns", "keep_failed", "tokens_flag"}
+def test_the_typed_options_are_those_that_are_declared():
+    fields = {*BatchRequest.__struct_fields__, *TableOptions.__struct_fields__, *RunOptions.__struct_fields__}
+    assert NAMES - ALIASES.keys() == fields - {"source", "out", "reading"} | {"prompt_file"}
 
 
-def test_python_values_become_those_of_the_command_line():
+def test_every_flag_of_batch_run_reaches_the_request_or_the_command():
+    fields = {*BatchRequest.__struct_fields__, *TableOptions.__struct_fields__, *RunOptions.__struct_fields__}
+    assert set(RunFlags.__struct_fields__) - fields == {"prompt_file", "max_tokens", "as_json"}
+
+
+def test_python_values_keep_their_types():
     options = {"params": {"stop": ["="], "user": "1"}, "map": {"prompt": 0}, "price": (1, 2.5), "schema": Verdict}
     options |= {"id": "key", "outage_timeout": 5, "config": Path("a.toml"), "then": "model/judge", "rpm": None}
     request = parse("", {"model": "chat", "token_budget": 9, **options}).request
-    assert (request.prompt.params, request.mapping) == (('stop=["="]', 'user="1"'), ("prompt=0",))
-    assert (request.budget.price, request.budget.max_tokens) == ("1,2.5", 9)
-    assert request.prompt.schema["required"] == ["sentiment"]
+    assert (request.params, request.mapping) == ({"stop": ["="], "user": "1"}, {"prompt": "0"})
+    assert (request.price, request.token_budget) == (Price(1, 2.5), 9)
+    assert request.schema["required"] == ["sentiment"]
     assert (request.id_column, request.outage_timeout_s, request.config) == ("key", 5, "a.toml")
     assert request.then == ("model/judge",)
+
+
+def test_the_text_forms_of_the_command_line_are_accepted_too():
+    request = parse("", {"model": "chat", "param": ["seed=1"], "map": "prompt=a=b", "price": "1,2,eur"}).request
+    assert (request.params, request.mapping) == ({"seed": 1}, {"prompt": "a=b"})
+    assert request.price == Price(1, 2, currency="EUR")
 
 
 @pytest.mark.parametrize(
     "options, message",
     [
-        ({"max_tokens": 5}, 'max_tokens: to limit each answer, give params={"max_tokens": N}'),
+        ({"max_tokens": 5}, 'max_tokens: to limit each answer, give params={"max_tokens": …}'),
         ({"out": "r.csv"}, "out: map returns the rows"),
         ({"keep_failed": False}, "keep_failed: map always returns"),
         ({"temperature": 0}, 'temperature: map has no such option; for a parameter of the model, give params={"temp'),
         ({"promt": "x"}, "promt: map has no such option; did you mean prompt?"),
-        ({"running": "8"}, "running: '8' is not valid"),
+        ({"running": "8"}, "running: must be an integer"),
         ({"id": "a", "id_column": "b"}, "id_column: is another name for id"),
         ({"handler": len}, "model: give either"),
     ],
@@ -66,6 +74,17 @@ def test_a_wrong_option_is_refused_by_name(options, message):
     assert str(caught.value).startswith(message)
 
 
-def test_messages_name_options_instead_of_flags():
-    assert in_python("--max-cost") == "max_cost"
-    assert in_python("use --fresh, or --map text=COLUMN; --x") == 'use fresh=True, or map={"text": "COLUMN"}; --x'
+def test_a_column_that_is_named_like_a_flag_keeps_its_name_in_an_error(tmp_path):
+    with pytest.raises(InvalidInput, match="available columns: '--quiet'"):
+        wsaios.map([{"--quiet": "a"}], handler=lambda text: text, ledger=tmp_path / "work.db")
+
+
+def test_a_cost_cap_stops_a_function_that_reports_its_cost(tmp_path):
+    async def spend(number, context: wsaios.Context):
+        context.used(cost=0.5)
+        return number
+
+    rows = [{"number": number} for number in range(20)]
+    with pytest.raises(wsaios.errors.BatchStopped, match="which reaches max_cost 1") as caught:
+        wsaios.map(rows, handler=spend, max_cost=1, running=1, ledger=tmp_path / "work.db", quiet=True)
+    assert sum(row["error"] is None for row in caught.value.rows) == 2

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from hashlib import sha256
 from itertools import islice
-from typing import Annotated, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
 
 import msgspec
 from starlette.datastructures import FormData, UploadFile
@@ -66,7 +66,13 @@ UPLOAD_FORM: Final[dict[str, Any]] = {
 }
 
 
-class BatchOptions(with_batch_options(TaskOptions, OPTIONS), kw_only=True):  # type: ignore[misc]  # a computed base
+if TYPE_CHECKING:
+    _Options = TaskOptions
+else:
+    _Options = with_batch_options(TaskOptions, OPTIONS)
+
+
+class BatchOptions(_Options, kw_only=True):
     """The options of a batch. `name` is a label, and `keep` exempts its rows from pruning.
 
     `hold` keeps rows from failing while their provider is down, for up to `outage_timeout_s`; it is the default for
@@ -189,9 +195,9 @@ async def in_thread(call: Call, work: Callable[..., T], *arguments: Any) -> T:
 
 
 def _with_form(options: dict[str, Any], form: FormData) -> dict[str, Any]:
-    for field, option in _IN_FORM.items():
-        if (text := _prose(form, field)) is not None and options.setdefault(option, text) != text:
-            raise InvalidInput(field, f"`options` has another {option}; give only one of the two")
+    for field, name in _IN_FORM.items():
+        if (text := _prose(form, field)) is not None and options.setdefault(name, text) != text:
+            raise InvalidInput(field, f"`options` has another {name}; give only one of the two", code="conflict")
     return options
 
 

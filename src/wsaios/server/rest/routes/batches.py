@@ -3,7 +3,7 @@
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Annotated, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 import msgspec
 from starlette.responses import FileResponse, Response, StreamingResponse
@@ -51,7 +51,13 @@ class Batch(BatchView, frozen=True):
     finished: bool = False
 
 
-class BatchChanges(with_batch_options(Body, CHANGEABLE), kw_only=True):  # type: ignore[misc]  # a computed base
+if TYPE_CHECKING:
+    _Changeable = Body
+else:
+    _Changeable = with_batch_options(Body, CHANGEABLE)
+
+
+class BatchChanges(_Changeable, kw_only=True):
     """The options to change, as for a new batch. Those that are left out or null stay as they are."""
 
 

@@ -14,7 +14,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.core.dispatch.breakers import ACCOUNT_PROBES, OPENING_FAILURES
 from wsaios.scheduler.core.dispatch.first_rows import FIRST_ROWS
-from wsaios.scheduler.planning.batch_options import with_definition
+from wsaios.scheduler.planning.batch_definitions import with_definition
 
 SLOTS = 4
 CALL_US = 100_000

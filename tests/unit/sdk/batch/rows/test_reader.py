@@ -115,7 +115,7 @@ def test_a_column_that_the_handler_does_not_take_is_named() -> None:
 
     assert [each.arguments for each in entries(opened(b"text,lang\na,b\n")(), intake, findings)] == [{"text": "a"}]
     assert list(findings.notes.values()) == ["left out the columns that the handler does not take: 'lang'"]
-    with pytest.raises(InputError, match="the handler has no argument 'lang'; choose what to pass with --map"):
+    with pytest.raises(InputError, match="the handler has no argument 'lang'; choose what to pass with mapping"):
         check(opened(b"lang\nb\n"), intake)
 
 
@@ -133,8 +133,8 @@ def test_the_id_column_is_an_argument_only_if_the_handler_takes_it(accepted: set
 @pytest.mark.parametrize(
     "items, reason",
     [
-        (["a=x"], "--map: the handler also needs 'b'"),
-        (["a=x", "b=x", "c=x"], "--map: the handler has no argument 'c'; it takes 'a', 'b'"),
+        (["a=x"], "mapping: the handler also needs 'b'"),
+        (["a=x", "b=x", "c=x"], "mapping: the handler has no argument 'c'; it takes 'a', 'b'"),
     ],
 )
 def test_a_mapping_that_does_not_fit_the_handler_is_refused(items: list[str], reason: str) -> None:

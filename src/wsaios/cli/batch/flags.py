@@ -1,0 +1,311 @@
+"""The flags of ``wsaios batch run``, and their order in its help."""
+
+from typing import Annotated, ClassVar
+
+import msgspec
+import typer
+
+from wsaios.cli.help import GroupedOptions, Groups
+from wsaios.cli.options import ConfigOption, LedgerOption
+from wsaios.cli.table_options import (
+    DecimalOption,
+    DelimiterOption,
+    EncodingOption,
+    FormatOption,
+    HeaderLineOption,
+    SheetOption,
+)
+
+
+class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
+    """The values as they were typed. A field with the name of one of the request's options gives that option."""
+
+    source: Annotated[
+        str,
+        typer.Argument(
+            metavar="INPUT",
+            help="A CSV, TSV, text, JSON, JSONL, .xlsx or Parquet file, also gzipped, or - for standard input.",
+        ),
+    ]
+    out: Annotated[
+        str,
+        typer.Option(
+            "--out",
+            metavar="FILE",
+            help="Results file: .jsonl, .csv, .xlsx or .parquet. Failed rows go to NAME.errors.EXT.",
+        ),
+    ]
+    keep_columns: Annotated[
+        bool, typer.Option("--keep-columns", help="Copy the input's columns into the results file.")
+    ] = False
+    keep_failed: Annotated[
+        bool, typer.Option("--keep-failed", help="Keep failed rows in the results file too, with an error column.")
+    ] = False
+    handler: Annotated[
+        str | None, typer.Option("--handler", metavar="MODULE:FUNCTION", help="Function to call with each row.")
+    ] = None
+    model: Annotated[
+        str | None,
+        typer.Option(
+            "--model",
+            metavar="NAME",
+            help="Model to run instead of a handler: one in wsaios.toml, a built-in one, openai:NAME, "
+            "anthropic:NAME, hf:NAME_OR_FOLDER, or any name on the server at --base-url.",
+        ),
+    ] = None
+    base_url: Annotated[
+        str | None,
+        typer.Option(
+            "--base-url",
+            metavar="URL",
+            help="OpenAI-compatible API, such as http://127.0.0.1:8000/v1. Default: OPENAI_BASE_URL. "
+            "The key is read from OPENAI_API_KEY, or for anthropic:NAME from ANTHROPIC_API_KEY.",
+        ),
+    ] = None
+    prompt: Annotated[
+        str | None,
+        typer.Option(
+            "--prompt",
+            metavar="TEMPLATE",
+            help="Prompt with {column} placeholders. If omitted: the prompt or messages column.",
+        ),
+    ] = None
+    prompt_file: Annotated[
+        str | None, typer.Option("--prompt-file", metavar="FILE", help="Read the --prompt template from a file.")
+    ] = None
+    attach: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--attach",
+            metavar="COLUMN",
+            help="Send the images or PDFs in this column of paths, URLs or bytes; repeatable.",
+        ),
+    ] = None
+    system: Annotated[str | None, typer.Option("--system", metavar="TEXT", help="System message for every row.")] = None
+    params: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--param",
+            metavar="NAME=VALUE",
+            help="Request parameter such as temperature=0, parsed as JSON if possible. Repeatable.",
+        ),
+    ] = None
+    schema: Annotated[
+        str | None,
+        typer.Option(
+            "--schema", metavar="FILE", help="JSON Schema that each answer must fit. Results are parsed JSON."
+        ),
+    ] = None
+    cache: Annotated[
+        bool, typer.Option("--cache", help="Answer identical requests from the ledger, also those of earlier batches.")
+    ] = False
+    config: ConfigOption = None
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Print the first prompts and estimate tokens and cost. Call nothing.")
+    ] = False
+    then: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--then",
+            metavar="MODULE:FUNCTION",
+            help="Function, or model/NAME, to call with each result as its only argument. Repeat to add stages.",
+        ),
+    ] = None
+    then_prompt: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--then-prompt",
+            metavar="TEMPLATE",
+            help="Prompt of a --then model, with the row's {column} and the previous {result} or {result.field}. "
+            "Give one for each such model, in order.",
+        ),
+    ] = None
+    buffer: Annotated[
+        int, typer.Option("--buffer", metavar="ROWS", help="Maximum rows queued for each --then handler.")
+    ] = 1000
+    overflow: Annotated[
+        str,
+        typer.Option(
+            "--overflow",
+            metavar="wait|reject|drop_oldest",
+            help="When a --then queue is full: hold back the previous stage, fail the new row, or cancel the oldest.",
+        ),
+    ] = "wait"
+    mapping: Annotated[
+        list[str] | None,
+        typer.Option("--map", metavar="ARGUMENT=COLUMN", help="Pass a column as this argument. Repeatable."),
+    ] = None
+    id_column: Annotated[
+        str | None, typer.Option("--id", metavar="COLUMN", help="Column that identifies each row in the results.")
+    ] = None
+    limit: Annotated[int | None, typer.Option("--limit", help="Run only the first N rows.")] = None
+    format: FormatOption = None
+    encoding: EncodingOption = None
+    delimiter: DelimiterOption = None
+    decimal: DecimalOption = None
+    header_line: HeaderLineOption = None
+    sheet: SheetOption = None
+    ledger: LedgerOption = None
+    lane: Annotated[
+        str | None,
+        typer.Option(
+            "--lane",
+            help="Lane: default, thread, process, or one in the configuration file. "
+            "If omitted: default for coroutines, thread for plain functions.",
+        ),
+    ] = None
+    batch_size: Annotated[
+        int | None, typer.Option("--batch-size", help="Call the handler with lists of up to this many rows.")
+    ] = None
+    max_attempts: Annotated[
+        int | None, typer.Option("--max-attempts", help="Maximum attempts per row (default 3).")
+    ] = None
+    running: Annotated[
+        int | None,
+        typer.Option("--running", metavar="NUMBER", help="Maximum concurrent calls (default 32 for a model server)."),
+    ] = None
+    rate: Annotated[
+        str | None,
+        typer.Option(
+            "--rate", metavar="AMOUNT/TIME", help="Maximum call rate, such as 60/m. 60/m,burst=1 spaces calls evenly."
+        ),
+    ] = None
+    learn: Annotated[
+        bool, typer.Option("--learn", help="Adapt concurrency automatically when the service rate-limits calls.")
+    ] = False
+    rpm: Annotated[
+        float | None,
+        typer.Option(
+            "--rpm", metavar="NUMBER", help="The model's requests per minute. Default: as its server announces."
+        ),
+    ] = None
+    tpm: Annotated[
+        float | None,
+        typer.Option(
+            "--tpm", metavar="NUMBER", help="The model's tokens per minute. Default: as its server announces."
+        ),
+    ] = None
+    price: Annotated[
+        str | None,
+        typer.Option(
+            "--price",
+            metavar="INPUT,OUTPUT",
+            help="The model's price per million tokens, such as 0.15,0.60. Cached input, cache writes and a currency "
+            "may follow. Default: the provider's published price.",
+        ),
+    ] = None
+    max_cost: Annotated[
+        float | None,
+        typer.Option("--max-cost", metavar="AMOUNT", help="Stop once the batch has cost this much. Needs a price."),
+    ] = None
+    token_budget: Annotated[
+        int | None,
+        typer.Option(
+            "--token-budget",
+            metavar="NUMBER",
+            help="Stop once the batch has used this many tokens. To limit each answer, use --param max_tokens=N.",
+        ),
+    ] = None
+    max_tokens: Annotated[
+        int | None, typer.Option("--max-tokens", metavar="NUMBER", help="Another name for --token-budget.")
+    ] = None
+    cheap_model: Annotated[
+        str | None,
+        typer.Option(
+            "--cheap-model",
+            metavar="NAME",
+            help="Ask this model first, and keep its most confident answers. It must return logprobs.",
+        ),
+    ] = None
+    agreement: Annotated[
+        float | None,
+        typer.Option(
+            "--agreement",
+            metavar="SHARE",
+            help="With --cheap-model: the share of all answers that must equal those of --model. Default: 0.95.",
+        ),
+    ] = None
+    confidence: Annotated[
+        float | None,
+        typer.Option(
+            "--confidence", metavar="PROBABILITY", help="The probability that --agreement is reached. Default: 0.9."
+        ),
+    ] = None
+    cheap_price: Annotated[
+        str | None,
+        typer.Option("--cheap-price", metavar="INPUT,OUTPUT", help="The price of --cheap-model, as for --price."),
+    ] = None
+    provider_batch: Annotated[
+        bool,
+        typer.Option(
+            "--provider-batch", help="Send the rows through the provider's batch API: half the price, within 24 hours."
+        ),
+    ] = False
+    finish_within_s: Annotated[
+        str | None,
+        typer.Option(
+            "--finish-within",
+            metavar="TIME",
+            help="With --provider-batch: finish this long after the first start, such as 8h. If the provider is too "
+            "slow, the remaining rows are sent online, at the full price.",
+        ),
+    ] = None
+    no_wait: Annotated[
+        bool,
+        typer.Option(
+            "--no-wait", help="With --provider-batch: exit once the provider has the rows. Repeat to collect results."
+        ),
+    ] = False
+    request_timeout_s: Annotated[
+        float | None,
+        typer.Option(
+            "--request-timeout",
+            metavar="SECONDS",
+            help="How long a model's server may take to answer, or stay silent in a stream. Default: 600.",
+        ),
+    ] = None
+    outage_timeout_s: Annotated[
+        float,
+        typer.Option(
+            "--outage-timeout", metavar="SECONDS", min=0.0, help="How long to wait for a provider that is down."
+        ),
+    ] = 600.0
+    keep_going: Annotated[
+        bool, typer.Option("--keep-going", help="Let rows fail, instead of holding or stopping for the provider.")
+    ] = False
+    grace_s: Annotated[
+        float,
+        typer.Option(
+            "--grace", metavar="SECONDS", min=0.0, help="Time that running rows get to finish after SIGINT or SIGTERM."
+        ),
+    ] = 10.0
+    resume: Annotated[bool, typer.Option("--resume", help="Resume a stopped batch. This is the default.")] = False
+    fresh: Annotated[
+        bool, typer.Option("--fresh", help="Start over, reuse no answers, and overwrite the --out file.")
+    ] = False
+    retry_failed: Annotated[
+        bool, typer.Option("--retry-failed", help="Run the rows again that failed in an earlier run of this command.")
+    ] = False
+    quiet: Annotated[bool, typer.Option("--quiet", help="Print no progress and no summary.")] = False
+    as_json: Annotated[bool, typer.Option("--json", help="Print only the summary, as one JSON object.")] = False
+
+
+class RunCommand(GroupedOptions):
+    """``wsaios batch run``, with the options that most runs need first."""
+
+    groups: ClassVar[Groups] = {
+        "Common": (
+            *("source", "--out", "--model", "--prompt", "--schema", "--id", "--handler"),
+            *("--dry-run", "--limit", "--max-cost", "--retry-failed"),
+        ),
+        "The request": ("--base-url", "--prompt-file", "--system", "--attach", "--param", "--map"),
+        "Cost": (
+            *("--provider-batch", "--finish-within", "--no-wait", "--cheap-model", "--agreement", "--confidence"),
+            *("--cheap-price", "--cache", "--price", "--token-budget", "--max-tokens"),
+        ),
+        "Reading the input": ("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet"),
+        "Results": ("--keep-columns", "--keep-failed", "--fresh", "--resume", "--quiet", "--json"),
+        "Speed": ("--running", "--rate", "--rpm", "--tpm", "--learn", "--batch-size", "--lane"),
+        "Failures": ("--max-attempts", "--request-timeout", "--outage-timeout", "--keep-going", "--grace"),
+        "Further stages": ("--then", "--then-prompt", "--buffer", "--overflow"),
+    }

@@ -1,0 +1,25 @@
+"""Only the command line knows its flags. The library names an option with `wsaios.kernel.message.option`."""
+
+import re
+from pathlib import Path
+
+import wsaios
+
+SOURCE = Path(wsaios.__file__).parent
+FLAG = re.compile(r"(?<![\w-])--[a-z][a-z-]+")
+OF_OTHER_PROGRAMS = {
+    "engines/remote/machine.py": {"--query-gpu", "--format"},  # nvidia-smi
+    "ledger/postgres/driver/address.py": {"--schema", "--format", "--file"},  # pg_dump
+    "ledger/postgres/driver/session.py": {"--encoding", "--locale", "--template"},  # createdb
+    "monitoring/loadtest/line_chart.py": {"--page", "--ink", "--soft", "--grid", "--good", "--bad", "--info"},  # CSS
+    "scheduler/planning/workflow/formats/yaml_text.py": {"--force-reinstall", "--only-binary"},  # pip
+}
+
+
+def test_no_module_outside_cli_names_a_flag():
+    found = {
+        path.relative_to(SOURCE).as_posix(): flags
+        for path in SOURCE.rglob("*.py")
+        if SOURCE / "cli" not in path.parents and (flags := set(FLAG.findall(path.read_text("utf-8"))))
+    }
+    assert found == OF_OTHER_PROGRAMS
