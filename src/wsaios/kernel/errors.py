@@ -99,8 +99,12 @@ class InvalidInput(CallerError, ValueError):
 
     For an option of a batch, `code` may also be ``unknown_option``, ``no_effect`` (the option could not take effect),
     ``conflict`` (it cannot be combined with another one), ``no_price`` (a cost cap needs a model's price) or
-    ``not_changeable``.
+    ``not_changeable``. A required value that was not given has ``missing_required_parameter``, and a row with no
+    prompt column and no template has ``no_prompt``. `row` is the number of the row at fault, counted from 1, if that
+    row was submitted as arguments.
     """
+
+    row: int | None = None
 
     def __init__(self, field: str, reason: str, *, code: str | None = None) -> None:
         names_options = isinstance(field, Message) or isinstance(reason, Message)
@@ -109,6 +113,12 @@ class InvalidInput(CallerError, ValueError):
         self.reason = spell(reason)
         if code is not None:
             self.code = code
+
+    def in_row(self, number: int) -> InvalidInput:
+        """Return this error as one of a batch's row."""
+        error = InvalidInput(f"row {number}, {self.field}", self.reason, code=self.code)
+        error.row = number
+        return error
 
 
 class InputError(InvalidInput):
@@ -133,8 +143,8 @@ class MissingColumn(InvalidInput):
 class InvalidValues(InvalidInput):
     """Values do not match a JSON Schema; `wrong` has a JSON Pointer and a message for each."""
 
-    def __init__(self, field: str, reason: str, wrong: list[tuple[str, str]]) -> None:
-        super().__init__(field, reason)
+    def __init__(self, field: str, reason: str, wrong: list[tuple[str, str]], *, code: str | None = None) -> None:
+        super().__init__(field, reason, code=code)
         self.wrong = wrong
 
 
@@ -211,6 +221,7 @@ class UnknownHandler(CallerError, LookupError):
     def __init__(self, name: str, reason: str = "no handler of this name is registered") -> None:
         super().__init__(f"handler {name!r}: " + reason)
         self.name = name
+        self.reason = spell(reason)
 
 
 class UnknownLane(CallerError, LookupError):

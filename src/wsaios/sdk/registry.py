@@ -270,7 +270,7 @@ class Registry:
             try:
                 self._add_implicit(name)
             except CallerError as error:
-                missing[name] = str(error).removeprefix(f"handler {name!r}: ")
+                missing[name] = error.reason if isinstance(error, UnknownHandler) and error.name == name else str(error)
         if missing:
             raise UnknownHandler(", ".join(missing), "; ".join(dict.fromkeys(missing.values())))
 

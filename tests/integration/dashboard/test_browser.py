@@ -80,6 +80,14 @@ def test_a_file_runs_without_a_template_and_its_notes_are_shown(page, key, tmp_p
     expect(page.locator("main")).to_contain_text("the column 'tools' is not sent")
 
 
+def test_a_file_without_a_prompt_column_asks_for_a_template(page, key, tmp_path):
+    (tmp_path / "in.csv").write_text("review,stars\nfine,5\n")
+    sign_in(page, key, "#/upload")
+    page.get_by_label("Model", exact=True).select_option("model/echo")
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
+    expect(page.locator("#first-prompts")).to_have_text("The file has no column “prompt”, so write a prompt template.")
+
+
 def test_a_file_of_prompts_becomes_answers_and_its_html_stays_text(page, key, tmp_path):
     (tmp_path / "<i>in.csv").write_text(f"id,text\na,{HTML}\nb,你好\n", encoding="utf-8")
     sign_in(page, key, "#/upload")

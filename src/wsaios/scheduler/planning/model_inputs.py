@@ -85,8 +85,10 @@ def starts_with_system(messages: list[dict[str, Any]]) -> bool:
 
 def check_text(field: str, value: object) -> str:
     """Return `value`, or raise `InvalidInput` unless it is a string."""
+    if value is None:
+        raise InvalidInput(field, "is missing", code="missing_required_parameter")
     if not isinstance(value, str):
-        raise InvalidInput(field, "is missing" if value is None else f"must be a string, not {json_type_name(value)}")
+        raise InvalidInput(field, f"must be a string, not {json_type_name(value)}")
     return value
 
 

@@ -87,4 +87,4 @@ def first_calls(
         try:
             yield render_row(definition, row, handler, spec)
         except InvalidInput as error:
-            raise InvalidInput(f"row {number}, {error.field}", error.reason) from error
+            raise error.in_row(number) from error

@@ -71,7 +71,7 @@ class RowBuffer:
             if self._check is not None:
                 self._check(msgspec.json.decode(data))
         except InvalidInput as error:
-            raise InvalidInput(f"row {self.count}, {error.field}", error.reason) from error
+            raise error.in_row(self.count) from error
         self.rows.append(data)
         self._size_bytes += len(data)
         return len(self.rows) >= CHUNK_ROWS or self._size_bytes >= CHUNK_BYTES

@@ -32,7 +32,7 @@ class RowChunker:
         try:
             data = self._encode(row)
         except InvalidInput as error:
-            raise InvalidInput(f"row {self._count}, {error.field}", error.reason) from error
+            raise error.in_row(self._count) from error
         self._rows.append(data)
         self._size += len(data)
         return len(self._rows) >= CHUNK_ROWS or self._size >= CHUNK_BYTES

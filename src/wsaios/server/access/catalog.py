@@ -29,6 +29,7 @@ class Violation(NamedTuple):
 
     location: Location
     message: str
+    missing: bool = False
 
 
 class Schema:
@@ -62,7 +63,7 @@ def _violations(errors: Iterable[jsonschema_rs.ValidationError], at: Location) -
         unexpected = getattr(error.kind, "unexpected", None)
         branches = [each for each in getattr(error.kind, "context", ()) if not _wants_null(each)]
         if missing is not None:
-            yield Violation((*location, missing), "is missing")
+            yield Violation((*location, missing), "is missing", missing=True)
         elif unexpected and isinstance(error.instance, dict):
             yield from (Violation((*location, name), "is not a known name") for name in unexpected)
         elif len(branches) == 1:
@@ -119,10 +120,11 @@ def refuse(violations: Iterable[Violation]) -> None:
     """Raise InvalidValues with the first `MAX_VIOLATIONS` violations, if there is any."""
     found = list(islice(violations, MAX_VIOLATIONS))
     if found:
-        location, message = found[0]
+        location, message, missing = found[0]
         more = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
         wrong = [(_pointer(each.location), each.message) for each in found]
-        raise InvalidValues(".".join(map(str, location)) or "body", message + more, wrong)
+        code = "missing_required_parameter" if missing else None
+        raise InvalidValues(".".join(map(str, location)) or "body", message + more, wrong, code=code)
 
 
 def _pointer(location: Location) -> str:

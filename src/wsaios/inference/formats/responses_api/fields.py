@@ -17,9 +17,10 @@ _KINDS: Final[dict[type, str]] = {
 
 def required(field: str, value: object, kind: type[T]) -> T:
     """Return `value`, or raise `InvalidInput` unless it has this type."""
+    if value is None:
+        raise InvalidInput(field, "is missing", code="missing_required_parameter")
     if not isinstance(value, kind):
-        wrong = f"must be {_KINDS[kind]}, not {json_type_name(value)}"
-        raise InvalidInput(field, "is missing" if value is None else wrong)
+        raise InvalidInput(field, f"must be {_KINDS[kind]}, not {json_type_name(value)}")
     return value
 
 

@@ -70,7 +70,7 @@ def check_call(spec: TriggerSpec, handler: HandlerSpec) -> None:
         try:
             check_arguments(row, handler)
         except InvalidInput as error:
-            raise InvalidInput(f"row {number}, {error.field}", error.reason) from error
+            raise error.in_row(number) from error
 
 
 def prepare(start: Start, compiled: Callable[[str], Expression], roots: tuple[str, ...]) -> PreparedTarget:
@@ -157,7 +157,7 @@ def rows_of(
         try:
             encoded.append(_BUILDER.encode(row, spec))
         except InvalidInput as error:
-            raise InvalidInput(f"row {number}, {error.field}", error.reason) from error
+            raise error.in_row(number) from error
     return template, encoded
 
 

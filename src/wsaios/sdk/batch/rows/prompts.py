@@ -143,7 +143,9 @@ class Prompts(msgspec.Struct, frozen=True):
             hint = (
                 "; give a template with " + option("prompt") + ", or choose a column with " + _mapping(main, "COLUMN")
             )
-            raise missing_column(row, main, source, hint)
+            error = missing_column(row, main, source, hint)
+            error.code = "no_prompt" if main == "prompt" else error.code
+            raise error
         if text and messages:
             reason = "both 'prompt' and 'messages' have a value; choose one, such as with " + _mapping(
                 "prompt", "prompt"

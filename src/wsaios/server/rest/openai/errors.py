@@ -62,7 +62,7 @@ def error_of(error: Exception) -> tuple[int, ErrorObject]:
     """Return the HTTP status and the body for an error."""
     if isinstance(error, errors.InvalidInput):
         param = _LOCATION.sub("", error.field) or None
-        if param and error.reason.startswith("is missing"):
+        if param and error.code == "missing_required_parameter":
             error = missing(param)
         else:
             error = Refusal(400, problems.problem_of(error).detail, param=param, code="invalid_value")

@@ -1,10 +1,8 @@
 """Turn a job's input file into a batch of the scheduler."""
 
 import asyncio
-import re
 from contextlib import suppress
 from tempfile import TemporaryFile
-from typing import Final
 
 from wsaios.engines.turns import in_turn
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, QuotaExceeded, WsaiosError
@@ -15,8 +13,6 @@ from wsaios.server.access.guard import Guard
 from wsaios.server.rest.openai_jobs.file_store import FileStore
 from wsaios.server.rest.openai_jobs.input_lines import InputLines
 from wsaios.server.rest.openai_jobs.jobs import Job, Jobs, LineError
-
-_ROW: Final = re.compile(r"row (\d+), ")
 
 
 def batch_key(job: Job) -> str:
@@ -48,9 +44,9 @@ async def submit(
         except (QuotaExceeded, Forbidden) as error:
             return [LineError("insufficient_quota", str(error))]
         except InvalidInput as error:
-            if (row := _ROW.match(error.field)) is None:
+            if error.row is None:
                 raise
-            return [LineError("invalid_request", f"'body' {error.reason}", "body", lines.lines[int(row[1]) - 1].number)]
+            return [LineError("invalid_request", f"'body' {error.reason}", "body", lines.lines[error.row - 1].number)]
 
 
 async def _upload(job: Job, guard: Guard, lines: InputLines, lock: LockHolder) -> Batch:

@@ -130,7 +130,7 @@ def _estimate(call: Call, handler: str, rows: Iterable[Mapping[str, Any]], optio
         try:
             estimator.add(_input_of(row, model, model.system))
         except InvalidInput as error:
-            raise InvalidInput(f"row {count}, {error.field}", error.reason) from error
+            raise error.in_row(count) from error
         if count <= _SHOWN_PROMPTS:
             shown.append(_input_of(row, model, None).messages)
     currency = None if first.price is None else first.price.currency

@@ -16,11 +16,12 @@ export const credential = {
   },
 };
 
-/** A failed request. `status` is 0 if the server did not answer. */
+/** A failed request. `status` is 0 if the server did not answer, and `code` is the cause that it names. */
 export class ApiError extends Error {
-  constructor(status, message, retryAfterS = 0) {
+  constructor(status, message, retryAfterS = 0, code = "") {
     super(message);
     this.status = status;
+    this.code = code;
     this.retryAfterS = retryAfterS;
   }
 
@@ -43,7 +44,7 @@ export async function request(path, { query = {}, key = credential.get(), header
   const problem = await response.json().catch(() => ({}));
   if (response.status === 401 && key === credential.get()) credential.forget();
   const retryAfterS = Number(response.headers.get("Retry-After")) || 0;
-  throw new ApiError(response.status, problem.detail ?? `HTTP ${response.status}`, retryAfterS);
+  throw new ApiError(response.status, problem.detail ?? `HTTP ${response.status}`, retryAfterS, problem.code);
 }
 
 /** Keep every digit of an integer that is too large for a number, where the browser can. */

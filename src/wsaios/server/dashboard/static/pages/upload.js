@@ -29,9 +29,9 @@ const ESTIMATED_FIELDS = [
   "cheap_model",
 ];
 
-/** The server's advice for a missing template names options of the command line. */
+/** The server's advice for a missing template names fields of the API, which the form labels differently. */
 function rethrowPlainly(error) {
-  if (!error.message.includes("give a template with --prompt")) throw error;
+  if (error.code !== "no_prompt") throw error;
   throw Object.assign(new Error(t("The file has no column “prompt”, so write a prompt template.")), { isHint: true });
 }
 
