@@ -51,8 +51,10 @@ def _at_least(least: float, *, whole: bool = False) -> _Option:
 
 
 _TEXT: Final = _Option(str, "text")
-_FALSE: Final = dict.fromkeys(("0", "f", "false", "n", "no"), False)
-_FLAG: Final = _choice(dict.fromkeys(("1", "t", "true", "y", "yes"), True) | _FALSE, "true or false")
+_FLAG: Final = _choice(
+    dict.fromkeys(("1", "t", "true", "y", "yes"), True) | dict.fromkeys(("0", "f", "false", "n", "no"), False),
+    "true or false",
+)
 _VERIFICATION: Final = _choice(
     {name: mode for mode in ssl.VerifyMode for name in (mode.name.lower(), mode.name[len("CERT_") :].lower())},
     "required, optional or none, or CERT_REQUIRED, CERT_OPTIONAL or CERT_NONE",
@@ -65,15 +67,14 @@ _TLS_OPTIONS: Final = {
 _AMQP_OPTIONS: Final = {
     **_TLS_OPTIONS,
     "connect_timeout": _at_least(1),
-    "heartbeat": _choice({"0": 0}, "0 or left out, since TCP keepalive checks the connections instead"),
+    "heartbeat": _at_least(0),
     "login_method": _TEXT,
 }
 _REDIS_OPTIONS: Final = {
     **_TLS_OPTIONS,
     **dict.fromkeys(("ssl_ca_path", "ssl_ca_data", "ssl_ciphers", "ssl_password"), _TEXT),
     **dict.fromkeys(("username", "password", "client_name", "credential_provider"), _TEXT),
-    **dict.fromkeys(("ssl_check_hostname", "socket_keepalive", "retry_on_timeout"), _FLAG),
-    "decode_responses": _choice(_FALSE, "false or left out, since the messages are binary"),
+    **dict.fromkeys(("ssl_check_hostname", "socket_keepalive", "retry_on_timeout", "decode_responses"), _FLAG),
     **dict.fromkeys(("db", "virtual_host", "health_check_interval"), _at_least(0, whole=True)),
     # Reads block for a second, and a worker's consumer uses several connections at once.
     "socket_timeout": _at_least(2),
@@ -102,6 +103,8 @@ def parse_address(url: str, schemes: tuple[str, ...] = REDIS + AMQP) -> Address:
         login = {"username": node.username, "password": node.password}
         options |= {name: unquote(text) for name, text in login.items() if text}
     options.setdefault("db", options.pop("virtual_host", None) or _database(nodes))
+    # It only says in which form another program wants its replies.
+    options.pop("decode_responses", None)
     if first.scheme in _SOCKET:
         return Address(first.scheme, options | {"path": unquote(first.path)}, tls)
     if first.scheme != "sentinel":

@@ -83,8 +83,6 @@ def test_addresses_are_read_as_celery_and_redis_py_write_them(url, options, tls)
         ("amqp://far?health_check_interval=9", "unsupported option 'health_check_interval'"),
         ("rediss://far?ssl_cert_reqs=sesame", "ssl_cert_reqs must be required"),
         ("redis://far?socket_timeout=0.5", "socket_timeout must be a number of at least 2"),
-        ("redis://far?decode_responses=True", "decode_responses must be false or left out"),
-        ("amqp://far?heartbeat=30", "heartbeat must be 0 or left out"),
         ("redis://far?ssl_cert_reqs=none", "needs TLS"),
         ("rediss://far?ssl_ca_certs=/no/such.pem", "cannot read /no/such.pem"),
         ("redis://far/jobs", "number of a Redis database"),
