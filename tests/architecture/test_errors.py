@@ -44,7 +44,7 @@ def kinds() -> list[type[BaseException]]:
 def sample(kind: type[BaseException]) -> BaseException:
     """Build one with a value for each parameter, those with a default included."""
     hints = get_type_hints(kind.__init__) if "__init__" in vars(kind) or inspect.isfunction(kind.__init__) else {}
-    if not hints:
+    if not hints or kind.__init__ is errors.WsaiosError.__init__:
         return kind("a message")
     values = {}
     for name in inspect.signature(kind.__init__).parameters:

@@ -15,12 +15,13 @@ from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Client, Scheduler
 from wsaios.cli.application import build_app
 from wsaios.cli.flags import flag_spelling
-from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.batch_definition import BatchDefinition, Stop
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import decode
 from wsaios.kernel.message import Option
 from wsaios.scheduler.api.requests import BatchDefinitionOf
 from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS
+from wsaios.sdk.batch.driver import BatchDriver
 
 ROWS = [{"id": "a", "text": "tea"}]
 LEDGER = "sqlite:///work.db"
@@ -28,6 +29,7 @@ SCHEMA = {"type": "object"}
 ASKED = {"prompt": "Say {text}"}
 RESUMABLE = {"hold": True, "on_stop": "pause", "reuse": True}
 """What the command and `map` do by default, and the other front ends only if they are asked to."""
+SUBMITTED = RESUMABLE | {"delay_s": 600}
 WITHOUT_A_FLAG = {"hold", "on_stop", "reuse", "store_columns"}
 
 
@@ -68,7 +70,7 @@ class FrontEnds:
 
     def command(self, options):
         Path("schema.json").write_text(json.dumps(SCHEMA))
-        words = ["batch", "run", "in.jsonl", "--model", "chat", "--out", "out.jsonl", "--json"]
+        words = ["batch", "run", "in.jsonl", "--model", "chat", "--out", "out.jsonl", "--ledger", LEDGER, "--json"]
         for name, value in options.items():
             flag = flag_spelling(Option(name))
             if name == "params":
@@ -91,35 +93,35 @@ class FrontEnds:
     def submit_many(self, options):
         async def submit():
             async with Scheduler(LEDGER) as scheduler:
-                await scheduler.submit_many("model/chat", ROWS, **RESUMABLE | options)
+                await scheduler.submit_many("model/chat", ROWS, **SUBMITTED | options)
             return await stored()
 
         return asyncio.run(submit())
 
     def client(self, options):
         with Client(self.url) as client:
-            return self._served(client.submit_many("model/chat", ROWS, **RESUMABLE | options).id)
+            return self._served(client.submit_many("model/chat", ROWS, **SUBMITTED | options).id)
 
     def rest(self, options):
         return self._answered(
-            self.http.post("/batches", json={"handler": "model/chat", "rows": ROWS} | RESUMABLE | options)
+            self.http.post("/batches", json={"handler": "model/chat", "rows": ROWS} | SUBMITTED | options)
         )
 
     def upload(self, options):
-        form = {"handler": "model/chat", "options": json.dumps(RESUMABLE | options)}
+        form = {"handler": "model/chat", "options": json.dumps(SUBMITTED | options)}
         return self._answered(
             self.http.post("/batches/upload", files={"file": ("in.jsonl", json.dumps(ROWS[0]))}, data=form)
         )
 
     def update_batch(self, options):
         with Client(self.url) as client:
-            batch = client.submit_many("model/chat", ROWS, delay_s=600, **RESUMABLE | ASKED).id
+            batch = client.submit_many("model/chat", ROWS, **SUBMITTED | ASKED).id
             client.update_batch(batch, **{name: options[name] for name in options.keys() - ASKED.keys()})
             return self._served(batch)
 
     def patch(self, options):
         with Client(self.url) as client:
-            batch = client.submit_many("model/chat", ROWS, delay_s=600, **RESUMABLE | ASKED).id
+            batch = client.submit_many("model/chat", ROWS, **SUBMITTED | ASKED).id
         changes = {name: options[name] for name in options.keys() - ASKED.keys()}
         return self._answered(self.http.patch(f"/batches/{batch}", json=changes))
 
@@ -143,6 +145,12 @@ async def stored():
 
 @pytest.fixture
 def front_ends(server, provider, capfd, tmp_path, monkeypatch):
+    """No row runs: the rows of a submission are delayed, and a run stops once its batch is stored."""
+
+    async def stop_at_once(driver, _batch):
+        driver.stopped = Stop("cap", "nothing has to run")
+
+    monkeypatch.setattr(BatchDriver, "follow", stop_at_once)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("WSAIOS_API_KEY", ADMIN_KEY)
     return FrontEnds(server, capfd)

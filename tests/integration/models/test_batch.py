@@ -67,7 +67,7 @@ def test_a_template_inserts_cells_verbatim(row, template, prompt):
         ({"prompt": "{x}", "other": "ignored"}, {}, {"prompt": "{x}"}),
         ({"messages": MESSAGES}, {}, {"messages": MESSAGES}),
         ({"prompt": "", "messages": json.dumps(MESSAGES)}, {}, {"messages": MESSAGES}),
-        ({"question": "tea"}, {"mapping": ("prompt=question",)}, {"prompt": "tea"}),
+        ({"question": "tea"}, {"mapping": {"prompt": "question"}}, {"prompt": "tea"}),
         ({"text": "tea", "other": 1}, {"model": "text-embedding-3-small"}, {"text": "tea"}),
     ],
 )
@@ -94,7 +94,7 @@ def test_parameters_are_json_if_possible():
         ({"a": 1}, {"template": "{a} }"}, "for literal braces"),
         ({"a": 1}, {"template": "{{a}}"}, "every row would get the same prompt"),
         ({"a": 1}, {"template": "{a}", "file": "p.txt"}, "either prompt or prompt_file"),
-        ({"a": 1}, {"template": "{a}", "mapping": ("prompt=a",)}, "cannot be combined with a template"),
+        ({"a": 1}, {"template": "{a}", "mapping": {"prompt": "a"}}, "cannot be combined with a template"),
         ({"a": 1}, {"file": "p.txt"}, "p.txt: cannot be read"),
         ({"a": 1}, {}, "give a template with prompt"),
         ({"prompt": 1}, {}, "'prompt' must be a string"),

@@ -102,7 +102,12 @@ def test_a_token_limit_replaces_the_default_of_the_model_under_its_name():
         ({"max_tokens": "1.000"}, {}, {}, "not a whole number"),
         ({"max_tokens": 0}, {}, {}, "not a whole number"),
         ({"system": "a"}, {"mapping": {"prompt": "prompt"}}, {}, 'add mapping={"system": "system"}'),
-        ({"role": "a"}, {"mapping": ("prompt=prompt", "system=role")}, {"system": "a"}, "is sent as its system text"),
+        (
+            {"role": "a"},
+            {"mapping": {"prompt": "prompt", "system": "role"}},
+            {"system": "a"},
+            "is sent as its system text",
+        ),
     ],
 )
 def test_a_note_says_whether_a_column_is_sent(columns, options, sent, note):

@@ -92,7 +92,7 @@ def test_with_a_template_a_batch_file_is_plain_rows():
 
 async def test_a_schema_gives_parsed_results_and_identifies_the_batch(service):
     service.script = lambda _: chat('```json\n{"stars": 4}\n```')
-    options = {"model": "small", "schema": {"type": "object"}}
+    options = {"model": "small", "schema": "schema.json"}
     Path("schema.json").write_text('{"type": "object"}')
     await run([{"prompt": "tea"}], **options)
     assert read("out.jsonl")[0]["result"] == {"stars": 4}

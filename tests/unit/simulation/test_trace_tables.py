@@ -52,7 +52,7 @@ def test_dates_may_have_any_common_spelling(read, first, second):
 
 def test_ambiguous_times_name_the_option_that_settles_them(read):
     slashes, numbers = "arrival,service\n1/2/2026,1\n1/3/2026,1\n", "arrival,service\n46093,1\n46093.5,1\n"
-    with pytest.raises(InputError, match='line 2, field arrival: .*dates="day-first"'):
+    with pytest.raises(InputError, match=r'line 2, field arrival: .*dates="day-first"'):
         read(slashes)
     assert [read(slashes, each)[0][1][0] / 86_400 for each in ("day-first", "month-first")] == [28, 1]
     jobs, (note,) = read(numbers)

@@ -7,6 +7,7 @@ from typing import cast
 import msgspec
 
 from wsaios.cli.errors import reporting_errors
+from wsaios.cli.flags import flag_spelling
 from wsaios.cli.simulate.run import trace_of
 from wsaios.cli.simulate.settings import RECORDED, batch_sizes_of, orderings_of, setting_of
 from wsaios.cli.terminal.output import print_json, print_lines, printable, table
@@ -16,6 +17,7 @@ from wsaios.cli.tune.space import MEASURES, Candidate, Objective, Outcome, Space
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.goal import SamplerName
+from wsaios.kernel.message import spell
 from wsaios.scheduler.search.standalone import Search
 from wsaios.sdk.progress.displays import progress_for
 from wsaios.simulation.figures import ALL
@@ -75,13 +77,14 @@ def tune(request: TuneOptions) -> None:
             progress.close()
         best = min(tried, key=lambda each: tried[each].score)
         first, second = compare(earlier, best), compare(later, best)
-        report = _Report(objective, len(tried), best, min(first.gain, second.gain) > 0, first, second, trace.left_out)
+        left_out = [spell(each, flag_spelling) for each in trace.left_out]
+        report = _Report(objective, len(tried), best, min(first.gain, second.gain) > 0, first, second, left_out)
         if request.as_json:
             print_json(report)
             return
         print_lines(_lines(report, setting, slots))
         for each in trace.left_out:
-            print_stderr(f"not replayed: {each}")
+            print_stderr("not replayed: " + each)
 
 
 def _objective(request: TuneOptions, parts: Sequence[Trace]) -> Objective:

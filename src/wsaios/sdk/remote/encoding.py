@@ -82,10 +82,10 @@ def plain(options: Mapping[str, Any]) -> dict[str, Any]:
     return found
 
 
-def with_json_schema(options: Mapping[str, Any]) -> Mapping[str, Any]:
+def with_json_schema(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options of a batch, with a class that is given as `schema` replaced by its JSON Schema."""
     if not isinstance(options.get("schema"), type):
-        return options
+        return dict(options)
     from wsaios.inference.answer_schema import answer_schema  # noqa: PLC0415  # most clients never need it
 
     return {**options, "schema": answer_schema(options["schema"], option("schema"))}

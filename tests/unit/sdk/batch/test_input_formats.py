@@ -14,7 +14,6 @@ from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.row_ids import ids_of
 from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.tables.formats.mapping import ColumnMapping
-from wsaios.tables.options import TableOptions
 
 ROWS = [{"Name": "a", "Text": "Größe"}, {"Name": "b", "Text": "2024"}]
 
@@ -96,4 +95,4 @@ def test_the_key_changes_only_if_the_rows_differ_from_a_literal_reading(bench, t
         options={"max_attempts": 1},
         limit=None,
     )
-    assert (bench.plan(id_column=None, reading=TableOptions(**options)).key == literal) is is_same
+    assert (bench.plan(id_column=None, **options).key == literal) is is_same

@@ -144,7 +144,7 @@ def test_a_value_without_a_json_form_is_an_error_only_where_it_is_needed():
         ([{"m": 1}], {"handler": picky}, InputError, """'m'.*use mapping={"n": "COLUMN"}"""),
         ([{"m": 1}], {"model": "openai:chat"}, InputError, "^list, row 1: no column 'prompt'"),
         ([{"n": 1}], {"handler": picky, "sheet": "a"}, InvalidInput, "sheet: applies only to a file"),
-        ([{"n": 1}], {"handler": picky, "max_cost": 1}, InvalidInput, "^max_cost: .* use token_budget"),
+        ([{"n": 1}], {"handler": picky, "max_cost": 1}, InvalidInput, "^max_cost: no handler .* can report usage"),
         ([{"n": 1}], {"handler": "nobody:work"}, UnknownHandler, "nobody"),
         ([{"n": 1}], {"model": "nobody"}, UnknownModel, "nobody"),
     ],

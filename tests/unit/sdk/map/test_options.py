@@ -63,6 +63,7 @@ def test_the_text_forms_of_the_command_line_are_accepted_too():
         ({"keep_failed": False}, "keep_failed: map always returns"),
         ({"temperature": 0}, 'temperature: map has no such option; for a parameter of the model, give params={"temp'),
         ({"promt": "x"}, "promt: map has no such option; did you mean prompt?"),
+        ({"limit": 0}, "limit: must be an integer from 1 to"),
         ({"running": "8"}, "running: must be an integer"),
         ({"id": "a", "id_column": "b"}, "id_column: is another name for id"),
         ({"handler": len}, "model: give either"),

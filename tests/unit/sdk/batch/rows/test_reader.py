@@ -40,12 +40,6 @@ def test_a_limit_reads_the_first_rows_and_leaves_the_rest_alone() -> None:
     assert check(opened(data), intake) == 2
 
 
-@pytest.mark.parametrize("limit", [0, -1])
-def test_a_limit_below_one_is_refused(limit: int) -> None:
-    with pytest.raises(InvalidInput, match="must be a number of rows from 1 to"):
-        RowSelection("f", "csv", limit=limit)
-
-
 def test_without_an_id_column_the_row_number_is_the_id() -> None:
     found = list(entries(opened(b"text\n\na\nb\n")(), RowSelection("f", "csv")))
 
