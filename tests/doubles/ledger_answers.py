@@ -21,11 +21,14 @@ from wsaios.kernel.ports.ledger import (
     DueAfter,
     EndedAfter,
     Ends,
+    EntriesOfRequests,
+    EntriesOfRows,
     ExpiringAfter,
     FactLog,
     FactOf,
     FactsOf,
     IdempotencyOf,
+    LastOccurrences,
     LiveAfter,
     PausedKeys,
     Payload,
@@ -169,6 +172,21 @@ def _records_between(tables: Tables, query: RecordsBetween) -> Answer:
     return Answer(records=(rows[::-1] if query.descending else rows)[: query.limit])
 
 
+def _entries_of_rows(tables: Tables, query: EntriesOfRows) -> Answer:
+    found = (tables.answers.get((query.batch, number, query.handler)) for number in query.ids)
+    return Answer(entries=[msgspec.structs.replace(each) for each in found if each is not None])
+
+
+def _entries_of_requests(tables: Tables, query: EntriesOfRequests) -> Answer:
+    found = (each for each in tables.answers.values() if (each.digest, each.occurrence) in query.requests)
+    return Answer(entries=[msgspec.structs.replace(each) for each in found if each.completion or each.job])
+
+
+def _last_occurrences(tables: Tables, query: LastOccurrences) -> Answer:
+    own = (each for each in tables.answers.values() if each.batch == query.batch and each.digest in query.digests)
+    return Answer(occurrences=dict(sorted((each.digest, each.occurrence) for each in own)))
+
+
 _QUERY_HANDLERS: Final[dict[type, Callable[[Tables, Any], Answer]]] = {
     ReadyAfter: _ready,
     DueAfter: _due,
@@ -191,6 +209,9 @@ _QUERY_HANDLERS: Final[dict[type, Callable[[Tables, Any], Answer]]] = {
     PausedKeys: _paused,
     RecordsByKey: _records_by_key,
     RecordsBetween: _records_between,
+    EntriesOfRows: _entries_of_rows,
+    EntriesOfRequests: _entries_of_requests,
+    LastOccurrences: _last_occurrences,
 }
 
 

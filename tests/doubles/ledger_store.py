@@ -6,6 +6,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.ledger import Commit, IdempotencyRow, Payload, StageAdvance
 from wsaios.kernel.record import Record
@@ -59,6 +60,7 @@ class Tables:
         self.keys: dict[tuple[str, str], IdempotencyRow] = {}
         self.facts: dict[tuple[str, str], tuple[str, int]] = {}
         self.records: dict[tuple[str, str], Record] = {}
+        self.answers: dict[tuple[int, int, str], IndexEntry] = {}
         self.intake: dict[int, None] = {}
         self.definitions: dict[str, StoredDefinition] = {}
         self.runs: dict[int, Run] = {}
@@ -119,6 +121,7 @@ class CommitApplier:
         self._put_facts(batch)
         self._put_records(batch)
         self._put_runs(batch)
+        self._put_entries(batch)
         self._take(batch.taken)
         return self._purge(batch.purged, batch.purge_rows) if batch.purged else 0
 
@@ -233,6 +236,14 @@ class CommitApplier:
             else:
                 self._tables.records[each.collection, each.key] = Record(each.key, each.value, each.expires_us)
 
+    def _put_entries(self, batch: Commit) -> None:
+        answers = self._tables.answers
+        answers |= {(e.batch, e.task, e.handler): msgspec.structs.replace(e) for e in batch.entries if e.digest}
+        for key, new in {(e.batch, e.task, e.handler): e for e in batch.entries if not e.digest}.items():
+            if key in answers and answers[key].completion is None:
+                changes = {"job": new.job, "completion": new.completion, "data": new.data}
+                answers[key] = msgspec.structs.replace(answers[key], **changes)
+
     def _put_runs(self, batch: Commit) -> None:
         tables = self._tables
         for each in batch.definitions:
@@ -307,8 +318,12 @@ def prune(tables: Tables, before_us: int, limit: int, held: Collection[int] | No
     removed = runs + len(free) + len(over) + len(logged) + _prune_records(tables, limit)
     if held is not None:
         removed += forget_shards(tables, lambda shard: shard.id not in held and shard.batch not in unfinished, limit)
+    used = {shards[row.shard].batch for row in tables.tasks()}
     if removed < limit:
-        used = {shards[row.shard].batch for row in tables.tasks()}
+        for key in [key for key in tables.answers if key[0] not in used and key[0] not in unfinished][:limit]:
+            del tables.answers[key]
+            removed += 1
+    if removed < limit:
         for batch in list(tables.batches.values()):
             if batch.id not in staying and batch.id not in used and batch.created_us < before_us:
                 del tables.batches[batch.id]

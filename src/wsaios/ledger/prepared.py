@@ -3,11 +3,12 @@
 A family is one list field of `Commit`, such as `accepted` or `ended`.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from wsaios.kernel.answer_index import Completion, IndexEntry
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.failpoints import FAMILIES
 from wsaios.kernel.ports.ledger import Commit, Query
@@ -15,8 +16,15 @@ from wsaios.kernel.record import RecordChange
 
 STATEMENT_BYTES: Final = 64 << 20
 """The most bytes of arguments, results or checkpoints in one statement. Neither database accepts more than 1 GB."""
-_BINARY_FIELDS: Final = {"payloads": "payloads", "passed": "passed", "saved": "saved", "ended": "results"}
+_BINARY_FIELDS: Final = {
+    "payloads": "payloads",
+    "passed": "passed",
+    "saved": "saved",
+    "ended": "results",
+    "entries": "entries",
+}
 """Maps each family with binary data of unbounded size to the `Commit` field that holds the data."""
+_COMPLETION: Final = msgspec.json.Decoder(Completion)
 CHECKPOINTS_REMOVE: Final = "checkpoints_remove"
 PASSED: Final = "the stored fence of a task that moves to its next handler"
 OF_LIVE_TASKS: Final = (
@@ -49,6 +57,7 @@ CHECKS: Final = {
     "check_runs": "runs have no definition, or are finished but have live tasks",
     "check_ids": "tables hold an id above the highest one recorded",
     "check_batches": "batches have a wrong count of finished rows",
+    "check_answers": "entries in the index of answers belong to no batch",
 }
 """Maps each statement that counts inconsistencies to the message that follows its count."""
 
@@ -112,6 +121,21 @@ def record_changes(batch: Commit) -> tuple[list[RecordChange], list[RecordChange
     """Return the records that a commit stores and those that it deletes, going by the last change of each key."""
     latest = {(each.collection, each.key): each for each in batch.records}.values()
     return [each for each in latest if each.value is not None], [each for each in latest if each.value is None]
+
+
+def entries_of(rows: Iterable[Sequence[Any]]) -> list[IndexEntry]:
+    """Return the entries that rows of the table `answer_entry` hold."""
+    return [
+        IndexEntry(batch, task, handler, digest, occurrence, limit, job, ended and _COMPLETION.decode(ended), data)
+        for batch, task, handler, digest, occurrence, limit, job, ended, data in rows
+    ]
+
+
+def entry_changes(batch: Commit) -> list[tuple[str, list[IndexEntry]]]:
+    """Return the statements that write a commit's entries of the index of answers, each with its distinct entries."""
+    put = {(each.task, each.handler): each for each in batch.entries if each.digest}
+    changed = {(each.task, each.handler): each for each in batch.entries if not each.digest}
+    return [(name, [*each.values()]) for name, each in (("answers_put", put), ("answers_change", changed)) if each]
 
 
 def check_row_count(ledger: str, write: Write, changed: int) -> None:

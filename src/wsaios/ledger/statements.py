@@ -5,7 +5,7 @@ from importlib.resources import files
 from typing import Final
 
 _MARK: Final = "-- name: "
-_OPTIONAL_FOR_CLIENTS: Final = {("sqlite", 5), ("postgres", 11)}
+_OPTIONAL_FOR_CLIENTS: Final = {("sqlite", 5), ("sqlite", 6), ("postgres", 11), ("postgres", 12)}
 """Migrations that only add tables and indexes. Clients can use a ledger before an owner has applied them."""
 
 

@@ -76,6 +76,9 @@ TABLES: Final = (
     # Must follow `fact`: on SQLite, a trigger on that table writes to this one.
     _table("fact_log", "component key version value at_us", "name name integer"),
     _table("record", "collection key expires_us value", "name name"),
+    _table(
+        "answer_entry", "batch task handler digest occurrence token_limit job completion data", "integer integer text"
+    ),
 )
 """Every table of a ledger except the owner row, in the order in which they are copied."""
 

@@ -14,7 +14,9 @@ OF_BATCH_RUN: Final = ("batch.before_rename", "batch.after_rename")
 """Reached by ``wsaios batch run`` alone."""
 OF_THE_INTAKE: Final = ("ledger.taken",)
 """Reached by the owner of a ledger on a server, when clients left work for it."""
-OF_A_WORKER: Final = tuple(name for name in FAILPOINTS if name not in (*OF_BATCH_RUN, *OF_THE_INTAKE))
+OF_MODELS: Final = ("ledger.entries",)
+"""Reached by the batches of models alone."""
+OF_A_WORKER: Final = tuple(name for name in FAILPOINTS if name not in (*OF_BATCH_RUN, *OF_THE_INTAKE, *OF_MODELS))
 SELDOM: Final = frozenset(
     f"ledger.{family}"
     for family in FAMILIES

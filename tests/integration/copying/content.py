@@ -10,6 +10,7 @@ import msgspec
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, batch, body, outcome, shard, task
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
+from wsaios.kernel.answer_index import Completion, IndexEntry
 from wsaios.kernel.ports.ledger import IdempotencyRow, Payload
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
@@ -34,6 +35,7 @@ TABLES: Final = (
     "fact",
     "fact_log",
     "record",
+    "answer_entry",
 )
 _LETTERS: Final = ("a", "Z", "0", "\0", "\n", '"', "\\", "é", "中", "\U0001f600", "\u2028", "'", " ")
 _KEPT: Final = 9000
@@ -79,6 +81,9 @@ def fill(url: str, rng: random.Random, tasks: int = 60) -> None:
     owner.write(facts=[("state", "often", value) for value in range(90)])
     owner.write(facts=[("state", rng.randbytes(3000).hex(), value) for value in range(5)])
     owner.write(records=[RecordChange(_text(rng), _text(rng), rng.randbytes(n), n * NOW_US) for n in (0, 2, 3)])
+    asked = IndexEntry(_KEPT, 1, "model/中", "a" * 32)
+    answered = IndexEntry(_KEPT, 1, "model/b", "b" * 32, 1, 20, "job", Completion("stop", thinking="\0é"), b'"yes"')
+    owner.write(entries=[asked, answered])
     _runs(owner, rng, waiting)
     owner.ledger.prune(NOW_US + 5, 1000)
     owner.ledger.close()

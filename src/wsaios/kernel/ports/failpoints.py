@@ -31,6 +31,7 @@ FAMILIES: Final = (
     "steps",
     "taken",
     "purged",
+    "entries",
 )
 """The fields of `Commit` that a commit writes, in the order of writing."""
 

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
+from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.run import Run, StepRow, StoredDefinition
@@ -175,6 +176,27 @@ class RecordsBetween(msgspec.Struct, frozen=True, tag=True):
     now_us: int
 
 
+class EntriesOfRows(msgspec.Struct, frozen=True, tag=True):
+    """A query for the entries that these rows of a batch have for a handler in the index of answers, in any order."""
+
+    batch: int
+    handler: str
+    ids: tuple[int, ...]
+
+
+class EntriesOfRequests(msgspec.Struct, frozen=True, tag=True):
+    """A query for the entries with these distinct (digest, occurrence) that have an answer or a job, in any order."""
+
+    requests: tuple[tuple[str, int], ...]
+
+
+class LastOccurrences(msgspec.Struct, frozen=True, tag=True):
+    """A query for the highest occurrence number in a batch of each of these digests. Absent ones are omitted."""
+
+    batch: int
+    digests: tuple[str, ...]
+
+
 Query = (
     BatchById
     | ReadyAfter
@@ -197,6 +219,9 @@ Query = (
     | PausedKeys
     | RecordsByKey
     | RecordsBetween
+    | EntriesOfRows
+    | EntriesOfRequests
+    | LastOccurrences
 )
 
 
@@ -211,7 +236,10 @@ class IdempotencyRow(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Answer(msgspec.Struct):
-    """The result of one query, in the query's order. Only the lists that apply to the query are filled."""
+    """The result of one query, in the query's order. Only the lists that apply to the query are filled.
+
+    `unindexed` says that the ledger has no index of answers, because no owner of this release has opened it yet.
+    """
 
     tasks: list[Task] = []
     outcomes: list[Outcome] = []
@@ -224,6 +252,9 @@ class Answer(msgspec.Struct):
     definitions: list[StoredDefinition] = []
     facts: list[Any] = []
     records: list[Record] = []
+    entries: list[IndexEntry] = []
+    occurrences: dict[str, int] = {}
+    unindexed: bool = False
 
 
 class Payload(msgspec.Struct, array_like=True, gc=False):
@@ -281,6 +312,8 @@ class Commit(msgspec.Struct):
         questions: The queries to answer.
         fetch: The ids of the tasks whose payloads and checkpoints to return.
         erased: Replacements for the arguments of tasks in `ended`, written with them.
+        entries: Entries of the index of answers to insert or replace. One without a digest is applied after the others,
+            and only sets the job and the answer of a stored entry that has no answer yet.
     """
 
     epoch: int
@@ -314,6 +347,7 @@ class Commit(msgspec.Struct):
     questions: list[Query] = []
     fetch: list[int] = []
     erased: list[Payload] = []
+    entries: list[IndexEntry] = []
 
     def writes(self) -> bool:
         """Return whether the commit has anything to write."""
@@ -347,6 +381,7 @@ _WRITES = (
     "taken",
     "purged",
     "spilled",
+    "entries",
 )
 _written: Final = attrgetter(*_WRITES)
 _written_but_ends: Final = attrgetter(*(name for name in _WRITES if name != "ended"))
@@ -565,7 +600,8 @@ class Ledger(Protocol):
 
         This deletes up to `rows` outcomes that finished before `before_us`, with all their related rows, except those
         in a retained batch or referenced by a step of a run. It also deletes runs that finished before that time,
-        expired idempotency keys and records, and unused shards.
+        expired idempotency keys and records, and unused shards. A batch's entries in the index of answers are deleted
+        after its rows, and before the batch itself.
 
         `held` lists the shards that the core has in memory. If it is None, only the shards of deleted batches are
         deleted. If it is given, a ledger may keep expired data for up to two more days in order to drop a whole day at

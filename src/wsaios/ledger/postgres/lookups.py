@@ -17,11 +17,14 @@ from wsaios.kernel.ports.ledger import (
     DependentsOfMany,
     DueAfter,
     EndedAfter,
+    EntriesOfRequests,
+    EntriesOfRows,
     ExpiringAfter,
     FactLog,
     FactOf,
     FactsOf,
     IdempotencyOf,
+    LastOccurrences,
     LiveAfter,
     PausedKeys,
     Payload,
@@ -40,6 +43,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Shard, Task
 from wsaios.ledger.postgres import records
 from wsaios.ledger.postgres.driver.session import Session
+from wsaios.ledger.prepared import entries_of
 
 
 class PostgresLookups:
@@ -165,6 +169,26 @@ class PostgresLookups:
     async def _(self, query: RecordsBetween) -> Answer:
         name = "records_between_descending" if query.descending else "records_between"
         return await self._records(name, query, low=query.low.encode(), high=query.high.encode(), limit=query.limit)
+
+    @answer.register
+    async def _(self, query: EntriesOfRows) -> Answer:
+        return await self._entries("answers_of_rows", **asdict(query))
+
+    @answer.register
+    async def _(self, query: EntriesOfRequests) -> Answer:
+        digests, occurrences = [each[0] for each in query.requests], [each[1] for each in query.requests]
+        return await self._entries("answers_of_requests", digests=digests, occurrences=occurrences)
+
+    @answer.register
+    async def _(self, query: LastOccurrences) -> Answer:
+        rows = await self._session.rows("answers_last_occurrences", **asdict(query))
+        return Answer(occurrences={digest: last for digest, last in rows if last is not None})
+
+    async def _entries(self, name: str, **given: Any) -> Answer:
+        try:
+            return Answer(entries=entries_of(await self._session.rows(name, **given)))
+        except asyncpg.UndefinedTableError:
+            return Answer(unindexed=True)
 
     async def _records(self, name: str, query: RecordsByKey | RecordsBetween, **given: Any) -> Answer:
         try:

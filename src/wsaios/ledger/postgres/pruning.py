@@ -28,8 +28,8 @@ class Pruner:
     async def prune(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
         """Run one pruning step and return the number of rows deleted.
 
-        The count covers outcomes, steps, runs, idempotency keys, records, fact log entries, and shards that are not
-        `in_memory`.
+        The count covers outcomes, steps, runs, idempotency keys, records, fact log entries, entries of the index of
+        answers, and shards that are not `in_memory`.
         A running scheduler passes `in_memory`; the step then uses a short lock timeout, because waiting for a lock
         would also block the scheduler's commits and its shutdown.
 
@@ -69,6 +69,8 @@ class Pruner:
             self._failpoint("prune.facts")
             if in_memory is not None:
                 removed += await self._run("shards_forget_unused", held=list(in_memory), limit=limit)
+            if removed < limit:
+                removed += await self._run("answers_forget", limit=limit)
             if removed < limit:
                 await self._run("batches_forget", before_us=before_us)
                 await self._run("shards_forget_batches")

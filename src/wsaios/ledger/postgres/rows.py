@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.kernel.ports.ledger import Commit, Payload, StageAdvance
 from wsaios.kernel.task import Batch, BatchState, Failure, Task
-from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, record_changes
+from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, entry_changes, record_changes
 
 
 def growth(shards: Iterable[int], step: int) -> dict[str, list[int]]:
@@ -196,6 +196,26 @@ def _records(batch: Commit) -> list[Write]:
     return writes
 
 
+def _entries(batch: Commit) -> list[Write]:
+    names = (
+        "batches",
+        "tasks",
+        "handlers",
+        "digests",
+        "occurrences",
+        "token_limits",
+        "jobs",
+        "completions",
+        "contents",
+    )
+    writes = []
+    for name, entries in entry_changes(batch):
+        columns = _columns(names, [msgspec.structs.astuple(each) for each in entries])
+        columns["completions"] = [each.completion and as_json(each.completion) for each in entries]
+        writes.append(Write(name, columns))
+    return writes
+
+
 def _definitions(batch: Commit) -> list[Write]:
     latest = {each.version: each for each in batch.definitions}
     rows = [(each.version, each.name, each.created_us, each.content) for each in latest.values()]
@@ -263,6 +283,7 @@ MAKERS: Final[Makers] = {
     "keys": _keys,
     "facts": _facts,
     "records": _records,
+    "entries": _entries,
     "definitions": _definitions,
     "runs": _runs,
     "steps_gone": lambda batch: [Write("steps_remove", _columns(("runs", "numbers", "items"), batch.steps_gone))],

@@ -17,12 +17,15 @@ from wsaios.kernel.ports.ledger import (
     DependentsOfMany,
     DueAfter,
     EndedAfter,
+    EntriesOfRequests,
+    EntriesOfRows,
     ExpiringAfter,
     FactLog,
     FactOf,
     FactsOf,
     IdempotencyOf,
     IdempotencyRow,
+    LastOccurrences,
     LiveAfter,
     PausedKeys,
     Payload,
@@ -39,7 +42,7 @@ from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, StepRow, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
-from wsaios.ledger.prepared import as_json
+from wsaios.ledger.prepared import as_json, entries_of
 
 _TASKS: Final = msgspec.json.Decoder(list[Task])
 _OUTCOMES: Final = msgspec.json.Decoder(list[Outcome])
@@ -50,6 +53,7 @@ _KEYS: Final = msgspec.json.Decoder(list[IdempotencyRow])
 _RUNS: Final = msgspec.json.Decoder(list[Run])
 _STEPS: Final = msgspec.json.Decoder(list[StepRow])
 _SIZES: Final = msgspec.json.Decoder(list[tuple[int, int, int]])
+_OCCURRENCES: Final = msgspec.json.Decoder(list[tuple[str, int | None]])
 T = TypeVar("T")
 
 
@@ -194,6 +198,27 @@ class SqliteLookups:
     @answer.register
     def _(self, query: RecordsBetween) -> Answer:
         return self._records("records_between_descending" if query.descending else "records_between", asdict(query))
+
+    @answer.register
+    def _(self, query: EntriesOfRows) -> Answer:
+        return self._entries("answers_of_rows", asdict(query) | {"ids": as_json(query.ids)})
+
+    @answer.register
+    def _(self, query: EntriesOfRequests) -> Answer:
+        return self._entries("answers_of_requests", {"requests": as_json(query.requests)})
+
+    @answer.register
+    def _(self, query: LastOccurrences) -> Answer:
+        found = self._one("answers_last_occurrences", {"batch": query.batch, "digests": as_json(query.digests)})
+        return Answer(occurrences={digest: last for digest, last in _OCCURRENCES.decode(found) if last is not None})
+
+    def _entries(self, name: str, parameters: Mapping[str, Any]) -> Answer:
+        try:
+            return Answer(entries=entries_of(self._cursor.execute(self._sql[name], parameters)))
+        except apsw.SQLError:
+            if self._cursor.connection.table_exists("main", "answer_entry"):
+                raise
+            return Answer(unindexed=True)
 
     def _records(self, name: str, parameters: Mapping[str, Any]) -> Answer:
         try:

@@ -30,8 +30,8 @@ class Pruner:
     def prune(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
         """Run one pruning step in one transaction and return the number of rows deleted.
 
-        The count covers outcomes, steps, runs, idempotency keys, records, fact log entries, and shards that are not
-        `in_memory`.
+        The count covers outcomes, steps, runs, idempotency keys, records, fact log entries, entries of the index of
+        answers, and shards that are not `in_memory`.
 
         Raises:
             Fenced: the epoch is stale.
@@ -54,6 +54,8 @@ class Pruner:
             self._failpoint("prune.facts")
             if in_memory is not None:
                 removed += self._run("shards_forget_unused", held=as_json(list(in_memory)), limit=limit)
+            if removed < limit:
+                removed += self._run("answers_forget", limit=limit)
             if removed < limit:
                 self._run("batches_forget", before_us=before_us)
                 self._run("shards_forget_batches")

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from wsaios.kernel.ports.ledger import Commit, Payload, StageAdvance
 from wsaios.kernel.task import Outcome
-from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, record_changes
+from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, entry_changes, record_changes
 
 
 def _rows(name: str, rows: Sequence[object], matched: str = "") -> list[Write]:
@@ -125,6 +125,18 @@ def _records(batch: Commit) -> list[Write]:
     return put + (_rows("records_remove", [(each.collection, each.key) for each in deleted]) if deleted else [])
 
 
+def _entries(batch: Commit) -> list[Write]:
+    writes = []
+    for name, entries in entry_changes(batch):
+        rows, offset = [], 0
+        for e in entries:
+            ended, size = e.completion and as_json(e.completion), len(e.data)
+            rows.append((e.batch, e.task, e.handler, e.digest, e.occurrence, e.token_limit, e.job, ended, offset, size))
+            offset += size
+        writes.append(Write(name, {"rows": as_json(rows), "data": _joined([each.data for each in entries])}))
+    return writes
+
+
 def _joined(chunks: list[bytes]) -> bytes:
     # Append a byte, because SQLite returns NULL for a slice of an empty blob.
     return b"".join((*chunks, b"\0"))
@@ -149,6 +161,7 @@ MAKERS: Final[Makers] = {
     "keys": _keys,
     "facts": _facts,
     "records": _records,
+    "entries": _entries,
     "definitions": _definitions,
     "runs": lambda batch: _rows("runs_put", batch.runs),
     "steps_gone": lambda batch: _rows("steps_remove", batch.steps_gone),

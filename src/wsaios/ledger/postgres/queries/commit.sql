@@ -287,3 +287,23 @@ DELETE FROM link WHERE child = ANY (:ids::bigint[]);
 -- Delete the links whose parent was deleted.
 -- Parameters: ids
 DELETE FROM link WHERE parent = ANY (:ids::bigint[]);
+
+-- name: answers_put
+-- Insert or replace entries of the index of answers. Each may appear only once.
+-- Parameters: batches, tasks, handlers, digests, occurrences, token_limits, jobs, completions, contents
+INSERT INTO answer_entry (batch, task, handler, digest, occurrence, token_limit, job, completion, data)
+SELECT * FROM unnest(
+    :batches::bigint[], :tasks::bigint[], :handlers::text[], :digests::text[], :occurrences::bigint[],
+    :token_limits::bigint[], :jobs::text[], :completions::text[], :contents::bytea[]
+)
+ON CONFLICT (batch, task, handler) DO UPDATE SET digest = excluded.digest, occurrence = excluded.occurrence,
+    token_limit = excluded.token_limit, job = excluded.job, completion = excluded.completion, data = excluded.data;
+
+-- name: answers_change
+-- Set the job and the answer of entries that have no answer yet.
+-- Parameters: batches, tasks, handlers, jobs, completions, contents
+UPDATE answer_entry SET job = given.job, completion = given.completion, data = given.data
+FROM unnest(:batches::bigint[], :tasks::bigint[], :handlers::text[], :jobs::text[], :completions::text[], :contents::bytea[])
+    AS given (batch, task, handler, job, completion, data)
+WHERE answer_entry.batch = given.batch AND answer_entry.task = given.task AND answer_entry.handler = given.handler
+    AND answer_entry.completion IS NULL;

@@ -73,7 +73,8 @@ UNION ALL SELECT 'run', count(*) FROM run
 UNION ALL SELECT 'step', count(*) FROM step
 UNION ALL SELECT 'fact', count(*) FROM fact
 UNION ALL SELECT 'fact_log', count(*) FROM fact_log
-UNION ALL SELECT 'record', count(*) FROM record;
+UNION ALL SELECT 'record', count(*) FROM record
+UNION ALL SELECT 'answer_entry', count(*) FROM answer_entry;
 
 -- name: copy_read_batch
 -- Select a page of the `batch` table in key order.
@@ -172,3 +173,9 @@ WHERE (run, number, item) > (:first::bigint, :second::bigint, :third::bigint) OR
 -- Parameters: first, second (the key of the last row read), limit
 SELECT collection, key, expires_us, value FROM record
 WHERE (collection, key) > (:first::bytea, :second::bytea) ORDER BY collection, key LIMIT :limit::bigint;
+
+-- name: copy_read_answer_entry
+-- Select a page of the `answer_entry` table in key order.
+-- Parameters: first, second, third (the key of the last row read), limit
+SELECT batch, task, handler, digest, occurrence, token_limit, job, completion, data FROM answer_entry
+WHERE (batch, task, handler) > (:first::bigint, :second::bigint, :third::text) ORDER BY batch, task, handler LIMIT :limit::bigint;

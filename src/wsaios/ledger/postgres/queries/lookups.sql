@@ -191,3 +191,26 @@ SELECT value FROM fact WHERE component = :component::bytea AND value IS NOT NULL
 -- Select the value of one fact as a JSON string.
 -- Parameters: component, key
 SELECT value FROM fact WHERE component = :component::bytea AND digest = sha256(:key::bytea) AND value IS NOT NULL;
+
+-- name: answers_of_rows
+-- Select the entries that rows of a batch have for a handler in the index of answers.
+-- Parameters: batch, handler, ids
+SELECT batch, task, handler, digest, occurrence, token_limit, job, completion, data FROM answer_entry
+WHERE batch = :batch::bigint AND task = ANY (:ids::bigint[]) AND handler = :handler::text;
+
+-- name: answers_of_requests
+-- Select the entries of these requests that have an answer, or were sent to a provider's batch.
+-- OFFSET keeps the planner from scanning a table that has grown since it was last analysed.
+-- Parameters: digests, occurrences
+SELECT found.* FROM unnest(:digests::text[], :occurrences::bigint[]) AS wanted (digest, occurrence), LATERAL (
+    SELECT batch, task, handler, digest, occurrence, token_limit, job, completion, data FROM answer_entry
+    WHERE digest = wanted.digest AND occurrence = wanted.occurrence AND (completion IS NOT NULL OR job <> '') OFFSET 0
+) AS found;
+
+-- name: answers_last_occurrences
+-- Select the highest occurrence number of each digest in a batch; NULL if it has none.
+-- Parameters: batch, digests
+SELECT wanted.digest, coalesce(
+    (SELECT max(occurrence) FROM answer_entry WHERE batch = :batch::bigint AND digest = wanted.digest AND occurrence > 0),
+    (SELECT 0 FROM answer_entry WHERE digest = wanted.digest AND occurrence = 0 AND batch + 0 = :batch::bigint LIMIT 1)
+) FROM unnest(:digests::text[]) AS wanted (digest);

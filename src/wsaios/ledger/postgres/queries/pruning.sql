@@ -115,6 +115,18 @@ SELECT day_drop(:day::integer, :before_us::bigint, :shards::bigint[], :counts::b
 -- Parameters: day, most
 SELECT day_fold(:day::integer, :most::bigint);
 
+-- name: answers_forget
+-- Delete the entries in the index of answers of the finished batches that have no tasks left.
+-- Parameters: limit
+DELETE FROM answer_entry WHERE (batch, task, handler) IN (
+    SELECT found.* FROM batch, LATERAL (
+        SELECT batch, task, handler FROM answer_entry WHERE answer_entry.batch = batch.id LIMIT :limit::bigint
+    ) AS found
+    WHERE NOT batch.unfinished
+    AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = batch.id AND shard.batch <> 0 AND shard.tasks > 0)
+    LIMIT :limit::bigint
+);
+
 -- name: batches_forget
 -- Delete the finished batches that were created before before_us, are not kept, and have no tasks left.
 -- Parameters: before_us
@@ -222,6 +234,10 @@ SELECT count(*) FROM step WHERE NOT EXISTS (SELECT 1 FROM run WHERE run.id = ste
 -- Count runs without a definition, and finished runs that still have a live task.
 SELECT (SELECT count(*) FROM run WHERE NOT EXISTS (SELECT 1 FROM definition WHERE definition.version = run.version))
     + (SELECT count(DISTINCT run.id) FROM run JOIN step ON step.run = run.id JOIN live ON live.id = step.task WHERE run.state >= 6);
+
+-- name: check_answers
+-- Count entries in the index of answers whose batch does not exist.
+SELECT count(*) FROM answer_entry WHERE NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = answer_entry.batch);
 
 -- name: check_ids
 -- Count tables that hold an id above the recorded high-water mark; a new task, batch or run could reuse that id.

@@ -262,3 +262,21 @@ DELETE FROM link WHERE child IN (SELECT value FROM json_each(:ids));
 -- Delete the links whose parent was deleted.
 -- Parameters: ids: [id, …]
 DELETE FROM link WHERE parent IN (SELECT value FROM json_each(:ids));
+
+-- name: answers_put
+-- Insert or replace entries of the index of answers.
+-- Parameters: rows: [[batch, task, handler, digest, occurrence, token_limit, job, completion, offset, length], …]; data
+INSERT INTO answer_entry (batch, task, handler, digest, occurrence, token_limit, job, completion, data)
+SELECT value ->> 0, value ->> 1, value ->> 2, value ->> 3, value ->> 4, value ->> 5, value ->> 6, value ->> 7,
+    substr(:data, 1 + value ->> 8, value ->> 9)
+FROM jsonb_each(:rows) WHERE true
+ON CONFLICT (batch, task, handler) DO UPDATE SET digest = excluded.digest, occurrence = excluded.occurrence,
+    token_limit = excluded.token_limit, job = excluded.job, completion = excluded.completion, data = excluded.data;
+
+-- name: answers_change
+-- Set the job and the answer of entries that have no answer yet.
+-- Parameters: rows, as for answers_put; data
+UPDATE answer_entry SET job = rows.value ->> 6, completion = rows.value ->> 7, data = substr(:data, 1 + rows.value ->> 8, rows.value ->> 9)
+FROM jsonb_each(:rows) AS rows
+WHERE answer_entry.batch = rows.value ->> 0 AND answer_entry.task = rows.value ->> 1 AND answer_entry.handler = rows.value ->> 2
+    AND answer_entry.completion IS NULL;

@@ -69,7 +69,8 @@ UNION ALL SELECT 'run', count(*) FROM run
 UNION ALL SELECT 'step', count(*) FROM step
 UNION ALL SELECT 'fact', count(*) FROM fact
 UNION ALL SELECT 'fact_log', count(*) FROM fact_log
-UNION ALL SELECT 'record', count(*) FROM record;
+UNION ALL SELECT 'record', count(*) FROM record
+UNION ALL SELECT 'answer_entry', count(*) FROM answer_entry;
 
 -- name: copy_forget_log
 -- Delete the log rows that a trigger wrote while facts were copied. The real log is copied next.
@@ -273,3 +274,15 @@ WHERE (collection, key) > (CAST(:first AS TEXT), CAST(:second AS TEXT)) ORDER BY
 -- Parameters: collection, key, expires_us, value
 INSERT INTO record (collection, key, expires_us, value)
 VALUES (CAST(:collection AS TEXT), CAST(:key AS TEXT), :expires_us, :value);
+
+-- name: copy_read_answer_entry
+-- Select a page of the `answer_entry` table in key order.
+-- Parameters: first, second, third (the key of the last row read), limit
+SELECT batch, task, handler, digest, occurrence, token_limit, job, completion, data FROM answer_entry
+WHERE (batch, task, handler) > (:first, :second, :third) ORDER BY batch, task, handler LIMIT :limit;
+
+-- name: copy_add_answer_entry
+-- Insert one row into the `answer_entry` table.
+-- Parameters: batch, task, handler, digest, occurrence, token_limit, job, completion, data
+INSERT INTO answer_entry (batch, task, handler, digest, occurrence, token_limit, job, completion, data)
+VALUES (:batch, :task, :handler, :digest, :occurrence, :token_limit, :job, :completion, :data);

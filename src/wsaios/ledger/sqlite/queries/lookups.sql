@@ -256,3 +256,25 @@ SELECT value FROM fact WHERE component = :component AND value IS NOT NULL;
 -- Select the value of one fact as a JSON string.
 -- Parameters: component, key
 SELECT value FROM fact WHERE component = :component AND key = :key AND value IS NOT NULL;
+
+-- name: answers_of_rows
+-- Select the entries that rows of a batch have for a handler in the index of answers.
+-- Parameters: batch, handler, ids
+SELECT batch, task, handler, digest, occurrence, token_limit, job, completion, data FROM answer_entry
+WHERE batch = :batch AND task IN (SELECT value FROM json_each(:ids)) AND handler = :handler;
+
+-- name: answers_of_requests
+-- Select the entries of these requests that have an answer, or were sent to a provider's batch.
+-- Parameters: requests: [[digest, occurrence], …]
+SELECT answer_entry.batch, answer_entry.task, answer_entry.handler, answer_entry.digest, answer_entry.occurrence, answer_entry.token_limit, answer_entry.job, answer_entry.completion, answer_entry.data
+FROM jsonb_each(:requests) AS wanted CROSS JOIN answer_entry INDEXED BY answer_by_request
+    ON answer_entry.digest = wanted.value ->> 0 AND answer_entry.occurrence = wanted.value ->> 1
+WHERE answer_entry.completion IS NOT NULL OR answer_entry.job <> '';
+
+-- name: answers_last_occurrences
+-- Select the highest occurrence number of each digest in a batch; NULL if it has none.
+-- Parameters: batch, digests
+SELECT json_group_array(json_array(wanted.value, coalesce(
+    (SELECT max(occurrence) FROM answer_entry INDEXED BY answer_repeated WHERE batch = :batch AND digest = wanted.value AND occurrence > 0),
+    (SELECT 0 FROM answer_entry INDEXED BY answer_by_request WHERE digest = wanted.value AND occurrence = 0 AND batch = :batch)
+))) FROM json_each(:digests) AS wanted;

@@ -63,6 +63,16 @@ DELETE FROM definition WHERE NOT EXISTS (SELECT 1 FROM run WHERE run.version = d
 -- Parameters: ids: [id, …]
 DELETE FROM outcome WHERE id IN (SELECT value FROM json_each(:ids));
 
+-- name: answers_forget
+-- Delete the entries in the index of answers of the finished batches that have no tasks left.
+-- Parameters: limit
+DELETE FROM answer_entry WHERE rowid IN (
+    SELECT answer_entry.rowid FROM batch CROSS JOIN answer_entry ON answer_entry.batch = batch.id
+    WHERE batch.unfinished = 0
+    AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = batch.id AND shard.batch <> 0 AND shard.tasks > 0)
+    LIMIT :limit
+);
+
 -- name: batches_forget
 -- Delete the finished batches that were created before before_us, are not kept, and have no tasks left.
 -- Parameters: before_us
@@ -172,6 +182,10 @@ SELECT count(*) FROM step WHERE NOT EXISTS (SELECT 1 FROM run WHERE run.id = ste
 -- Count runs without a definition, and finished runs that still have a live task.
 SELECT (SELECT count(*) FROM run WHERE NOT EXISTS (SELECT 1 FROM definition WHERE definition.version = run.version))
     + (SELECT count(DISTINCT run.id) FROM run JOIN step ON step.run = run.id JOIN live ON live.id = step.task WHERE run.state >= 6);
+
+-- name: check_answers
+-- Count entries in the index of answers whose batch does not exist.
+SELECT count(*) FROM answer_entry WHERE NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = answer_entry.batch);
 
 -- name: check_ids
 -- Count tables that hold an id above the recorded high-water mark; a new task, batch or run could reuse that id.

@@ -1,0 +1,45 @@
+"""The entries of the index of answers, which records what each row of a batch has asked each of its models."""
+
+import msgspec
+
+
+class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """How an answer ended.
+
+    Attributes:
+        truncated: Whether it was cut off, or may have been.
+        output_tokens: Its length; 0 if that is not known.
+        tokens: The input and output tokens of the call that gave it.
+        thinking: What the model wrote before it. Empty if the answer is the row's result, whose outcome has that.
+        score_only: Whether it is a cheap model's answer of which only the sum of the logprobs is left.
+    """
+
+    finish_reason: str | None = None
+    truncated: bool = False
+    output_tokens: int = 0
+    tokens: int = 0
+    thinking: str = ""
+    score_only: bool = False
+
+
+class IndexEntry(msgspec.Struct, array_like=True, gc=False):
+    """The request of one row to one model. It belongs to the row's batch, and is deleted with it.
+
+    Attributes:
+        digest: Identifies the tenant, the model and the request, apart from its token limit.
+        occurrence: How many rows of the batch made the same request before this one.
+        token_limit: The limit under which it was asked; 0 for none.
+        job: The token of the provider's batch to which it was last sent, if any.
+        completion: None until there is an answer.
+        data: The answer as JSON. Empty if it is the row's result, which is not stored twice.
+    """
+
+    batch: int
+    task: int
+    handler: str
+    digest: str = ""
+    occurrence: int = 0
+    token_limit: int = 0
+    job: str = ""
+    completion: Completion | None = None
+    data: bytes = b""

@@ -1,0 +1,20 @@
+-- The index of answers: what each row of a batch has asked each of its models (kernel/answer_index.py).
+CREATE TABLE answer_entry (
+    batch       bigint NOT NULL,
+    task        bigint NOT NULL,
+    handler     text   COLLATE "C" NOT NULL,
+    digest      text   COLLATE "C" NOT NULL,
+    occurrence  bigint NOT NULL,
+    token_limit bigint NOT NULL,
+    job         text   NOT NULL,
+    completion  text,
+    data        bytea  NOT NULL,
+    PRIMARY KEY (batch, task, handler)
+);
+CREATE INDEX answer_by_request ON answer_entry (digest, occurrence);
+-- Finds the last of a batch's equal requests. It is empty unless there are any.
+CREATE INDEX answer_repeated ON answer_entry (batch, digest, occurrence) WHERE occurrence > 0;
+
+-- The answers that were asked for until this time have no entries yet (scheduler/service/reuse/earlier_releases.py).
+INSERT INTO record (collection, key, expires_us, value)
+SELECT 'answers.earlier', 'until_us', 0, convert_to(clock_us::text, 'UTF8') FROM owner WHERE EXISTS (SELECT 1 FROM batch);
