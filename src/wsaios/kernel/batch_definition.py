@@ -16,6 +16,8 @@ DIGEST: Final = "idempotency_digest"
 OUTAGE_TIMEOUT_S: Final = 600.0
 RESULT_SEPARATOR: Final = b"\x1e"
 """Precedes each result that a stage appends to a stored row. JSON text never contains it."""
+LABELS: Final = "x-wsaios-labels"
+"""The keyword under which the schema of `label_schema` has the labels with their descriptions."""
 OnStop = Literal["fail", "pause"]
 
 
@@ -32,6 +34,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
         max_cost, token_budget: The cost and the tokens after which no more calls start. A cap always pauses the batch.
         prompt: The template from which each row gets its prompt; None if the rows have their own.
         system, schema, params: The first model's system text, JSON Schema and parameters, for all rows.
+        labels: The labels among which the first model chooses, each with its description or an empty text.
         then_prompts: The templates of later stages, by handler. They see the row and the previous answer.
         id_column: The column that identifies each row.
         store_columns: Store the rows' columns, even if no other field needs them.
@@ -65,6 +68,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     agreement: float = AGREEMENT
     confidence: float = CONFIDENCE
     expensive_handler: str = ""
+    labels: dict[str, str] | None = None
 
     @property
     def cheap_handler(self) -> str | None:
@@ -74,8 +78,13 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def shared(self) -> dict[str, Any]:
         """The arguments that all rows send to the first model."""
-        given = (("system", self.system), ("params", self.params), ("schema", self.schema))
+        given = (("system", self.system), ("params", self.params), ("schema", self.answer_schema))
         return {name: value for name, value in given if value is not None}
+
+    @property
+    def answer_schema(self) -> dict[str, Any] | None:
+        """The schema of the first model's answers: the batch's own, or the one that stands for its labels."""
+        return self.schema if self.labels is None else label_schema(self.labels)
 
     @property
     def renders(self) -> bool:
@@ -121,6 +130,11 @@ _REASONS: Final = {
     "cheap_model": "the cheap model cannot be used",
 }
 _DEFAULT: Final = BatchDefinition()
+
+
+def label_schema(labels: dict[str, str]) -> dict[str, Any]:
+    """Return the JSON Schema that stands for these labels in a model's arguments."""
+    return {"type": "string", "enum": list(labels), LABELS: labels}
 
 
 def definition_of(meta: Meta) -> BatchDefinition:

@@ -76,7 +76,7 @@ class UploadedRows:
         if prompts is not None and "prompt" not in asked and not mapping.pairs:
             prompts = replace(prompts, lines=request_lines(content, options, model_given=True))
             if prompts.lines is not None:
-                refuse_options({"attach": attach, "schema": "schema" in asked, "system": "system" in asked})
+                refuse_options({"attach": attach} | {each: each in asked for each in ("schema", "labels", "system")})
                 id_column = id_column or ID_FIELD
         self.id_column, self.count = id_column, 0
         self._stages, self._store_columns = stages, asked.get("store_columns")
@@ -185,7 +185,7 @@ def _prompts(
     asked: Mapping[str, Any], model: ServedModel | None, mapping: ColumnMapping, attach: tuple[str, ...]
 ) -> Prompts | None:
     """Return how rows become prompts, or None to pass their columns."""
-    given = asked.keys() & {"prompt", "system", "params", "schema"} | ({"attach"} if attach else set())
+    given = asked.keys() & {"prompt", "system", "params", "schema", "labels"} | ({"attach"} if attach else set())
     if model is None:
         if not given:
             return None

@@ -46,6 +46,10 @@ CASES = [
         {"then_prompts": {"model/unpriced": "Check {result}"}, "store_columns": True},
     ),
     ({"on_stop": "fail", "reuse": False, "store_columns": True, "hold": True}, {}),
+    ({"labels": ["good", "very bad"]}, {"labels": {"good": "", "very bad": ""}}),
+    ({"labels": {"good": "Praise, or thanks.", "bad": ""}}, {}),
+    ({"labels": ["good", "Good."]}, ("invalid_input", "labels")),
+    ({"labels": ["good", "bad"], "schema": SCHEMA}, ("conflict", "labels")),
     ({"max_cost": 0.0}, ("invalid_input", "max_cost")),
     ({"token_budget": 0}, ("invalid_input", "token_budget")),
     ({"prompt": "No placeholder"}, ("invalid_input", "prompt")),
@@ -77,6 +81,11 @@ class FrontEnds:
                 words += [f"{flag}={key}={each}" for key, each in value.items()]
             elif name == "schema":
                 words += [flag, "schema.json"]
+            elif name == "labels" and isinstance(value, dict):
+                Path("labels.txt").write_text("".join(f"{label}: {text}\n" for label, text in value.items()))
+                words += ["--labels-file", "labels.txt"]
+            elif name == "labels":
+                words += [flag, ",".join(value)]
             else:
                 words += [flag] if value is True else [flag, str(value[0] if isinstance(value, list) else value)]
         with pytest.raises(SystemExit):

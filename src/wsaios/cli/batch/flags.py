@@ -96,6 +96,16 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             "--schema", metavar="FILE", help="JSON Schema that each answer must fit. Results are parsed JSON."
         ),
     ] = None
+    labels: Annotated[
+        str | None,
+        typer.Option("--labels", metavar="A,B,C", help="Labels to choose from. Each result is exactly one of them."),
+    ] = None
+    labels_file: Annotated[
+        str | None,
+        typer.Option(
+            "--labels-file", metavar="FILE", help="Read the labels from a file, one LABEL or LABEL: DESCRIPTION a line."
+        ),
+    ] = None
     cache: Annotated[
         bool, typer.Option("--cache", help="Answer identical requests from the ledger, also those of earlier batches.")
     ] = False
@@ -295,10 +305,10 @@ class RunCommand(GroupedOptions):
 
     groups: ClassVar[Groups] = {
         "Common": (
-            *("source", "--out", "--model", "--prompt", "--schema", "--id", "--handler"),
+            *("source", "--out", "--model", "--prompt", "--labels", "--schema", "--id", "--handler"),
             *("--dry-run", "--limit", "--max-cost", "--retry-failed"),
         ),
-        "The request": ("--base-url", "--prompt-file", "--system", "--attach", "--param", "--map"),
+        "The request": ("--base-url", "--prompt-file", "--labels-file", "--system", "--attach", "--param", "--map"),
         "Cost": (
             *("--provider-batch", "--finish-within", "--no-wait", "--cheap-model", "--agreement", "--confidence"),
             *("--cheap-price", "--cache", "--price", "--token-budget", "--max-tokens"),

@@ -89,6 +89,8 @@ def run_batch(flags: RunFlags) -> None:
     given_as = {} if flags.max_tokens is None else {"token_budget": "--max-tokens"}
     if flags.prompt_file is not None and flags.prompt is None:
         given_as["prompt"] = "--prompt-file"
+    if flags.labels_file is not None and flags.labels is None:
+        given_as["labels"] = "--labels-file"
     spelling, as_json = partial(flag_spelling, given_as=given_as), flags.as_json
     with reporting_errors(as_json=as_json, spelling=spelling):
         request = _request_of(flags)

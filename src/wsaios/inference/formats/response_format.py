@@ -1,15 +1,49 @@
 """The ``response_format`` parameters that ask a server for a JSON Schema."""
 
-from typing import Any
+from typing import Any, Final
+
+from wsaios.scheduler.planning.json_schema import WRAPPER_KEY
+from wsaios.scheduler.planning.labels import LABEL_KEY, labels_in
+
+_AT_ROOT: Final = ("$defs", "definitions", "$schema", "$id")
 
 
 def response_formats(schema: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return the parameters to try, from the most exact to none at all."""
-    exact = {"name": "result", "schema": schema, "strict": _is_strict(schema)}
-    formats: list[dict[str, Any]] = [{"type": "json_schema", "json_schema": exact}]
-    if schema.get("type") == "object":
-        formats.append({"type": "json_object"})
+    """Return the parameters to try, from the most exact to none at all.
+
+    Some servers take only an object at the root, so any other schema is also offered as the only field of one.
+    """
+    if (labels := labels_in(schema)) is not None:
+        formats = [_exact(_wrapped({"type": "string", "enum": list(labels)}, LABEL_KEY))]
+    elif schema.get("type") == "object":
+        formats = [_exact(schema), {"type": "json_object"}]
+    else:
+        formats = [_exact(schema), _exact(_wrapped(schema, WRAPPER_KEY))]
     return [*({"response_format": each} for each in formats), {}]
+
+
+def _exact(schema: dict[str, Any]) -> dict[str, Any]:
+    return {"type": "json_schema", "json_schema": {"name": "result", "schema": schema, "strict": _is_strict(schema)}}
+
+
+def _wrapped(schema: dict[str, Any], key: str) -> dict[str, Any]:
+    inner = _moved(schema, f"#/properties/{key}")
+    outer = {name: inner.pop(name) for name in _AT_ROOT if name in inner}
+    return {"type": "object", "properties": {key: inner}, "required": [key], "additionalProperties": False, **outer}
+
+
+def _moved(node: Any, root: str) -> Any:
+    """Return a copy of a schema whose references work when it stands at `root`, and its definitions at the top."""
+    if isinstance(node, list):
+        return [_moved(each, root) for each in node]
+    if not isinstance(node, dict):
+        return node
+    copy = {name: _moved(each, root) for name, each in node.items()}
+    if isinstance(reference := copy.get("$ref"), str):
+        start, section, *_ = *reference.split("/"), ""
+        if start == "#" and section not in _AT_ROOT:
+            copy["$ref"] = root + reference[1:]
+    return copy
 
 
 def _is_strict(node: object) -> bool:

@@ -59,7 +59,9 @@ class Classifier:
 
     def _prepare(self, at: int, given: ModelInput) -> _Row:
         if given.schema is not None:
-            raise InvalidRequest("a classifier answers with one of its labels, so it takes no schema")
+            raise InvalidRequest(
+                "a classifier answers with one of its labels, so it takes no schema and no other labels"
+            )
         if len(given.messages) > 1:
             raise InvalidRequest("a classifier reads one text, so it takes no system text and no conversation")
         params = parse(given.params, ClassificationParams)

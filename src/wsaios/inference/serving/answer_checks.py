@@ -18,6 +18,7 @@ import msgspec
 
 from wsaios.engines.turns import in_turn, turn
 from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer, schema_cost
+from wsaios.scheduler.planning.labels import labels_in
 
 CHECK_CPU_S: Final = 2.0
 _EXPLAIN_CPU_S: Final = 0.25
@@ -42,6 +43,8 @@ async def checked_answer(text: str, schema: dict[str, Any], *, cut_off: bool) ->
         Mismatch: no value in the text fits.
         TooCostly: it is unknown whether one does.
     """
+    if labels_in(schema) is not None:
+        return parse_answer(text, schema, cut_off=cut_off)
     encoded = msgspec.json.encode(schema)
     cost = schema_cost(encoded)
     steps = cost.parts * len(text) if cost.linear and len(text) <= _INLINE_CHARS else sys.maxsize
@@ -55,6 +58,16 @@ async def checked_answer(text: str, schema: dict[str, Any], *, cut_off: bool) ->
         with suppress(TooCostly):
             await _in_helper(text, encoded, _EXPLAIN_CPU_S, cut_off=cut_off, explain=True)
         raise
+
+
+async def still_fits(value: object, schema: dict[str, Any] | None) -> bool:
+    """Return whether a stored result fits its schema. An earlier release may have checked it less strictly."""
+    if schema is not None:
+        try:
+            await checked_answer(msgspec.json.encode(value).decode(), schema, cut_off=False)
+        except (Mismatch, TooCostly):
+            return False
+    return True
 
 
 async def _in_helper(text: str, schema: bytes, cpu_s: float, *, cut_off: bool, explain: bool) -> Any:

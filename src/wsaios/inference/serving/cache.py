@@ -3,13 +3,14 @@
 import asyncio
 import hashlib
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
 import msgspec
 
 from wsaios.inference.formats.endings import is_reusable
+from wsaios.inference.serving.answer_checks import still_fits
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import WsaiosError
@@ -75,7 +76,7 @@ class AnswerCache:
         if self._model is None:
             self._model = await asyncio.to_thread(self._find_model)
         keys = [_key(self._model, tenant, given) for given in inputs]
-        found = await self._find(set(keys))
+        found = await self._find(dict(zip(keys, inputs, strict=True)))
         self.hits += sum(key in found for key in keys)
         return keys, found
 
@@ -84,12 +85,17 @@ class AnswerCache:
         if (records := self._records()) is not None:
             await asyncio.gather(*(self._store(records, key, output) for key, output in outputs.items()))
 
-    async def _find(self, keys: Collection[str]) -> dict[str, ModelOutput]:
-        if keys and (records := self._records()) is not None:
+    async def _find(self, inputs: Mapping[str, ModelInput]) -> dict[str, ModelOutput]:
+        if inputs and (records := self._records()) is not None:
             with suppress(WsaiosError):
-                stored = await records.get_many(keys)
+                stored = await records.get_many(inputs.keys())
                 # Earlier releases also stored answers that were broken off.
-                return {key: each for key, value in stored.items() if is_reusable(each := _decode(value))}
+                whole = {key: each for key, value in stored.items() if is_reusable(each := _decode(value))}
+                return {
+                    key: each
+                    for key, each in whole.items()
+                    if each.tool_calls or await still_fits(each.value, inputs[key].schema)
+                }
         return {}
 
     async def _find_or_ask(self, call: Call, inputs: Mapping[str, ModelInput], asked: set[str]) -> dict[str, Answer]:

@@ -9,11 +9,13 @@ from msgspec.structs import replace
 
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.formats.endings import Ending, ending_of
+from wsaios.inference.formats.label_logprobs import label_logprobs
 from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.serving.answer_checks import TooCostly, checked_answer
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput
 from wsaios.scheduler.planning.json_schema import Mismatch, with_correction
+from wsaios.scheduler.planning.labels import labels_in
 
 _REMEMBERED_SCHEMAS: Final = 1000
 _BAD_PARAMETER: Final = (400, 422, 501)
@@ -63,18 +65,26 @@ async def judged(given: ModelInput, answer: Answer, asked: int, retries: int) ->
         return answer
     text = answer.value if isinstance(answer.value, str) else msgspec.json.encode(answer.value).decode()
     cut_off = ending_of(answer) == Ending.CUT_OFF
+    labels = labels_in(given.schema)
     try:
-        return replace(answer, value=await checked_answer(text, given.schema, cut_off=cut_off))
+        value = await checked_answer(text, given.schema, cut_off=cut_off)
     except TooCostly as error:
         return SchemaMismatch(f"{error}; simplify the schema\nAnswer: {text:.1000}")
     except Mismatch as mismatch:
         if cut_off:
             # Another answer would meet the same limit.
-            return SchemaMismatch("the token limit cut the answer off before it was valid JSON; raise max_tokens")
+            wanted = "valid JSON" if labels is None else "a label"
+            return SchemaMismatch(f"the token limit cut the answer off before it was {wanted}; raise max_tokens")
         if asked > retries or given.at_most_once:
             tries = f" after {asked} tries" if asked > 1 else ""
-            return SchemaMismatch(f"the answer does not fit the schema{tries}: {mismatch}\nAnswer: {text:.1000}")
-        return replace(given, messages=with_correction(given.messages, text, mismatch))
+            reason = (
+                f"does not fit the schema{tries}: {mismatch}" if labels is None else f"is none of the labels{tries}"
+            )
+            return SchemaMismatch(f"the answer {reason}\nAnswer: {text:.1000}")
+        return replace(given, messages=with_correction(given.messages, text, mismatch, given.schema))
+    if labels is not None and answer.logprobs is not None:
+        answer = replace(answer, logprobs=label_logprobs(answer.logprobs, value, labels))
+    return replace(answer, value=value)
 
 
 class ResponseFormats:

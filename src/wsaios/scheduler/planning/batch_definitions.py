@@ -87,10 +87,15 @@ def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[St
 def _check_model_options(options: Mapping[str, Any], handler: str, spec: HandlerSpec | None) -> None:
     """Refuse the options that are meant for a model, unless the first handler is one that can use them."""
     model = None if spec is None else spec.model
-    for name in ("prompt", "system", "schema", "params", "reuse"):
+    if "labels" in options and "schema" in options:
+        reason = "cannot be combined with " + option("schema") + "; for a label among other fields, give it an enum"
+        raise InvalidInput(option("labels"), reason, code="conflict")
+    if "labels" in options and "response_format" in options.get("params", {}):
+        raise InvalidInput(option("labels"), "cannot be combined with the parameter response_format", code="conflict")
+    for name in ("prompt", "system", "schema", "labels", "params", "reuse"):
         if options.get(name, False) is not False and not handler.startswith(MODEL):
             raise no_effect(name, f"applies only to a model, and {handler} is not one")
-        if name in options and name in {"system", "schema"} and model is not None and model.embeds:
+        if name in options and name in {"system", "schema", "labels"} and model is not None and model.embeds:
             raise no_effect(name, f"does not apply to {handler}, which is an embedding model")
     unsupported = {} if model is None else model.unsupported
     for name, value in options.get("params", {}).items():

@@ -15,6 +15,7 @@ from wsaios.kernel.usage import BILLION
 from wsaios.scheduler.planning.calls import ATTEMPT_CHECKS, check_integer, seconds
 from wsaios.scheduler.planning.cascade_options import model_name, share
 from wsaios.scheduler.planning.json_schema import check_schema
+from wsaios.scheduler.planning.labels import check_labels
 from wsaios.scheduler.planning.model_inputs import check_params, check_text
 from wsaios.scheduler.planning.provider_batch_options import time_limit_s
 from wsaios.scheduler.planning.template import Template
@@ -110,6 +111,7 @@ class BatchOptions(msgspec.Struct, frozen=True, kw_only=True):
     prompt: Annotated[str | None, Rule(_template, identity=True)] = None
     system: Annotated[str | None, Rule(text, identity=True)] = None
     schema: Annotated[dict[str, Any] | None, Rule(_schema, identity=True)] = None
+    labels: Annotated[list[str] | dict[str, str | None] | None, Rule(check_labels, identity=True)] = None
     params: Annotated[dict[str, Any] | None, Rule(_params, identity=True)] = None
     then_prompt: Annotated[str | list[str | None] | None, Rule(_templates, identity=True)] = None
     id_column: Annotated[str | None, Rule(_column, identity=True)] = None

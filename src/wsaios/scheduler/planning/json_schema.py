@@ -1,31 +1,53 @@
 """Compile JSON Schemas, ask a model for an answer that fits one, and find that answer in a text."""
 
-import json
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
-from functools import lru_cache
+from datetime import datetime
+from functools import lru_cache, partial
 from itertools import islice
 from typing import Any, Final, NoReturn
 
 import msgspec
 
 from wsaios.kernel.codec.json_errors import json_type_name
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.kernel.value_type import ValueType
+from wsaios.scheduler.planning.answer_text import json_values
+from wsaios.scheduler.planning.labels import find_label, label_instruction, labels_in
 from wsaios.scheduler.planning.schema_cost import MAX_PARTS, SchemaCost, cost_of, pointed_at
+from wsaios.scheduler.planning.schema_types import foreign_object, type_of
 
+WRAPPER_KEY: Final = "json_answer"
+"""The only key of the object in which a server is asked for an answer that is no object itself."""
 MAX_SCHEMA_BYTES: Final = 1 << 20
 _AUTOMATON_BYTES: Final = 10 << 20
 _ALL_AUTOMATA_BYTES: Final = 32 << 20
 _MAX_AUTOMATA: Final = 2000
-_MAX_OPENINGS: Final = 1000
 _COMBINATIONS: Final = ("allOf", "anyOf", "oneOf")
 _PROSE: Final = re.compile(r"\s*(?!true|false|null)[^\W\d]")
-_FENCED: Final = re.compile(r"```(?:json)?(.*?)```", re.DOTALL | re.IGNORECASE)
-_OPENING: Final = re.compile(r"[{\[]")
-_WORDS: Final = re.compile(r"[\w ]*[}\]]")
+_DATE: Final = r"\d{4}-\d\d-\d\d"
+_TIME: Final = r"\d\d:\d\d:\d\d(\.\d+)?(Z|[-+]\d\d:\d\d)?"
+_DECIMAL: Final = re.compile(r"[-+]?(\d+(\.\d*)?|\.\d+)([eE][-+]?\d+)?", re.ASCII)
 _SHOWN_ERRORS: Final = 3
 _ERROR_CHARS: Final = 300
+
+
+def _is_moment(pattern: str, prefix: str, text: str) -> bool:
+    try:
+        datetime.fromisoformat(prefix + text.upper())
+    except ValueError:
+        return False
+    return re.fullmatch(pattern, text, re.ASCII | re.IGNORECASE) is not None
+
+
+# Unlike RFC 3339, these allow a time without a zone, as Python's classes do. Otherwise a model has to invent one.
+_FORMATS: Final = {
+    "date": partial(_is_moment, _DATE, ""),
+    "date-time": partial(_is_moment, f"{_DATE}[T ]{_TIME}", ""),
+    "time": partial(_is_moment, _TIME, "2000-01-01T"),
+    "decimal": lambda text: _DECIMAL.fullmatch(text) is not None,
+}
 
 
 class Mismatch(Exception):
@@ -36,8 +58,11 @@ def compile_schema(
     schema: Mapping[str, Any],
     refusal: str = "$ref can refer only to a part of the same schema",
     automaton_bytes: int = _AUTOMATON_BYTES,
+    **options: Any,
 ) -> Any:
     """Return a validator. A reference to another document fails with `refusal`, which may have `{uri}`.
+
+    `options` are those of the library's validators.
 
     Raises:
         ValueError: the schema is invalid, or has such a reference.
@@ -54,7 +79,7 @@ def compile_schema(
 
     try:
         patterns = FancyRegexOptions(size_limit=automaton_bytes)
-        return validator_for(dict(schema), retriever=refuse, pattern_options=patterns)
+        return validator_for(dict(schema), retriever=refuse, pattern_options=patterns, **options)
     except ReferencingError as error:
         raise ValueError(str(error)) from error
 
@@ -76,6 +101,8 @@ def check_schema(field: str, schema: object) -> dict[str, Any]:
         raise InvalidInput(field, f"must be a JSON Schema object, not {json_type_name(schema)}")
     if ("type" not in schema and "schema" in schema) or schema.get("type") == "json_schema":
         raise InvalidInput(field, "looks like a response_format; give only the JSON Schema inside it")
+    if labels_in(schema) is not None:
+        return schema  # labels need no validator, so they work without the extra
     try:
         _validator(msgspec.json.encode(schema))
     except (TypeError, ValueError) as error:
@@ -84,8 +111,11 @@ def check_schema(field: str, schema: object) -> dict[str, Any]:
 
 
 def with_instruction(messages: list[dict[str, Any]], schema: dict[str, Any]) -> list[dict[str, Any]]:
-    """Add the schema to the last user message, since many servers ignore ``response_format``."""
-    text = f"Reply with only JSON that is valid against this JSON Schema:\n{msgspec.json.encode(schema).decode()}"
+    """Add the schema or its labels to the last user message, since many servers ignore ``response_format``."""
+    if (labels := labels_in(schema)) is not None:
+        text = label_instruction(labels)
+    else:
+        text = f"Reply with only JSON that is valid against this JSON Schema:\n{msgspec.json.encode(schema).decode()}"
     *earlier, last = messages
     content = last.get("content")
     if last["role"] != "user" or not isinstance(content, str | list):
@@ -94,55 +124,69 @@ def with_instruction(messages: list[dict[str, Any]], schema: dict[str, Any]) -> 
     return [*earlier, {**last, "content": longer}]
 
 
-def with_correction(messages: list[dict[str, Any]], answer: str, mismatch: Mismatch) -> list[dict[str, Any]]:
+def with_correction(
+    messages: list[dict[str, Any]], answer: str, mismatch: Mismatch, schema: dict[str, Any]
+) -> list[dict[str, Any]]:
     """Continue a conversation with a wrong answer and the request to correct it."""
-    request = f"That reply is not valid: {mismatch}. Reply with only the corrected JSON."
+    labels = labels_in(schema)
+    wanted = "Reply with only the corrected JSON." if labels is None else label_instruction(dict.fromkeys(labels, ""))
+    request = f"That reply is not valid: {mismatch}. {wanted}"
     return [*messages, {"role": "assistant", "content": answer or "(nothing)"}, {"role": "user", "content": request}]
 
 
 def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool, explain: bool = True) -> Any:
-    """Return the first JSON value in `text` that fits the schema. It may be in a code fence or among other words.
+    """Return the last JSON value in `text` that fits the schema. It may be in a code fence or among other words.
 
+    A label, or a string of the schema's ``enum``, needs no quotes if it is the whole answer.
     This has no limit on time or memory. Without `explain`, the error does not say what is wrong, which costs far less.
 
     Raises:
         Mismatch: there is none.
     """
-    validator = _validator(msgspec.json.encode(schema))
+    if (labels := labels_in(schema)) is not None:
+        if (label := _whole_label(text, list(labels), cut_off=cut_off)) is None:
+            raise Mismatch("it is not one of the labels")
+        return label
+    encoded = msgspec.json.encode(schema)
+    validator, expected = _validator(encoded), _type(encoded)
     wrong: list[Any] = []
-    # Prose that was cut off may be thinking whose closing tag never came, and JSON in it only a draft.
-    for value in () if cut_off and _PROSE.match(text) else _values(text):
-        # The start of a number is also a number.
-        if cut_off and isinstance(value, int | float):
-            continue
-        if validator.is_valid(value):
+    for value in _candidates(text, schema, cut_off=cut_off):
+        if validator.is_valid(value) and foreign_object(value, expected) is None:
             return value
         wrong = wrong or [value]
     if not wrong:
         raise Mismatch("it contains no complete JSON value")
+    if (missed := foreign_object(wrong[0], expected)) is not None and validator.is_valid(wrong[0]):
+        raise Mismatch(f"an object has none of its fields, which are {listed(missed.fields)}")
     if not explain:
         raise Mismatch("a part of it does not fit the schema")
     raise Mismatch("; ".join(map(_describe, islice(validator.iter_errors(wrong[0]), _SHOWN_ERRORS))))
 
 
-def _values(text: str) -> Iterator[Any]:
-    for piece in (text, *_FENCED.findall(text)):
-        with suppress(msgspec.MsgspecError, ValueError, RecursionError):
-            yield msgspec.json.decode(piece)
-    at = 0
-    for _ in range(_MAX_OPENINGS):
-        if (start := _OPENING.search(text, at)) is None:
-            return
-        try:
-            _, at = json.JSONDecoder().raw_decode(text, start.start())
-            yield msgspec.json.decode(text[start.start() : at])  # unlike json, it rejects NaN and lone surrogates
-        except json.JSONDecodeError:
-            # Only brackets around plain words are skipped. A part of broken JSON must not pass for the whole answer.
-            if not _WORDS.match(text, start.end()):
-                return
-            at = start.end()
-        except (msgspec.MsgspecError, ValueError, RecursionError):
-            return
+def _candidates(text: str, schema: dict[str, Any], *, cut_off: bool) -> Iterator[Any]:
+    """Yield the values that a text may mean, the likeliest first."""
+    # Prose that was cut off may be thinking whose closing tag never came, and JSON in it only a draft.
+    for value in () if cut_off and _PROSE.match(text) else json_values(text):
+        if isinstance(value, dict) and value.keys() == {WRAPPER_KEY} and schema.get("type") != "object":
+            yield value[WRAPPER_KEY]
+        elif not (cut_off and isinstance(value, int | float)):  # the start of a number is also a number
+            yield value
+    choices = [each for each in schema.get("enum", ()) if isinstance(each, str)]
+    if choices and (choice := _whole_label(text, choices, cut_off=cut_off)) is not None:
+        yield choice
+
+
+def _whole_label(text: str, labels: list[str], *, cut_off: bool) -> str | None:
+    label = find_label(text, labels)
+    if label is None or not cut_off or text.rstrip().endswith(('"', "}")):
+        return label
+    # A text that was cut off may be the start of a longer label.
+    return None if any(each != label and each.casefold().startswith(label.casefold()) for each in labels) else label
+
+
+@lru_cache(maxsize=64)
+def _type(schema: bytes) -> ValueType:
+    return type_of(msgspec.json.decode(schema))
 
 
 @lru_cache(maxsize=64)
@@ -163,7 +207,9 @@ def _validator(schema: bytes) -> Any:
         raise ValueError(f"it has more than {_MAX_AUTOMATA:,} regular expressions, counting their assertions")
     automaton_bytes = min(_AUTOMATON_BYTES, _ALL_AUTOMATA_BYTES // max(1, cost.automata))
     try:
-        return compile_schema(msgspec.json.decode(schema), automaton_bytes=automaton_bytes)
+        return compile_schema(
+            msgspec.json.decode(schema), automaton_bytes=automaton_bytes, validate_formats=True, formats=_FORMATS
+        )
     except ValueError as error:
         # The library has one message for a malformed regular expression and for one that is too large.
         if not (reason := str(error).partition("\n")[0]).endswith('is not a "regex"'):

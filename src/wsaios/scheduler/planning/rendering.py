@@ -54,7 +54,10 @@ def render_row(
     if not shared:
         return own
     if own.keys() == {"url", "body"}:
-        raise InvalidInput(min(shared), "does not apply to a row that is a whole request; put it in the row's body")
+        name = min(shared) if definition.labels is None else "labels"
+        raise InvalidInput(name, "does not apply to a row that is a whole request; put it in the row's body")
+    if definition.labels is not None and "schema" in own:
+        raise InvalidInput("schema", "a row cannot have its own, because the batch has labels")
     arguments = own | shared | own
     if "params" in own and "params" in shared:
         arguments["params"] = shared["params"] | check_params("params", own["params"])

@@ -143,7 +143,7 @@ async def result_fields(inspector: Inspector, batch: Batch) -> list[str] | None:
 
     Return None if none of these has one. A schema in the model's settings then applies.
     """
-    if (schema := definition_of(batch.meta).schema) is not None and not batch.meta.get(THEN):
+    if (schema := definition_of(batch.meta).answer_schema) is not None and not batch.meta.get(THEN):
         return list(schema_fields(schema))
     if isinstance(stored := batch.meta.get(FIELDS), list):
         return list(dict.fromkeys(map(str, stored)))

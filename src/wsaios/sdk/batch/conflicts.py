@@ -48,6 +48,7 @@ _META_LABELS: Final = (
     ("system", option("system")),
     ("params", option("params")),
     ("schema", option("schema")),
+    ("labels", option("labels")),
     ("cheap", _any_of("cheap_model", "agreement", "confidence")),
     ("models", "the model's settings"),
 )

@@ -322,7 +322,7 @@ def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRe
     lines = None if plain else request_lines(file.content, request.reading, model_given=request.model is not None)
     if lines is None:
         return request, None
-    unfit = request.given(("system", "schema", "keep_failed", "attach", "then", "keep_columns"))
+    unfit = request.given(("system", "schema", "labels", "keep_failed", "attach", "then", "keep_columns"))
     refuse_options(unfit | {"id_column": request.id_column not in {None, ID_FIELD}})
     refuse_other_output(request.out)
     return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines
@@ -539,6 +539,8 @@ def _model_fingerprints(selection: RowSelection, models: Models) -> dict[str, st
     """Return the fingerprints of the prompt options and the model settings, for those that are set."""
     prompts = selection.prompts
     values: dict[str, object] = {} if prompts is None else dict(prompts.shared)
+    if prompts is not None and prompts.labels is not None:
+        values["labels"] = values.pop("schema")
     if prompts is not None and prompts.template is not None:
         values["template"] = prompts.template.text
     if selection.attachments is not None:

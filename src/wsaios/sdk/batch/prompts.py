@@ -8,11 +8,13 @@ import msgspec
 
 from wsaios.inference.serving.cost_estimates import Candidate, CostEstimator, WayEstimate
 from wsaios.inference.serving.handler import ServedModel
+from wsaios.kernel.batch_definition import label_schema
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.prices import format_price
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.scheduler.planning.batch_options import BatchOptions
+from wsaios.scheduler.planning.labels import check_labels
 from wsaios.scheduler.planning.model_inputs import model_input
 from wsaios.scheduler.planning.template import Template
 from wsaios.sdk.batch.abbreviation import abbreviated, count_attachments
@@ -69,11 +71,18 @@ def prompts_of(
     if template is not None and mapped:
         reason = "cannot be combined with a template, whose placeholders name the columns"
         raise InvalidInput(option("mapping"), reason, code="conflict")
-    given = (("system", options.system), ("params", options.params or None), ("schema", options.schema))
+    labels = None if options.labels is None else check_labels(option("labels"), options.labels)
+    schema = options.schema if labels is None else label_schema(labels)
+    given = (("system", options.system), ("params", options.params or None), ("schema", schema))
     shared: dict[str, Any] = {name: value for name, value in given if value is not None}
     embeds = model is None or model.embeds
-    for name, what in (("system", "system text"), ("schema", "schema"), ("attach", "attachments")):
-        if embeds and (attaches if name == "attach" else name in shared):
+    for name, what in (
+        ("system", "system text"),
+        ("labels", "labels"),
+        ("schema", "schema"),
+        ("attach", "attachments"),
+    ):
+        if embeds and (attaches if name == "attach" else getattr(options, name) is not None):
             raise no_effect(name, f"an embedding model takes no {what}")
     if model is None:
         if lines is not None:

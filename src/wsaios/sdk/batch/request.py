@@ -7,6 +7,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from wsaios.config.documents import read_document
+from wsaios.config.labels_file import read_labels
 from wsaios.config.models import check_base_url
 from wsaios.config.prices import Price
 from wsaios.config.schema_file import read_schema
@@ -36,7 +37,7 @@ from wsaios.sdk.batch.rows.reader import MAX_ROWS
 from wsaios.tables.options import TableOptions
 
 _MAX_RATE: Final = 1e10
-_SHAPE_ROWS: Final = frozenset({"prompt", "system", "schema", "params", "then_prompt", "id_column", "attach"})
+_SHAPE_ROWS: Final = frozenset({"prompt", "system", "schema", "labels", "params", "then_prompt", "id_column", "attach"})
 """The options that reach the batch's definition and key through its `RowSelection`."""
 _OWN_PLACE_IN_KEY: Final = frozenset({"handler", "model", "mapping", "limit", "then", "buffer", "overflow"})
 
@@ -143,8 +144,8 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
 def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
     """Return the request that a front end's options describe. None counts as not given.
 
-    They are the request's fields, those of `TableOptions`, and ``prompt_file``. ``schema`` may be the name of a file.
-    Files are relative to `folder`.
+    They are the request's fields, those of `TableOptions`, ``prompt_file`` and ``labels_file``. ``schema`` may be the
+    name of a file, and ``labels`` a text with commas between them. Files are relative to `folder`.
 
     Raises:
         InvalidInput, InputError: a value is invalid, or a file cannot be read.
@@ -154,6 +155,13 @@ def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
         given["schema"] = read_schema(text(option("schema"), schema), folder)
     if (file := options.get("prompt_file")) is not None:
         given["prompt"] = _read_prompt(file, folder, options)
+    if isinstance(labels := options.get("labels"), str):
+        given["labels"] = labels.split(",")
+    if (file := options.get("labels_file")) is not None:
+        field = option("labels_file")
+        if labels is not None:
+            raise InvalidInput(field, "give either " + option("labels") + " or " + field, code="conflict")
+        given["labels"] = read_labels(text(field, file), folder)
     return BatchRequest(**check_options(given, BatchRequest))
 
 

@@ -33,6 +33,8 @@ class MapOptions(TypedDict, total=False):
     prompt_file: FilePath | None
     system: str | None
     schema: type | Mapping[str, Any] | FilePath | None
+    labels: object  # a list, a dict of descriptions, an `Enum`, or a `Literal`, for which there is no narrower type
+    labels_file: FilePath | None
     params: Mapping[str, Any] | Sequence[str] | None
     attach: Sequence[str] | None
     mapping: Mapping[str, str | int] | Sequence[str] | None

@@ -83,7 +83,11 @@ def plain(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def with_json_schema(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the options of a batch, with a class that is given as `schema` replaced by its JSON Schema."""
+    """Return the options of a batch, with the classes that are given as `schema` or `labels` in their JSON form."""
+    if options.get("labels") is not None:
+        from wsaios.scheduler.planning.labels import check_labels  # noqa: PLC0415  # most clients never need it
+
+        options = {**options, "labels": check_labels(option("labels"), options["labels"])}
     if not isinstance(options.get("schema"), type):
         return dict(options)
     from wsaios.inference.answer_schema import answer_schema  # noqa: PLC0415  # most clients never need it

@@ -165,7 +165,7 @@ class CascadeRows:
     def _has_schema(self, batch: Batch) -> bool:
         spec = self._table.executor.handlers.get(batch.handler)
         in_settings = spec is not None and spec.model is not None and spec.model.schema is not None
-        return in_settings or definition_of(batch.meta).schema is not None
+        return in_settings or definition_of(batch.meta).answer_schema is not None
 
     def _cascade(self, task: Task) -> tuple[Batch, Cascade]:
         batch = self._table.batches[self._table.shards[task.shard].batch]

@@ -11,6 +11,7 @@ from wsaios.inference.formats.batch_lines import parse_line
 from wsaios.inference.formats.requests import CHAT, is_request
 from wsaios.kernel.errors import InputError, InvalidInput, MissingColumn
 from wsaios.kernel.message import option
+from wsaios.scheduler.planning.labels import labels_in
 from wsaios.scheduler.planning.model_inputs import (
     TOKEN_LIMITS,
     check_text,
@@ -76,6 +77,11 @@ class Prompts(msgspec.Struct, frozen=True):
         """The names to which a column can be mapped."""
         names = {"text"} if self.embeds else {"prompt", "messages", *_SENT}
         return frozenset(names | {"params", "schema", "url", "body"} if self.task_rows else names)
+
+    @property
+    def labels(self) -> dict[str, str] | None:
+        """The labels for which the schema in `shared` stands, if it does."""
+        return labels_in(self.shared.get("schema"))
 
     @property
     def fixed(self) -> set[str]:

@@ -19,6 +19,9 @@ def definition_options(selection: RowSelection, stages: Sequence[str] = ()) -> d
     options: dict[str, Any] = {} if selection.id_column is None else {"id_column": selection.id_column}
     if (prompts := selection.prompts) is not None and prompts.lines is None:
         options |= prompts.shared
+        if prompts.labels is not None:
+            del options["schema"]
+            options["labels"] = prompts.labels
         if selection.attachments is not None:
             options["store_columns"] = True  # each row has its own messages, which no template can give
         elif prompts.template is not None:

@@ -22,6 +22,7 @@ const ESTIMATED_FIELDS = [
   "prompt",
   "system",
   "schema",
+  "labels",
   "params",
   "max_tokens",
   "id",

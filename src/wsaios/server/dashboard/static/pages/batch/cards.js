@@ -53,11 +53,12 @@ export function statusCard(batch, hold, { changeable = true } = {}) {
 }
 
 /** Return what a batch asks. The server leaves it out for a viewer. */
-export function templateCard({ definition: { prompt, system, schema, params, then_prompts } }) {
+export function templateCard({ definition: { prompt, system, schema, labels, params, then_prompts } }) {
   const parts = [
     [t("Prompt template"), prompt],
     [t("System text"), system],
     ...Object.entries(then_prompts).map(([handler, template]) => [t("Template for {0}", handler), template]),
+    [t("Labels"), labels && Object.entries(labels).map((pair) => pair.filter(Boolean).join(": ")).join("\n")],
     [t("Schema"), schema && text(schema)],
     [t("Parameters"), pairs(params)],
   ].filter(([, value]) => value);

@@ -68,6 +68,12 @@ export const steps = (models, chosen) => [
       t("Put a column's name in braces, as in “Summarize: {text}”."),
     ),
     h("div", { id: "placeholders" }),
+    field(
+      t("Labels"),
+      "textarea",
+      { name: "labels", rows: 3, placeholder: "positive\nnegative\nneutral" },
+      t("Optional. Each result is then exactly one of them. Write one on each line, with any description after a colon."),
+    ),
     more(
       t("System text, schema and parameters"),
       field(t("System text"), "textarea", { name: "system", rows: 2 }),
@@ -115,6 +121,18 @@ function jsonIn(data, name, label) {
   return value;
 }
 
+/** Return the labels as a list, or as an object if any has a description. A single line may have commas instead. */
+function labelsIn(data) {
+  const text = data.get("labels").trim();
+  if (!text) return undefined;
+  const lines = text.split(text.includes("\n") ? "\n" : /[,，]/).filter((line) => line.trim());
+  const pairs = lines.map((line) => line.trim().match(/^(.*?)(?:(?:\t|:\s|:$|：)(.*))?$/s).slice(1));
+  const labels = pairs.map(([label]) => label);
+  // An object would hide a repeated label, which the server reports.
+  if (new Set(labels).size < labels.length || !pairs.some(([, description]) => description)) return labels;
+  return Object.fromEntries(pairs.map(([label, description]) => [label, description ?? ""]));
+}
+
 /** Return the chosen attachments as one ZIP file, which is packed only once. */
 function archiveOf([...files]) {
   if (files.length === 1 && /\.zip$/i.test(files[0].name)) return files[0];
@@ -133,6 +151,6 @@ export async function uploadOf(form, options) {
   if (files.length) body.set("attachments", await archiveOf(files), "attachments.zip");
   const params = { ...jsonIn(data, "params", t("Parameters")), ...numbersIn(data, "max_tokens") };
   const schema = jsonIn(data, "schema", t("Schema"));
-  body.set("options", JSON.stringify({ ...options, schema, ...(Object.keys(params).length && { params }) }));
+  body.set("options", JSON.stringify({ ...options, schema, labels: labelsIn(data), ...(Object.keys(params).length && { params }) }));
   return body;
 }

@@ -1,0 +1,73 @@
+"""Read labels and their descriptions from a file."""
+
+import csv
+import re
+from pathlib import Path
+from typing import Final
+
+from wsaios.config.documents import read_document
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.scheduler.planning.labels import check_labels
+
+# A colon needs a space after it, since labels such as ``DESC:manner`` and ``16:9`` have one inside.
+_SEPARATOR: Final = re.compile(r"\t|:(?:\s|$)|\uff1a")
+_QUOTED: Final = re.compile(r'"((?:[^"]|"")*)"\s*(?:[\t:]\s*(.*))?')
+_LABEL_HEADINGS: Final = frozenset({"label", "labels"})
+_OTHER_SEPARATORS: Final = re.compile(r"[,;|]|\s[-=\u2013\u2014]\s")
+
+
+def read_labels(name: str, folder: Path) -> dict[str, str]:
+    """Read the file `name`, relative to `folder`. Each line has a label, and may have a description after it.
+
+    In a .csv file they are two columns. In any other file, a colon or a tab separates them.
+
+    Raises:
+        InputError: it cannot be read, or has no valid labels.
+    """
+    try:
+        lines = read_document(folder / name, name).removeprefix("\ufeff").splitlines()
+    except OSError as error:
+        raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
+    lines = [line.strip() for line in lines if line.strip(" \t,;\xa0")]
+    try:
+        pairs = _columns(lines) if name.lower().endswith(".csv") else _lines(lines)
+        if pairs and pairs[0][0].lower() in _LABEL_HEADINGS and pairs[0][1].lower() in {"", "description"}:
+            del pairs[0]
+        check_labels(name, [label for label, _ in pairs])  # a dict would hide a label that is given twice
+        return check_labels(name, dict(pairs))
+    except InvalidInput as error:
+        raise InputError(name, "", error.reason) from None
+    except csv.Error as error:
+        raise InputError(name, "", f"this is not valid CSV: {error}") from None
+
+
+def _lines(lines: list[str]) -> list[tuple[str, str]]:
+    if lines and (lines[0] in {"[", "{"} or lines[0].startswith(('["', '{"'))):
+        raise InvalidInput("", "this looks like JSON; write one label on each line")
+    pairs = []
+    for line in lines:
+        if quoted := _QUOTED.fullmatch(line):
+            label, description = quoted[1].replace('""', '"'), quoted[2] or ""
+        else:
+            label, description, *_ = *_SEPARATOR.split(line, 1), ""
+            if len(lines) == 1 or line.startswith('"') or (not description and _has_other_separator(line, lines)):
+                how = "write one label on each line, with a colon before its description"
+                raise InvalidInput("", f"{line!r:.80} may be more than a label; {how}, or put the label in quotes")
+        pairs.append((label.strip(), description.strip()))
+    return pairs
+
+
+def _has_other_separator(line: str, lines: list[str]) -> bool:
+    """Return whether most lines have the same comma or dash as this one, which then may start a description."""
+    found = _OTHER_SEPARATORS.search(line)
+    return found is not None and 2 * sum(found[0] in each for each in lines) > len(lines)
+
+
+def _columns(lines: list[str]) -> list[tuple[str, str]]:
+    if lines and lines[0].lower().startswith("sep="):
+        lines = lines[1:]
+    # The separator is the one that most often comes first in a line, outside quotes.
+    first = [found[0] for line in lines if (found := re.search(r"[,;\t]", re.sub(r'"[^"]*"', "", line)))]
+    delimiter = max(",;\t", key=first.count)
+    rows = csv.reader((line + "\n" for line in lines), delimiter=delimiter, skipinitialspace=True, strict=True)
+    return [(label.strip(), f"{delimiter} ".join(filter(None, rest)).strip()) for label, *rest in rows]

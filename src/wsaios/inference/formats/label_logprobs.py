@@ -1,0 +1,35 @@
+"""Reduce the logprobs of an answer to those of its label."""
+
+import re
+from collections.abc import Collection
+from itertools import accumulate
+from typing import Any, Final
+
+from wsaios.scheduler.planning.labels import LABEL_KEY
+
+_SPECIAL_TOKEN: Final = re.compile(r"<\S+>")
+_IN_OBJECT: Final = re.compile(rf'"{LABEL_KEY}"\s*:\s*"(.+)"')
+
+
+def label_logprobs(logprobs: Any, label: str, labels: Collection[str]) -> Any:
+    """Return the logprobs of the tokens that spell the label, or all of them if those cannot be found.
+
+    The other tokens, such as quotes and the JSON that a server enforces, say nothing about the choice of the label.
+    `logprobs` may have the format of the chat API or of the completions API.
+    """
+    try:
+        tokens = logprobs.get("tokens") or [each["token"] for each in logprobs["content"]]
+        texts = [" " if _SPECIAL_TOKEN.fullmatch(each) else each for each in tokens]
+    except (AttributeError, KeyError, TypeError):
+        return logprobs
+    text, words = "".join(texts), r"\s+".join(map(re.escape, label.split()))
+    # Tokens may split or escape a character, so the label's own spelling is not always among them.
+    found = [*re.finditer(rf"(?<!\w)({words})(?!\w)", text, re.IGNORECASE)] or [*_IN_OBJECT.finditer(text)]
+    if not found:
+        return logprobs
+    start, end = found[-1].span(1)
+    # If a longer label begins with this one, the next token decides between them.
+    end += any(each != label and each.casefold().startswith(label.casefold()) for each in labels)
+    ends = list(accumulate(map(len, texts)))
+    own = slice(sum(each <= start for each in ends), sum(each < end for each in ends) + 1)
+    return {name: value[own] if isinstance(value, list) else value for name, value in logprobs.items()}

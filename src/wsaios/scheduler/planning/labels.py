@@ -1,0 +1,116 @@
+"""A fixed set of labels: validate it, tell it to a model, and recognize one of them in an answer.
+
+Labels reach a model's handler as a JSON Schema with the extra keyword `LABELS`, so they go wherever a schema goes.
+"""
+
+import re
+import unicodedata
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from enum import Enum
+from functools import lru_cache
+from numbers import Integral
+from typing import Any, Final, Literal, get_args, get_origin
+
+import msgspec
+
+from wsaios.kernel.batch_definition import LABELS, label_schema
+from wsaios.kernel.codec.text import storable
+from wsaios.kernel.errors import InvalidInput
+
+LABEL_KEY: Final = "label"
+"""The key of the object in which a server is asked to return the label."""
+_MIN_LABELS: Final = 2
+_MAX_BYTES: Final = 1 << 18
+_QUOTES: Final = " \"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb\u300c\u300d"
+_FULL_STOPS: Final = ".\u3002\uff0e"
+_FENCED: Final = re.compile(r"```\w*\n(.*)```", re.DOTALL)
+
+
+def check_labels(field: str, value: object) -> dict[str, str]:
+    """Return the description of each label, in order. It is empty for a label that has none.
+
+    Raises:
+        InvalidInput: the value is no set of labels, or an answer could not tell two of them apart.
+    """
+    labels: dict[str, str] = {}
+    seen: dict[str, str] = {}
+    for given, description in _pairs(field, value):
+        if not isinstance(given, str | Integral) or not isinstance(description, str | None):
+            found = description if isinstance(given, str) else given
+            raise InvalidInput(field, f"each label and description must be text, not {found!r:.80}")
+        label, description = str(given).strip(), " ".join((description or "").split())  # noqa: PLW2901
+        if len(label.splitlines()) != 1 or storable(label + description) != label + description:
+            raise InvalidInput(field, f"each label must be one line of valid text, not {given!r:.80}")
+        if (key := _folded(label)) in seen:
+            reason = "is given twice" if seen[key] == label else f"cannot be told from {seen[key]!r:.80} in an answer"
+            raise InvalidInput(field, f"the label {label!r:.80} {reason}")
+        labels[label], seen[key] = description, label
+    if len(labels) < _MIN_LABELS:
+        raise InvalidInput(field, f"needs at least two labels to choose from, but has {list(labels)!r:.80}")
+    if len(msgspec.json.encode(labels)) > _MAX_BYTES:
+        raise InvalidInput(field, f"the labels and their descriptions may have at most {_MAX_BYTES >> 10} KiB")
+    return labels
+
+
+def _pairs(field: str, value: Any) -> Iterable[tuple[object, object]]:
+    value = getattr(value, "__value__", value)  # an alias from a `type` statement
+    if get_origin(value) is Literal:
+        value = get_args(value)
+    elif isinstance(value, set | frozenset):
+        value = sorted(value, key=str)  # its order differs between runs, which would change the prompt
+    if isinstance(value, Mapping):
+        return [(_spelling(label), description) for label, description in value.items()]
+    if isinstance(value, str | bytes) or not isinstance(value, Iterable):
+        raise InvalidInput(field, f"must be a list, a dict of descriptions, a Literal or an Enum, not {value!r:.80}")
+    return [(_spelling(label), None) for label in value]
+
+
+def _spelling(label: object) -> object:
+    if isinstance(label, Enum):
+        return label.value if isinstance(label.value, str) else label.name
+    return label
+
+
+def labels_in(schema: object) -> dict[str, str] | None:
+    """Return the labels and their descriptions if the schema stands for labels, and otherwise None."""
+    found = schema.get(LABELS) if isinstance(schema, dict) else None
+    return found if isinstance(found, dict) and schema == label_schema(found) else None
+
+
+def label_instruction(labels: Mapping[str, str]) -> str:
+    """Return the text that asks for a label. It is part of each request, so rewording it makes users pay again."""
+    lines = (f"- {label}: {description}" if description else f"- {label}" for label, description in labels.items())
+    return "\n".join(("Reply with exactly one of these labels, and nothing else:", *lines))
+
+
+def find_label(text: str, labels: Sequence[str]) -> str | None:
+    """Return the label that is the whole answer, apart from case, spaces, quotes and a full stop; None if none is.
+
+    The answer may also be a JSON string, or an object with only `LABEL_KEY`.
+    """
+    text = text.strip()
+    if fenced := _FENCED.fullmatch(text):
+        text = fenced[1]
+    with suppress(msgspec.MsgspecError, ValueError, RecursionError):
+        value = msgspec.json.decode(text)
+        if isinstance(value, dict) and value.keys() == {LABEL_KEY}:
+            value = value[LABEL_KEY]
+            text = msgspec.json.encode(value).decode()
+        if isinstance(value, str) and text not in labels:
+            text = value
+    return text if text in labels else _by_folded_form(tuple(labels)).get(_folded(text))
+
+
+@lru_cache(maxsize=64)
+def _by_folded_form(labels: tuple[str, ...]) -> dict[str, str | None]:
+    """Return each label by its folded form. A form that two values of a schema's ``enum`` share gives None."""
+    found: dict[str, str | None] = {}
+    for label in labels:
+        found[_folded(label)] = None if _folded(label) in found else label
+    return found
+
+
+def _folded(text: str) -> str:
+    plain = " ".join(unicodedata.normalize("NFC", text).casefold().split())
+    return plain.lstrip(_QUOTES).rstrip(_QUOTES + _FULL_STOPS) or plain
