@@ -6,7 +6,7 @@ from typing import Literal
 
 from tests.doubles.clock import SimClock
 from tests.doubles.engine import SimEngine
-from wsaios.kernel.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
+from wsaios.kernel.ports.engine import AttemptRef, Engine, OutcomeSink, Receipt, Resumed, Work
 
 
 class SimPort:
@@ -16,9 +16,6 @@ class SimPort:
     """
 
     name = "simulated"
-    capabilities = Capabilities(
-        delivery="at_least_once", kill=True, reports_started=True, detects_loss=False, remote=True
-    )
 
     def __init__(self, engine: SimEngine, clock: SimClock) -> None:
         self._engine = engine

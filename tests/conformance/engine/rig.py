@@ -57,6 +57,7 @@ class Rig(ABC):
     """
 
     exact = True
+    reports_started = False
     burst = 10_000
     engine: Engine
 

@@ -23,6 +23,8 @@ BAD_ROW = Failure("ValueError", "a bad row", "traceback")
 class SimulatedRig(Rig):
     """No handler runs here: a script says what would come of it."""
 
+    reports_started = True
+
     def __init__(self, plan: FaultPlan | None = None, seed: int = 0) -> None:
         super().__init__()
         self.exact = plan is None

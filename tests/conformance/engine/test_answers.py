@@ -104,7 +104,7 @@ async def test_progress_of_a_handler_is_reported_before_its_outcome(exact: Rig, 
     await exact.ends([ref])
     told = [type(report).__name__ for report in exact.about(ref)]
     assert told[-2:] == ["ProgressReport", "Ended"]
-    assert (told[0] == "Started") == exact.engine.capabilities.reports_started
+    assert (told[0] == "Started") == exact.reports_started
 
 
 async def test_results_are_right_despite_transport_faults(rig: Rig, lane: str) -> None:

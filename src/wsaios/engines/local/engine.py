@@ -20,7 +20,6 @@ from wsaios.kernel.blobs import MODEL_BYTES, RAISE_LIMIT
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.engine import (
     AttemptRef,
-    Capabilities,
     Engine,
     OutcomeSink,
     Receipt,
@@ -54,9 +53,6 @@ class LocalEngine:
     """
 
     name = "local"
-    capabilities = Capabilities(
-        delivery="at_most_once", kill=False, reports_started=False, detects_loss=True, remote=False
-    )
 
     def __init__(
         self,

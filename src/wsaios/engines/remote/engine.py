@@ -26,7 +26,6 @@ from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.limit import shown
 from wsaios.kernel.ports.engine import (
     AttemptRef,
-    Capabilities,
     Ended,
     Engine,
     OutcomeSink,
@@ -62,7 +61,6 @@ class RemoteEngine:
     """
 
     name = "remote"
-    capabilities = Capabilities("at_most_once", kill=False, reports_started=False, detects_loss=True, remote=True)
 
     def __init__(
         self,

@@ -30,7 +30,6 @@ class Router:
         self._engines = [local, *remote.values()]
         self._describe = describe
         self._started = started
-        self.capabilities = self._engines[-1].capabilities
 
     async def start(self, sink: OutcomeSink) -> None:
         """Start all engines."""

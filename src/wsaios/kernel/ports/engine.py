@@ -306,29 +306,10 @@ class OutcomeSink(Protocol):
         """
 
 
-class Capabilities(msgspec.Struct, frozen=True):
-    """The guarantees and features of an engine.
-
-    Attributes:
-        delivery: Whether an attempt may be lost or may be delivered twice.
-        kill: The engine can stop a running call by force.
-        reports_started: It sends `Started`.
-        detects_loss: It notices when a worker dies.
-        remote: Its workers may run on other machines.
-    """
-
-    delivery: Literal["at_most_once", "at_least_once"]
-    kill: bool
-    reports_started: bool
-    detects_loss: bool
-    remote: bool
-
-
 class Engine(Protocol):
     """Runs handler calls. An engine never makes scheduling decisions, retries, or changes a task's state."""
 
     name: str
-    capabilities: Capabilities
 
     async def start(self, sink: OutcomeSink) -> None:
         """Prepare for `submit`. Reports go to `sink` on the caller's event loop."""

@@ -23,7 +23,6 @@ _FIELDS: Final = 5
 _LONGEST: Final = 200
 _EPOCH: Final = datetime(1970, 1, 1)  # noqa: DTZ001  # wall-clock times are naive
 _SECOND_US: Final = 1_000_000
-_MICROSECOND: Final = timedelta(microseconds=1)
 _CHANGE_S: Final = 90_000
 """An upper bound on any clock change: 25 hours (Samoa skipped a day in 2011)."""
 _LAST_S: Final = 250_000_000_000

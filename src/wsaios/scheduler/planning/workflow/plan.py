@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.scheduler.planning.workflow.definition import Definition, Step, canonical, version_of
+from wsaios.scheduler.planning.workflow.definition import Definition, Step, version_of
 from wsaios.scheduler.planning.workflow.order import by_critical_path, children_of, ordered
 from wsaios.scheduler.planning.workflow.pause import gc_paused
 
@@ -72,8 +72,3 @@ def _plan_of(content: bytes) -> WorkflowPlan:
     children = children_of(parents)
     order = ordered(parents, children)
     return WorkflowPlan(version_of(content), content, definition, index, parents, children, order.steps, order.depth)
-
-
-def planned(definition: Definition) -> WorkflowPlan:
-    """Build the plan of a definition that was already validated."""
-    return plan_of(canonical(definition))
