@@ -192,7 +192,7 @@ async def test_another_target_and_more_rows_pay_for_no_answer_again(scheduler, s
         ({"agreement": 95}, "agreement: must be a number above 0 and below 1"),
         ({"confidence": float("nan")}, "confidence: must be a number"),
         ({"params": {"logprobs": True}}, "the parameter logprobs"),
-        ({"then": [{"handler": "next", "overflow": "reject"}]}, "overflow must be wait"),
+        ({"then": [{"handler": "next", "overflow": "reject"}]}, 'overflow="wait"'),
     ],
 )
 async def test_options_that_cannot_work_are_refused(scheduler, service, options, message):

@@ -151,7 +151,7 @@ async def test_cap_reserves_the_longest_answer_for_each_row_sent(openai):
 
 async def test_cap_without_a_limit_on_answers_sends_nothing(openai):
     async with Scheduler(LEDGER) as scheduler:
-        with pytest.raises(InvalidInput, match="set max_tokens"):
+        with pytest.raises(InvalidInput, match='give params={"max_tokens"'):
             await submit(scheduler, prompt="{prompt}", max_cost=1)
         view = await finished(scheduler, await submit(scheduler, max_cost=1))
     assert "max_tokens" in view.stopped.message
@@ -165,7 +165,7 @@ async def test_cap_without_a_limit_on_answers_sends_nothing(openai):
         ("model/local", {"provider_batch": True}, "is local, or runs on workers"),
         (HANDLER, {"finish_within_s": 60}, "only with provider_batch"),
         (HANDLER, {"provider_batch": True, "finish_within_s": "soon"}, "a time with its unit"),
-        (HANDLER, {"provider_batch": True, "then": [{"handler": "echo", "overflow": "reject"}]}, "must be wait"),
+        (HANDLER, {"provider_batch": True, "then": [{"handler": "echo", "overflow": "reject"}]}, 'overflow="wait"'),
     ],
 )
 async def test_options_that_cannot_take_effect_are_refused(openai, handler, options, message):
