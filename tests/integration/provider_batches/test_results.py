@@ -151,7 +151,7 @@ async def test_cap_reserves_the_longest_answer_for_each_row_sent(openai):
 
 async def test_cap_without_a_limit_on_answers_sends_nothing(openai):
     async with Scheduler(LEDGER) as scheduler:
-        with pytest.raises(InvalidInput, match='give params={"max_tokens"'):
+        with pytest.raises(InvalidInput, match=r'give params=."max_tokens"'):
             await submit(scheduler, prompt="{prompt}", max_cost=1)
         view = await finished(scheduler, await submit(scheduler, max_cost=1))
     assert "max_tokens" in view.stopped.message
