@@ -32,7 +32,7 @@ def batch_json(view: BatchView) -> dict[str, Any]:
 
 def batch_lines(views: Iterable[BatchView]) -> Iterator[str]:
     """Format batches as a table."""
-    header = ("batch", "state", "name", "handler", "rows", "done", "without result", "created (UTC)")
+    header = ("batch", "state", "name", "handler", "rows", "done", "without result", "created (UTC)", "prompt")
     rows = [
         (
             view.id,
@@ -43,6 +43,7 @@ def batch_lines(views: Iterable[BatchView]) -> Iterator[str]:
             view.done,
             unsuccessful_count(view),
             view.created_at,
+            view.prompt_start or "",
         )
         for view in views
     ]

@@ -13,6 +13,9 @@ DEFINITION: Final = "definition"
 STOP: Final = "stop"
 DIGEST: Final = "idempotency_digest"
 """The digest of the submission, for a batch with an idempotency key."""
+PROMPT_START: Final = "prompt_start"
+"""The start of the template, for a batch whose rows are stored with their prompts, such as one with attachments."""
+PROMPT_START_LENGTH: Final = 80
 OUTAGE_TIMEOUT_S: Final = 600.0
 RESULT_SEPARATOR: Final = b"\x1e"
 """Precedes each result that a stage appends to a stored row. JSON text never contains it."""

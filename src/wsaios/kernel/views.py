@@ -124,6 +124,8 @@ class BatchView(msgspec.Struct, frozen=True):
             calls.
         provider_batches: Its latest batches at the provider's batch API.
         cascade: The progress and results of its `cheap_model`; None if it has no cheap model.
+        prompt_start: In a list of batches, the start of its template, or else of its system text. It is None if the
+            batch has neither, and for a viewer.
     """
 
     id: str
@@ -143,6 +145,7 @@ class BatchView(msgspec.Struct, frozen=True):
     stores_columns: bool = False
     provider_batches: tuple[ProviderBatchView, ...] = ()
     cascade: CascadeView | None = None
+    prompt_start: str | None = None
 
     @property
     def done(self) -> int:

@@ -2,15 +2,17 @@
 
 import asyncio
 import contextvars
+import os
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Literal, Unpack, overload
 
 from wsaios.bootstrap.ledgers import ledger_url
-from wsaios.kernel.errors import InvalidInput, LedgerOwned
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.ledger.location import is_service
+from wsaios.ledger.ownership import Holder
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.prompts import Preview
 from wsaios.sdk.batch.reusable_rows import answered_rows
@@ -18,6 +20,7 @@ from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.sdk.remote.client import Client
+from wsaios.sdk.remote.owner_lookup import live_owner, owned, using_owner
 from wsaios.sdk.working_dir import ledger_from
 
 
@@ -44,26 +47,30 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
             accept functions. `schema` also accepts a pydantic class, a dataclass or a dict. `params` and `map` are
             dicts, and `price` is a pair of the input price and the output price. `retry_failed` runs the failed rows of
             an earlier call again. `attach` names one or more columns that hold images or PDFs, as paths, URLs or bytes.
-            `hold`, `on_stop`, `reuse` and `store_columns` work as in `submit_many`.
+            `hold`, `on_stop`, `reuse` and `store_columns` work as in `submit_many`. `into` names the column for the
+            results, and is the prefix of the other new columns. They replace columns with the same names.
 
     Returns:
         The rows in the same kind of object as `data`, or in a list if `data` is a path. They keep their order and
             index.
         The columns ``result`` and ``error`` are added, and one for each field of the schema. If the data already has a
-            column with such a name, the new one gets the prefix ``result_``.
+            column with such a name and `into` is not given, the new one gets the prefix ``result_``.
 
     Raises:
         BatchStopped: the batch reached a cap, or the provider is down or refuses the calls. The error's `rows` has the
             results so far.
         InvalidInput, UnknownHandler, UnknownModel: nothing has run.
-        LedgerOwned: another scheduler is running on the ledger. Use `Scheduler.map` or `Client.map`, or pass another
-            `ledger`.
+        LedgerOwned: another scheduler is running on the ledger, and cannot run the call. If it can, it is used.
     """
     given: dict[str, Any] = {**options, "dry_run": dry_run}
-    ledger = given.get("ledger")
-    if isinstance(ledger, str | None) and is_service(url := ledger_url(ledger)):
-        with Client(url) as client:
-            return client.map(data, **given | {"ledger": None})
+    ledger = os.fspath(named) if isinstance(named := given.get("ledger"), os.PathLike) else named
+    if isinstance(ledger, str | None):
+        if is_service(url := ledger_url(ledger)):
+            return _on_scheduler(url, data, given)
+        if not dry_run and (holder := live_owner(url)) is not None:
+            _check_usable(url, holder, given)
+            with using_owner(url, holder):
+                return _on_scheduler(url, data, given)
     job = MapJob(data, given)
     with job.reporting():
         plan = job.prepare()
@@ -76,14 +83,26 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
         return job.rows()
 
 
+def _on_scheduler(url: str, data: Any, options: dict[str, Any]) -> Any:
+    with Client(url) as client:
+        return client.map(data, **options | {"ledger": None})
+
+
+def _check_usable(url: str, holder: Holder, options: dict[str, Any]) -> None:
+    """Raise `LedgerOwned` if the scheduler that owns the ledger cannot run a blocking call with these options."""
+    then = options.get("then")
+    if any(callable(each) for each in (options.get("handler"), *(then if isinstance(then, list | tuple) else [then]))):
+        raise owned(url, holder, "a function cannot be sent to it, so use `await scheduler.map(…)` where it runs")
+    with suppress(RuntimeError):  # no event loop runs in this thread
+        asyncio.get_running_loop()
+        if holder.pid == os.getpid():
+            raise owned(url, holder, "this call would block its event loop, so use `await scheduler.map(…)`")
+
+
 async def _run(job: MapJob) -> None:
     plan, options = job.plan, job.call.run
     scheduler = OwnScheduler(plan, ledger_from(plan.folder, options.ledger), options.grace_s)
-    try:
-        await scheduler.start("wsaios.map")
-    except LedgerOwned as error:
-        error.add_note('Give wsaios.map another ledger, such as ledger="other.db", or use scheduler.map or client.map.')
-        raise
+    await scheduler.start("wsaios.map")
     try:
         await job.run(scheduler)
     finally:

@@ -1,7 +1,6 @@
-"""Whose files are whose: one batch for one --out, --fresh to change that, and one owner for one ledger."""
+"""Whose files are whose: what needs --overwrite, what --fresh does, and one owner for one ledger."""
 
 import os
-import shlex
 import time
 
 import pytest
@@ -10,12 +9,11 @@ from tests.acceptance.batch.folder import Folder, batch_arguments, traced
 from wsaios.ledger.sqlite import SqliteLedger
 
 OTHERS = {
-    "another file": (("b.csv",), "the content of the input"),
-    "another handler": (("a.csv", "work:picky"), "--handler"),
-    "another mapping": (("a.csv", "work:shout", "--map", "text=name"), "--map"),
-    "another id": (("a.csv", "work:shout", "--id", "name"), "--id"),
-    "another limit": (("a.csv", "work:shout", "--limit", "2"), "--limit"),
-    "more attempts": (("a.csv", "work:shout", "--max-attempts", "5"), "--max-attempts"),
+    "another file": (("b.csv",), "r.jsonl belongs to {id}"),
+    "another mapping": (("a.csv", "work:shout", "--map", "text=name"), "finished 5 rows for r.jsonl in {id}"),
+    "another id": (("a.csv", "work:shout", "--id", "name"), "finished 5 rows for r.jsonl in {id}"),
+    "another limit": (("a.csv", "work:shout", "--limit", "2"), "--limit 2 shrinks it"),
+    "more attempts": (("a.csv", "work:shout", "--max-attempts", "5"), "finished 5 rows for r.jsonl in {id}"),
 }
 
 
@@ -27,16 +25,17 @@ def command(source: str, handler: str = "work:shout", *options: str) -> list[str
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(OTHERS))
 @pytest.mark.sample(2)
-def test_another_batch_with_the_same_out_is_refused_with_the_differences(folder: Folder, name: str) -> None:
-    arguments, difference = OTHERS[name]
+def test_another_batch_with_the_same_out_needs_overwrite(folder: Folder, name: str) -> None:
+    arguments, reason = OTHERS[name]
     folder.texts("a.csv", 5)
     folder.texts("b.csv", 6)
     first = folder.run(*command("a.csv"), "--json")
     results = folder.read("r.jsonl")
     done = folder.run(*command(*arguments))
     assert (done.status, done.out, folder.read("r.jsonl")) == (2, "", results)
-    assert f"r.jsonl belongs to {first.summary['id']} of a.csv, which differs in {difference}" in done.err
-    assert "--fresh" in done.err
+    assert reason.format(id=first.summary["id"]) in done.err
+    assert ("--overwrite" in done.err, "--fresh" in done.err) == (True, False)
+    assert folder.run(*command(*arguments), "--overwrite").status == 0
 
 
 @pytest.mark.slow
@@ -45,9 +44,9 @@ def test_an_input_that_changed_before_the_batch_finished_is_a_different_batch(fo
     assert folder.run(*command("a.csv"), WSAIOS_FAILPOINT="batch.before_rename").status == -9
     folder.texts("a.csv", 6)
     done = folder.run(*command("a.csv"))
-    assert (done.status, "the content of the input" in done.err) == (2, True)
+    assert (done.status, "has finished 5 rows" in done.err) == (2, True)
     assert "r.jsonl" not in folder.names()
-    assert folder.run(*command("a.csv"), "--fresh").status == 0
+    assert folder.run(*command("a.csv"), "--overwrite").status == 0
     assert len(folder.lines("r.jsonl")) == 6
 
 
@@ -67,16 +66,11 @@ def test_results_never_go_where_the_ledger_is(folder: Folder, out: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fresh", [(), ("--fresh",)])
-def test_the_errors_of_one_batch_never_meet_the_results_of_another(folder: Folder, fresh: tuple[str, ...]) -> None:
+def test_the_errors_of_one_batch_never_meet_the_results_of_another(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     folder.texts("b.csv", 6)
     assert folder.batch("a.csv", "work:shout").status == 0
-    second = folder.batch("b.csv", "work:shout", *fresh, "--json", out="r.errors.jsonl")
-    if not fresh:
-        assert second.status == 2
-        assert "belongs to" in second.err
-        return
+    second = folder.batch("b.csv", "work:shout", "--json", out="r.errors.jsonl")
     assert second.status == 0
     done = folder.batch("a.csv", "work:shout")
     assert (done.status, len(folder.lines("r.errors.jsonl"))) == (2, 6)
@@ -140,12 +134,10 @@ def test_rows_run_again_with_the_command_that_is_advised_wherever_their_results_
     for out in ("one.jsonl", "two words.jsonl"):
         done = folder.batch("a.csv", "work:whole", "--max-attempts", "1", out=out)
         assert (done.status, "3 failed" in done.err + done.out) == (1, True)
-    advice = shlex.split((done.err + done.out).splitlines()[-1])
-    assert advice[-1].endswith("one.jsonl")
+    assert (done.err + done.out).splitlines()[-1].endswith("repeat the command with --retry-failed")
     folder.write("ready", "")
-    assert "--retry-failed" in advice
-    assert folder.batch("a.csv", "work:whole", "--max-attempts", "1", "--retry-failed", out=advice[-1]).status == 0
-    assert len(folder.lines("one.jsonl")) == 3
+    assert folder.batch("a.csv", "work:whole", "--max-attempts", "1", "--retry-failed", out=out).status == 0
+    assert len(folder.lines(out)) == 3
 
 
 def test_resume_with_nothing_to_resume_says_so_and_starts(folder: Folder) -> None:

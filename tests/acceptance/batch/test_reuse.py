@@ -1,5 +1,6 @@
 """``batch run`` and `map` pay only for the rows that have changed, and an unedited output file is updated."""
 
+import asyncio
 import threading
 
 import pytest
@@ -46,10 +47,62 @@ def test_a_changed_input_updates_the_output_and_pays_for_its_new_rows(folder, se
 
 
 @pytest.mark.slow
-def test_an_edited_output_or_one_of_other_options_is_not_replaced(folder, service, run):
+def test_the_readme_command_runs_after_each_change_and_pays_for_no_request_twice(folder, service):
+    def run(prompt, *options):
+        command = ("batch", "run", "reviews.csv", "--model", "gpt-4o-mini", "--prompt", prompt, "--id", "id")
+        done = folder.run(*command, "--out", "answers.csv", *options, **service.environment)
+        assert done.status == 0, done.err
+        return done.err, folder.read("answers.csv").decode().splitlines()[1:]
+
+    def answers(start, rows):
+        return [f"r{n},{start} REVIEW {n}" for n in range(rows)]
+
+    folder.write("reviews.csv", "id,review\n" + "".join(f"r{n},review {n}\n" for n in range(30)))
+    assert run("Sentiment of: {review}", "--limit", "20")[1] == answers("SENTIMENT OF:", 20)
+    for start, change, cost in (
+        ("Sentiment of:", "--limit", "reusing 20 rows, paying for 10 rows"),
+        ("Topic of:", "the prompt template", "reusing 0 rows, paying for 30 rows"),
+        ("Sentiment of:", "the prompt template", "reusing 30 rows, paying for 0 rows"),
+    ):
+        said, rows = run(start + " {review}")
+        assert rows == answers(start.upper(), 30)
+        assert [part for part in (f": {change}\n", cost, "wsaios batch export") if part not in said] == []
+    assert len(service.prompts) == len(set(service.prompts)) == 60
+    listed = folder.run("batch", "list").out
+    assert (listed.count("model/gpt-4o-mini"), listed.count("Topic of: {review}")) == (3, 1)
+
+
+@pytest.mark.slow
+def test_a_dry_run_needs_no_output_file_and_a_run_does(folder, service):
+    folder.write("in.csv", "word\na")
+    assert folder.run(*RUN[:-2], "--dry-run", "--json", **service.environment).json["rows"] == 1
+    done = folder.run(*RUN[:-2], **service.environment)
+    assert (done.status, "--out" in done.err, service.requests) == (2, True, [])
+
+
+@pytest.mark.slow
+async def test_the_command_and_map_use_the_scheduler_that_owns_the_ledger(folder, service, run, monkeypatch):
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    monkeypatch.setenv("OPENAI_API_KEY", service.environment["OPENAI_API_KEY"])
+    ledger = str(folder.path / "wsaios.db")
+    async with wsaios.Scheduler(ledger) as scheduler:
+        scheduler.add_model("small", base_url=service.url)
+        for words in ("ab", "abc", "abc"):
+            done = await asyncio.to_thread(run, words)
+            assert (done.status, results(folder)) == (0, list(words.upper())), done.err
+        options = {"model": "small", "prompt": "say {word}", "ledger": ledger}
+        assert (await asyncio.to_thread(wsaios.map, [{"word": "c"}], **options))[0]["result"] == "SAY C"
+        assert service.prompts == ["say a", "say b", "say c"]
+        with pytest.raises(wsaios.errors.LedgerOwned, match=r"await scheduler\.map"):
+            wsaios.map([{"word": "c"}], **options)
+        lacking = await asyncio.to_thread(run, "abc", "--model", "large")
+        assert (lacking.status, len(lacking.err.splitlines())) == (2, 1)
+        assert "it does not have model/large" in lacking.err
+
+
+@pytest.mark.slow
+def test_an_edited_output_is_not_replaced(folder, service, run):
     run("ab")
-    other = run("abc", "--param", "seed=1")
-    assert (other.status, "differs in" in other.err) == (2, True)
     folder.write("r.jsonl", "my notes")
     edited = run("abc")
     assert (edited.status, "may have been edited" in edited.err) == (2, True)

@@ -102,7 +102,7 @@ def test_batch_run_updates_its_output_after_a_photo_is_edited_or_added(provider)
     assert run("front").returncode == 0
     assert images(provider) == sorted(data_url(Path(name).read_bytes()) for name in ("b.jpg", "c.jpg"))
     assert len(Path("out.jsonl").read_text().splitlines()) == 3
-    assert "differs in --attach" in run("back").stderr
+    assert ": --attach" in run("back").stderr
 
 
 def test_a_dry_run_abbreviates_and_counts_attachments():

@@ -97,7 +97,7 @@ async def test_it_stops_at_a_cap_resumes_and_runs_a_finished_batch_only_on_reque
 
 async def test_a_fresh_call_that_stops_says_how_to_resume_without_paying_again(mapper, frame, provider):
     run, _ = mapper
-    with pytest.raises(BatchStopped, match="call map again without fresh=True to resume"):
+    with pytest.raises(BatchStopped, match=r"call map again without fresh=True \(which pays again\) to resume"):
         await run(frame, fresh=True, max_cost=0.05)
     assert ((await run(frame))["result"].tolist(), len(provider.requests)) == (answers(frame), 12)
 

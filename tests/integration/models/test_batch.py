@@ -139,8 +139,7 @@ def test_the_key_depends_on_everything_that_shapes_an_answer():
 
 async def test_an_edited_prompt_never_gets_the_old_answers(service):
     assert await run(template="{prompt}") == await run(template="{prompt}") == ["TEA", "MILK"]
-    with pytest.raises(InvalidInput, match="differs in the prompt template"):
-        await run(template="{prompt}?")
+    assert await run(template="{prompt}?") == ["TEA?", "MILK?"]
     assert await run(template="{prompt}?", out="other.jsonl") == ["TEA?", "MILK?"]
     assert service.prompts == ["milk", "milk?", "tea", "tea?"]
 

@@ -97,9 +97,7 @@ async def test_a_schema_gives_parsed_results_and_identifies_the_batch(service):
     await run([{"prompt": "tea"}], **options)
     assert read("out.jsonl")[0]["result"] == {"stars": 4}
     Path("schema.json").write_text('{"type": "object", "required": ["stars"]}')
-    Path("out-2.jsonl").touch()
-    with pytest.raises(InvalidInput, match=r"differs in schema; name another out, such as out-3\.jsonl,"):
-        await run([{"prompt": "tea"}], **options)
+    assert (await run([{"prompt": "tea"}], **options)).ran == 1
 
 
 async def test_a_wrong_base_url_stops_the_run(service):

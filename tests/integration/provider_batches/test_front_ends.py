@@ -134,7 +134,6 @@ def test_command_that_replaces_a_batch_keeps_the_answers_that_the_provider_has(o
 
     openai.outcomes = ["stall"]
     assert run(3, "--no-wait").returncode == os.EX_TEMPFAIL
-    assert "has rows at the provider; repeat its command" in run(3, "--no-wait", "--system", "Be brief.").stderr
     assert run(4, "--no-wait").returncode == os.EX_TEMPFAIL
     assert [job.state for job in openai.jobs.values()] == ["in_progress"]
     openai.finish()

@@ -65,6 +65,7 @@ def test_only_a_submitter_sees_the_template_and_the_inputs(served):
     path = ok(http.post("/batches/upload", data=form, files=FILE), 201)["url"].removeprefix("/api/v1")
     own, hidden = (ok(each.get(path))["definition"] for each in (http, viewer))
     assert (own["prompt"], own["schema"], hidden["prompt"], hidden["schema"]) == ("Say {text}", schema, None, None)
+    assert [ok(each.get("/batches"))["items"][0]["prompt_start"] for each in (http, viewer)] == ["Say {text}", None]
     assert ok(viewer.get(f"{path}/fields")) == {"fields": ["label"]}
     assert ok(http.get(f"{path}/results?keep_columns=true"))["items"][1]["input"] == {"id": "2", "text": "two"}
     assert "input" not in ok(viewer.get(f"{path}/results"))["items"][0]

@@ -18,7 +18,8 @@ batch = typer.Typer(name="batch", help="Run a file through a model or a handler.
 def _run(flags: RunFlags) -> None:
     """Run each row of a file once through a handler or a model, and write the results in input order.
 
-    If the command is stopped or killed, run it again without --fresh to resume.
+    If the command is stopped or killed, run it again to resume, but without --fresh, which pays again.
+    If you change the command, it pays only for requests that have no answer yet.
 
     Exit status: 0 (success), 1 (some rows failed), 2 (bad usage or input, or no call can succeed),
     75 (the provider is down, a cap is reached, or --no-wait left rows at the provider),

@@ -16,6 +16,7 @@ from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.prompts import Preview, preview
 from wsaios.sdk.batch.request import BatchRequest
 from wsaios.sdk.batch.reusable_rows import answered_rows
+from wsaios.sdk.batch.supplied import Supplied
 
 _WAYS: Final = {
     "online": "online",
@@ -25,12 +26,13 @@ _WAYS: Final = {
 }
 
 
-def print_preview(request: BatchRequest, *, ledger: str | None = None, as_json: bool) -> None:
+def print_preview(request: BatchRequest, *, ledger: str | None = None, checks_out: bool = True, as_json: bool) -> None:
     """Validate the request and its input, and print the first prompts and the estimates. Changes no ledger."""
     if request.handler is not None:
         raise no_effect("dry_run", "applies only to --model; to try a handler, use --limit")
     with only_json() if as_json else nullcontext():
-        plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr)
+        supplied = Supplied(writes_file=checks_out)
+        plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr, supplied)
     model = str(plan.request.model)
     cheap = plan.models.served.get(plan.request.cheap_model or "")
     served = plan.models.served.get(model)

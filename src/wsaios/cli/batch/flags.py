@@ -28,13 +28,14 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ]
     out: Annotated[
-        str,
+        str | None,
         typer.Option(
             "--out",
             metavar="FILE",
-            help="Results file: .jsonl, .csv, .xlsx or .parquet. Failed rows go to NAME.errors.EXT.",
+            help="Results file: .jsonl, .csv, .xlsx or .parquet. Failed rows go to NAME.errors.EXT. "
+            "Required, except with --dry-run.",
         ),
-    ]
+    ] = None
     keep_columns: Annotated[
         bool, typer.Option("--keep-columns", help="Copy the input's columns into the results file.")
     ] = False
@@ -291,7 +292,15 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
     ] = 10.0
     resume: Annotated[bool, typer.Option("--resume", help="Resume a stopped batch. This is the default.")] = False
     fresh: Annotated[
-        bool, typer.Option("--fresh", help="Start over, reuse no answers, and overwrite the --out file.")
+        bool, typer.Option("--fresh", help="Start over: pay again for every row, and replace the --out file.")
+    ] = False
+    overwrite: Annotated[
+        bool,
+        typer.Option(
+            "--overwrite",
+            help="Replace an --out file that was edited or is another's, let --limit shrink it, or run a function's "
+            "finished rows again. Answers are reused.",
+        ),
     ] = False
     retry_failed: Annotated[
         bool, typer.Option("--retry-failed", help="Run the rows again that failed in an earlier run of this command.")
@@ -314,7 +323,7 @@ class RunCommand(GroupedOptions):
             *("--cheap-price", "--cache", "--price", "--token-budget", "--max-tokens"),
         ),
         "Reading the input": ("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet"),
-        "Results": ("--keep-columns", "--keep-failed", "--fresh", "--resume", "--quiet", "--json"),
+        "Results": ("--keep-columns", "--keep-failed", "--overwrite", "--fresh", "--resume", "--quiet", "--json"),
         "Speed": ("--running", "--rate", "--rpm", "--tpm", "--learn", "--batch-size", "--lane"),
         "Failures": ("--max-attempts", "--request-timeout", "--outage-timeout", "--keep-going", "--grace"),
         "Further stages": ("--then", "--then-prompt", "--buffer", "--overflow"),

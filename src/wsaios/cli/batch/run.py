@@ -5,16 +5,16 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
-from shlex import quote
 from types import FrameType
 from typing import Final
 
 import typer
 from msgspec.structs import asdict, replace
 
+from wsaios.bootstrap.settings import GRACE_S
 from wsaios.cli.batch.flags import RunFlags
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import BAD_USAGE, INTERRUPTED, OK, SOME_FAILED, TRY_AGAIN
@@ -24,10 +24,13 @@ from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.cascade import describe_cascade
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import Spelling, option, spell
 from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import amount
+from wsaios.ledger.location import is_service
 from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
+from wsaios.sdk.batch.changes import PAYS_AGAIN
 from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.provider_progress import WAITING
 from wsaios.sdk.batch.request import BatchRequest, request_of
@@ -37,7 +40,8 @@ from wsaios.sdk.batch.text_forms import parse_params, parse_price
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.progress.displays import progress_for
 from wsaios.sdk.progress.eta import speed
-from wsaios.sdk.remote.owner_lookup import refuse_owned
+from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
+from wsaios.sdk.working_dir import ledger_from
 from wsaios.tables.formats.mapping import ColumnMapping
 
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
@@ -46,6 +50,7 @@ _BEFORE_RESUMING: Final = {
     "uncounted": "remove the cap, and ",
     "cheap_model": "name another --cheap-model, or fix its server and ",
 }
+_PAYS_AGAIN: Final = spell(PAYS_AGAIN, flag_spelling)
 _SHOW_CURSOR: Final = b"\x1b[?25h"
 _CLEAR_LINE: Final = b"\r\x1b[2K"
 
@@ -86,6 +91,8 @@ def run_batch(flags: RunFlags) -> None:
     """Run the batch and exit with its status, or print its preview."""
     if flags.token_budget is not None and flags.max_tokens is not None:
         raise typer.BadParameter("is another name for --token-budget; give only one", param_hint="--max-tokens")
+    if flags.out is None and not flags.dry_run:
+        raise typer.BadParameter("name the results file, or add --dry-run", param_hint="--out")
     given_as = {} if flags.max_tokens is None else {"token_budget": "--max-tokens"}
     if flags.prompt_file is not None and flags.prompt is None:
         given_as["prompt"] = "--prompt-file"
@@ -97,7 +104,7 @@ def run_batch(flags: RunFlags) -> None:
         if flags.dry_run:
             from wsaios.cli.batch.dry_run import print_preview
 
-            print_preview(request, ledger=flags.ledger, as_json=as_json)
+            print_preview(request, ledger=flags.ledger, checks_out=flags.out is not None, as_json=as_json)
             return
         START_UP.finish()
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
@@ -118,6 +125,7 @@ def run_batch(flags: RunFlags) -> None:
 def _request_of(flags: RunFlags) -> BatchRequest:
     """Parse the flags whose values are not yet of their options' types, and validate all."""
     options = asdict(flags) | {
+        "out": flags.out or "",
         "params": parse_params(flags.params) if flags.params else None,
         "mapping": dict(ColumnMapping.parse(flags.mapping or ()).pairs),
         "token_budget": flags.token_budget if flags.max_tokens is None else flags.max_tokens,
@@ -145,15 +153,25 @@ def _run(
     ledger, grace_s, quiet = flags.ledger, flags.grace_s, flags.quiet
     progress = progress_for(quiet=quiet, spelling=spelling)
     note = print_stderr if quiet else progress.note
-    try:
-        refuse_owned(ledger)
-        plan = prepare(request, Path.cwd(), lambda size: progress.phase("check", size), progress.advance, note)
-        run = BatchRun(plan, progress, ledger=ledger, grace_s=grace_s)
+    with ExitStack() as stack:
+        stack.callback(progress.close)
+        folder, host, supplied = Path.cwd(), None, None
+        if is_service(url := ledger_from(folder, ledger)):
+            raise InvalidInput(option("ledger"), "must be a database; to use a service, upload the file to it")
+        if (holder := live_owner(url)) is not None:
+            from wsaios.sdk.remote.batch_run import OwningScheduler
+
+            stack.enter_context(using_owner(url, holder))
+            host = OwningScheduler(url)
+            stack.callback(host.ledger.close)
+            stack.callback(lambda: runner.run(host.stop()))
+            request, supplied = runner.run(host.for_command(request, has_grace=grace_s != GRACE_S))
+            progress.note(f"using the scheduler {holder.described()}")
+        plan = prepare(request, folder, lambda size: progress.phase("check", size), progress.advance, note, supplied)
+        run = BatchRun(plan, progress, ledger=ledger, grace_s=grace_s, host=host)
         interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet)
         with _handling_signals(interrupts):
             summary = runner.run(run.go())
-    finally:
-        progress.close()
     return summary, None if summary.finished else interrupts.first
 
 
@@ -206,15 +224,14 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""
         yield f"{amount(summary.ran, 'row')} in {summary.seconds:.1f} s ({speed(summary.rate)} rows/s){before}"
     else:
-        yield "the batch had already finished; nothing was run (use --fresh to start over)"
+        yield f"the batch had already finished; nothing was run ({_PAYS_AGAIN})"
     yield f"results: {summary.out}"
     if summary.errors:
         yield f"errors:  {summary.errors}"
     # Rows dropped by `drop_oldest` are not replayed.
     if summary.failed or summary.lost or (summary.cancelled and request.overflow != "drop_oldest"):
         where = " from the stage that failed" if request.then else ""
-        out = f" and --out {quote(summary.first_out)}" if summary.first_out != summary.out else ""
-        yield f"to run them again{where}: repeat the command with --retry-failed{suffix}{out}"
+        yield f"to run them again{where}: repeat the command with --retry-failed{suffix}"
 
 
 def _usage_lines(summary: Summary) -> Iterator[str]:
@@ -227,7 +244,7 @@ def _usage_lines(summary: Summary) -> Iterator[str]:
     if summary.cascade is not None and summary.finished:
         yield from map(printable, describe_cascade(summary.cascade, summary.rows))
     if summary.reused:
-        yield f"reused: {amount(summary.reused, 'row')} from earlier batches, at no cost (use --fresh to ask again)"
+        yield f"reused: {amount(summary.reused, 'row')} from earlier batches, at no cost ({_PAYS_AGAIN})"
     if summary.cache_hits is not None and summary.ran:
         yield f"cache: {amount(summary.cache_hits, 'hit')}"
     if summary.truncated:

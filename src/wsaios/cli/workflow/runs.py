@@ -49,7 +49,9 @@ class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
     ledger: LedgerOption = None
     config: ConfigOption = None
     detach: Annotated[bool, typer.Option("--detach", help="Submit the run and exit; a scheduler executes it.")] = False
-    fresh: Annotated[bool, typer.Option("--fresh", help="Start a new run even if the same one is unfinished.")] = False
+    fresh: Annotated[
+        bool, typer.Option("--fresh", help="Start a new run even if the same one is unfinished, and pay again.")
+    ] = False
     as_json: JsonOption = False
 
 
@@ -250,7 +252,8 @@ def _starter(request: RunOptions, origin: Path, models: list[str]) -> Any:
     ledger = ledger_from(origin, request.ledger)
     if here and not request.fresh and (left := unfinished_run(ledger, plan or request.file, values, request.tenant)):
         require_models(ledger, left, models)
-        print_stderr(f"resuming unfinished {left} with its original options; use --fresh to start a separate run")
+        fresh = "use --fresh to start a separate run, which pays again"
+        print_stderr(f"resuming unfinished {left} with its original options; {fresh}")
         return attach_to(left)
 
     async def begin(operations: Any) -> "Run":

@@ -138,7 +138,9 @@ class Dispatcher:
             BatchRelease: lambda request: service.control.release(request.batch),
             BatchFind: lambda request: service.batch_by_key(request.key),
             BatchLookUp: lambda request: service.batch_runs.look_up(request.key),
-            BatchResume: lambda request: service.batch_runs.resume(request.key, request.options, request.out),
+            BatchResume: lambda request: service.batch_runs.resume(
+                request.key, request.options, request.out, pauses_others=request.pauses_others
+            ),
             BatchProgressOf: lambda request: service.batch_runs.progress(request.batch, explain=request.explain),
             HandlerOf: lambda request: service.batch_runs.handler(request.name),
             ResultOf: self.wait,

@@ -198,13 +198,14 @@ class BatchLookUp(Write[FoundBatch | None], frozen=True, tag="batch_look_up"):
 class BatchResume(Write[Batch], frozen=True, tag="batch_resume"):
     """Let the batch with this key continue, with only these options of the batch as a whole, and return it.
 
-    It replaces the unfinished batches that have the same key, or the output file `out`. For a batch that has just been
-    accepted, `options` is None, and nothing else happens.
+    It replaces the unfinished batches that have the same key, or the output file `out`. They are cancelled, or paused
+    if `pauses_others` is set. For a batch that has just been accepted, `options` is None, and nothing else happens.
     """
 
     key: Token
     options: dict[str, Any] | None
     out: str = ""
+    pauses_others: bool = False
 
     def changes(self) -> Changes:
         """Return ``"tasks"``: it cancels and replays rows."""

@@ -11,6 +11,7 @@ from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.ports.filters import ID_MAX, BatchFilter, TaskFilter
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.scheduler.runtime.loop import Loop
@@ -24,6 +25,8 @@ MAX_BATCHES: Final = 10_000
 """How many of the newest batches are searched for those that a batch replaces."""
 _CHUNK_ROWS: Final = 1000
 _REPLACED: Final = "replaced by a fresh run"
+_PAUSED: Final = "replaced_batches"
+"""The records, by id, of the batches that are paused only because another batch replaced them."""
 _WAITING: Final = (State.PENDING, State.READY, State.PAUSED)
 
 
@@ -70,13 +73,15 @@ class BatchRunService:
             return None
         return FoundBatch(batch, not _is_finished(batch) or bool(await self._replaced_rows(batch)))
 
-    async def resume(self, key: str, options: Mapping[str, Any] | None, out: str) -> Batch:
+    async def resume(
+        self, key: str, options: Mapping[str, Any] | None, out: str, *, pauses_others: bool = False
+    ) -> Batch:
         """Let the newest batch with this key continue, and return it.
 
         `options` replace the batch's earlier options, and a stopped batch continues. The tenant's other unfinished
-        batches with the same key or the same output file `out` are cancelled, because this one replaces them. If this
-        batch was itself replaced earlier, its cancelled rows run again. If `options` is None, the other batches are
-        cancelled and nothing else happens.
+        batches with the same key or the same output file `out` are cancelled, or with `pauses_others` paused, because
+        this one replaces them. If this batch was itself replaced earlier, that is undone. If `options` is None, the
+        other batches are replaced and nothing else happens.
 
         Raises:
             UnknownBatch: no accepted batch has this key.
@@ -86,7 +91,7 @@ class BatchRunService:
         if batch is None or batch.state != BatchState.SEALED:
             raise UnknownBatch(key)
         rows = await self._replaced_rows(batch)
-        await self._cancel_replaced(batch, out)
+        await self._replace_others(batch, out, pause=pauses_others)
         if options is None or (_is_finished(batch) and not rows):
             return batch
         # On a running scheduler, rows start at once, so the new caps must come first.
@@ -94,8 +99,11 @@ class BatchRunService:
         for first in range(0, len(rows), _CHUNK_ROWS):
             some = rows[first : first + _CHUNK_ROWS]
             await asyncio.gather(*(control.act("replay", Scope("task", row)) for row in some))
-        if STOP in batch.meta:
+        was_replaced = await self._records.get(_PAUSED, [str(batch.id)])
+        if STOP in batch.meta or was_replaced:
             await control.act("resume", Scope("batch", batch.id))
+        if was_replaced:
+            await self._records.write([RecordChange(_PAUSED, str(batch.id), None)])
         return await self._by_key(key) or batch
 
     async def progress(self, number: int, *, explain: bool) -> BatchProgress:
@@ -127,13 +135,19 @@ class BatchRunService:
             return []
         return [each.id async for each, _ in self._waits.outcomes(batch.ranges) if each.body.reason == _REPLACED]
 
-    async def _cancel_replaced(self, batch: Batch, out: str) -> None:
+    async def _replace_others(self, batch: Batch, out: str, *, pause: bool) -> None:
         shared = {name: value for name, value in (("key", batch.meta.get("key")), ("out", out)) if value}
         where = BatchFilter(ID_MAX, batch.tenant, "", (int(BatchState.SEALED),))
         for other in await self._inspector.batches(MAX_BATCHES, where):
             is_replaced = any(other.meta.get(name) == value for name, value in shared.items())
-            if is_replaced and not other.finished and other.id != encode(batch.id, "batch"):
-                await self._control.act("cancel", Scope("batch", decode(other.id, "batch")), _REPLACED)
+            if not is_replaced or other.finished or other.id == encode(batch.id, "batch"):
+                continue
+            scope = Scope("batch", decode(other.id, "batch"))
+            if not pause:
+                await self._control.act("cancel", scope, _REPLACED)
+            elif not other.paused:
+                await self._records.write([RecordChange(_PAUSED, str(scope.number), b"1")])
+                await self._control.act("pause", scope)
 
 
 def _is_finished(batch: Batch) -> bool:

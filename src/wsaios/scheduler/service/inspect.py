@@ -6,7 +6,15 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import DEFINITION, DIGEST, STOP, definition_of, stop_of
+from wsaios.kernel.batch_definition import (
+    DEFINITION,
+    DIGEST,
+    PROMPT_START,
+    PROMPT_START_LENGTH,
+    STOP,
+    definition_of,
+    stop_of,
+)
 from wsaios.kernel.cascade import CASCADE, WAITS, cascade_of, is_held, view_of
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.durable import LATE, decode_late, end_of, prefix_of
@@ -254,10 +262,10 @@ class Inspector:
         return batch_view(batch, paused)
 
     async def batches(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[BatchView]:
-        """Return up to `limit` matching batches, newest first."""
+        """Return up to `limit` matching batches, newest first, each with the start of its prompt."""
         found = await self._read(self._reads.batch_list, limit, where)
         paused = await self._paused()
-        return [batch_view(batch, paused) for batch in found]
+        return [msgspec.structs.replace(batch_view(each, paused), prompt_start=_prompt_start(each)) for each in found]
 
     async def tasks(self, where: TaskFilter, after: int, limit: int) -> list[Status]:
         """Return up to `limit` matching tasks that follow the id `after` (0: the start) in the filter's order."""
@@ -426,7 +434,7 @@ class Inspector:
 def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
     """Build the public view of a batch. `paused` holds the pause keys in effect; a finished batch ignores them."""
     definition = definition_of(batch.meta)
-    internal = {THEN, DEFINITION, DIGEST, STOP, REUSED, SHOWN, PACE, CASCADE}
+    internal = {THEN, DEFINITION, DIGEST, STOP, REUSED, SHOWN, PACE, CASCADE, PROMPT_START}
     meta = {name: value for name, value in batch.meta.items() if name not in internal}
     cheap, targets = definition.cheap_model, (definition.agreement, definition.confidence)
     return BatchView(
@@ -449,6 +457,12 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         provider_batches=provider_batch_views(batch.meta, finished=over(batch)),
         cascade=None if cheap is None else view_of(cheap, *targets, cascade_of(batch.meta)),
     )
+
+
+def _prompt_start(batch: Batch) -> str | None:
+    definition = definition_of(batch.meta)
+    text = " ".join(str(definition.prompt or batch.meta.get(PROMPT_START) or definition.system or "").split())
+    return (text if len(text) <= PROMPT_START_LENGTH else text[: PROMPT_START_LENGTH - 1] + "…") or None
 
 
 def _parent(body: Body) -> str | None:

@@ -1,106 +1,162 @@
-"""Keep a batch run from overwriting files that belong to another batch, the ledger or the user."""
+"""Decide whether a batch run may replace its output files, so that it destroys nothing that a user has made."""
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
 from pathlib import Path
-from typing import Final
+from typing import Final, NoReturn
 
 from wsaios.inference.serving.identity import changes
-from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.message import joined, option
+from wsaios.kernel.message import option
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, BatchState
-from wsaios.kernel.views import BatchView
+from wsaios.kernel.task import Batch
+from wsaios.kernel.views import BatchView, amount
 from wsaios.ledger.location import files_of
-from wsaios.scheduler.service.records import RecordService
+from wsaios.sdk.batch.changes import ROW_CONTENT, differences, functions_of
 from wsaios.sdk.batch.input_file import STANDARD_INPUT
 from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.batch.result_files import errors_beside
-from wsaios.sdk.batch.written_files import has_written, is_unedited
-
-
-def _any_of(*names: str) -> str:
-    return joined(", ", map(option, names[:-1])) + " or " + option(names[-1])
-
+from wsaios.sdk.batch.result_files import errors_beside, temp_path
+from wsaios.sdk.batch.written_files import LastRun, Written, WrittenFiles
 
 _OUT: Final = option("out")
-_FRESH: Final = option("fresh", value=True)
-_SEALED: Final = "sealed"
-_ROW_CONTENT: Final = ("digest", "attachments")
-_META_LABELS: Final = (
-    ("digest", "the content of the input"),
-    ("reading", "how the input is read"),
-    ("map", option("mapping")),
-    ("id", option("id_column")),
-    ("handler", _any_of("handler", "model")),
-    ("limit", option("limit")),
-    ("lane", option("lane")),
-    ("batch_size", option("batch_size")),
-    ("max_attempts", option("max_attempts")),
-    ("way", _any_of("then", "buffer", "overflow")),
-    ("template", "the prompt template"),
-    ("then_prompts", option("then_prompt")),
-    ("attach", option("attach")),
-    ("attachments", "the attached files"),
-    ("system", option("system")),
-    ("params", option("params")),
-    ("schema", option("schema")),
-    ("labels", option("labels")),
-    ("cheap", _any_of("cheap_model", "agreement", "confidence")),
-    ("models", "the model's settings"),
-)
+_MAX_COMPARED: Final = 5
+"""How many batches are written again to find the one that wrote a file of which there is no record."""
 
 
-async def updates_out(plan: BatchPlan, batches: Iterable[BatchView], records: RecordService) -> bool:
-    """Return whether the plan updates the output files of an earlier version of its input.
+class OutputGuard:
+    """Guards the output files of one run. Call `load`, `check_start`, `started` and `before_install`, in this order.
 
-    `batches` are those of the ledger, newest first.
+    `batches` are the ledger's accepted batches, newest first. `wrote_files` returns whether the existing files are
+    exactly what a finished batch writes.
 
-    Raises:
-        InvalidInput: it would, but the files are no longer as they were written.
+    Attributes:
+        earlier: The batch that was last run for these files, if the ledger has it.
     """
-    out = str(plan.paths.results)
-    writers = [batch for batch in batches if batch.state == _SEALED and batch.meta.get("out") == out]
-    if not plan.reuses or not writers:
-        return False
-    earlier = writers[0]
-    if earlier.meta.get("key") == plan.key:
-        # The update has begun, but the files may have been edited since.
-        if not (writers[1:] and earlier.definition.reuse) or await has_written(records, decode(earlier.id, "batch")):
-            return False
-        earlier = writers[1]
-    elif not _differs_only_in_rows(earlier, plan):
-        return False
-    for path in plan.paths.existing():
-        if not await is_unedited(records, path):
-            reason = f"{path} may have been edited since {earlier.id} wrote it, so it is not updated"
-            raise InvalidInput(_OUT, f"{reason}; move it away, or " + _hint(plan))
-    return True
 
+    def __init__(
+        self,
+        plan: BatchPlan,
+        records: WrittenFiles,
+        batches: Sequence[BatchView],
+        wrote_files: Callable[[BatchView], Awaitable[bool]],
+    ) -> None:
+        self._plan = plan
+        self._records = records
+        self._batches = batches
+        self._wrote_files = wrote_files
+        self._out = str(plan.paths.results)
+        self._for_out = [each for each in batches if each.meta.get("out") == self._out]
+        self._last = LastRun("", may_replace=False)
+        self.earlier: BatchView | None = None
 
-def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
-    """Check that no other batch owns the plan's output files; `batches` are those of the ledger, newest first.
+    async def load(self) -> None:
+        """Find the batch that was last run for these files."""
+        if (last := await self._records.last_run()) is not None:
+            self._last = last
+        elif self._for_out:
+            newest, *older = self._for_out
+            is_update = older and newest.definition.reuse
+            may_replace = not is_update or await self._records.has_written(decode(newest.id, "batch"))
+            self._last = LastRun(newest.id, may_replace)
+        self.earlier = next((each for each in self._batches if each.id == self._last.batch), None)
 
-    Raises:
-        InvalidInput: another batch has this output file; the error says how that batch differs.
-    """
-    if plan.request.fresh:
-        return
-    mine = {str(plan.paths.results), str(plan.paths.errors)}
-    for batch in batches:
-        shared = mine & _files(batch) if batch.state == _SEALED else None
-        if shared:
-            if batch.meta.get("key") != plan.key and not _is_false_start(plan, batch, shared):
-                name = plan.request.out if str(plan.paths.results) in shared else plan.paths.errors
-                raise InvalidInput(_OUT, f"{name} belongs to " + describe_other(batch, plan) + "; " + _hint(plan))
+    def is_repeated(self, batch: Batch) -> bool:
+        """Return whether the batch was submitted for these files, and no other has been run for them since."""
+        return batch.meta.get("out") == self._out and encode(batch.id, "batch") == self._last.batch
+
+    async def check_start(self, found: Batch | None) -> None:
+        """Raise `InvalidInput` if the run needs `overwrite`. `found` is the batch that it would continue."""
+        if self._plan.request.overwrites:
             return
+        await self._check_files(found, compare=True)
+        if found is None:
+            self._check_functions()
+
+    async def started(self, batch: Batch) -> None:
+        """Record the run. A run that was allowed to overwrite still is when it is resumed."""
+        name, overwrites = encode(batch.id, "batch"), self._plan.request.overwrites
+        if name != self._last.batch or overwrites:
+            is_first = not self._last.batch and not self._plan.paths.existing() and batch.meta.get("out") == self._out
+            self._last = LastRun(name, overwrites or is_first)
+            await self._records.remember((), Written(), self._last)
+
+    async def before_install(self, batch: Batch) -> None:
+        """Record the temporary files as written. Raises `InvalidInput` if the old files were edited during the run."""
+        plan, name = self._plan, encode(batch.id, "batch")
+        if not plan.request.overwrites:
+            # Comparing would replace the temporary files, and `check_start` has recorded what it recognised.
+            await self._check_files(batch, compare=False)
+        files = [(path, temp_path(path)) for path in (plan.paths.results, plan.paths.errors)]
+        written, last = Written(name, str(plan.file.path), batch.rows), LastRun(name, self.is_repeated(batch))
+        await self._records.remember([each for each in files if each[1].exists()], written, last)
+
+    async def _check_files(self, batch: Batch | None, *, compare: bool) -> None:
+        plan, name = self._plan, "" if batch is None else encode(batch.id, "batch")
+        errors = plan.paths.errors
+        for other in self._batches:
+            if other.meta.get("out") == str(errors) and errors.exists():
+                refuse(plan, f"{errors} belongs to {other.id}")
+        if name == self._last.batch and self._last.may_replace:
+            return
+        for path in plan.paths.existing():
+            written = await self._writer(path, name, compare=compare)
+            if written is None and self.earlier is not None:
+                refuse(plan, f"{path} exists, and may have been edited since it was written")
+            if written is None:
+                refuse_unknown(plan, path)
+            if path == errors and not written.input:
+                continue
+            if path == errors or (written.batch != name and not self._is_my_input(written.input)):
+                source = f", whose input is {written.input}" if written.input else ""
+                refuse(plan, f"{path} belongs to {written.batch}{source}")
+            if plan.request.limit == plan.checked.rows < written.rows:
+                limit = option("limit", plan.request.limit)
+                refuse(plan, f"{path} has the results of {amount(written.rows, 'row')}, and " + limit + " shrinks it")
+
+    async def _writer(self, path: Path, own: str, *, compare: bool) -> Written | None:
+        """Return who wrote an unedited file. Earlier releases recorded few files, and never their writers."""
+        written = await self._records.writer(path)
+        if written is not None and (written.batch or path == self._plan.paths.errors):
+            return written
+        writers = [each for each in self._for_out if each.finished]
+        if written is not None and writers:
+            return _written_by(writers[0])
+        if not compare:
+            return None
+        writers += [each for each in self._batches if each.id == own or self._is_my_input(each.meta.get("input"))]
+        for batch in list({each.id: each for each in writers if each.finished}.values())[:_MAX_COMPARED]:
+            if await self._wrote_files(batch):
+                await self._records.remember([(each, each) for each in self._plan.paths.existing()], _written_by(batch))
+                return _written_by(batch)
+        return None
+
+    def _check_functions(self) -> None:
+        """Refuse to call a function again for rows that it has finished, because that may have effects or a price."""
+        plan, earlier = self._plan, self.earlier
+        if plan.reuses and earlier is not None and ROW_CONTENT.issuperset(differences(plan, earlier.meta)):
+            models = {name: each for name, each in plan.revisions.items() if name not in functions_of(earlier.meta)}
+            if earlier.meta.get("key") != plan.key and not changes(earlier.meta.get("revisions", {}), models):
+                return  # the same command of a model's batch, on changed rows
+        for batch in self._for_out if earlier is None else [earlier, *self._for_out]:
+            again, done = functions_of(batch.meta) & set(plan.request.stages), batch.ended.get(State.SUCCEEDED.word)
+            if again and done and self._is_my_input(batch.meta.get("input")):
+                what = f"{min(again)} has finished {amount(done, 'row')} for {plan.request.out} in {batch.id}"
+                refuse(plan, f"{what}, and a changed command starts at the first row", "run them again")
+
+    def _is_my_input(self, source: object) -> bool:
+        if not isinstance(source, str) or not source or STANDARD_INPUT in {source, self._plan.file.source}:
+            return False
+        return os.path.realpath(source) == os.path.realpath(self._plan.file.path)
+
+
+def _written_by(batch: BatchView) -> Written:
+    return Written(batch.id, str(batch.meta.get("input", "")), batch.rows)
 
 
 def refuse_ledger(plan: BatchPlan, ledger: Path | None) -> None:
-    """Check that no output file is one of the ledger's files, which even `fresh` must not replace.
+    """Check that no output file is one of the ledger's files, which even `overwrite` must not replace.
 
     Raises:
         InvalidInput: names the file.
@@ -113,80 +169,15 @@ def refuse_ledger(plan: BatchPlan, ledger: Path | None) -> None:
             raise InvalidInput(_OUT, f"{path} is a file of the ledger; " + hint)
 
 
-def refuse_unknown(plan: BatchPlan, existing: Iterable[Path]) -> None:
-    """Refuse to replace `existing` output files that no batch of this ledger wrote, unless `fresh` is given.
-
-    Raises:
-        InvalidInput: names the file.
-    """
-    for path in existing:
-        if not plan.request.fresh:
-            reason = f"{path} exists, and no batch of this ledger is known to have written it"
-            raise InvalidInput(_OUT, f"{reason}; " + _hint(plan))
+def refuse_unknown(plan: BatchPlan, path: Path) -> NoReturn:
+    """Raise `InvalidInput` for an output file that no batch of this ledger wrote."""
+    refuse(plan, f"{path} exists, and no batch of this ledger is known to have written it")
 
 
-def unless_outdated(plan: BatchPlan, found: Batch | None, note: Callable[[str], None]) -> Batch | None:
-    """Return the batch with the plan's key, or None if its results must not be reused. Reports changes to `note`.
-
-    After a change to a handler's source or a server's address, the batch continues only with its own output file. That
-    allows fixing a bug and resuming, while a new file never gets old results. The same holds for a batch that an
-    earlier release started without columns that are sent now.
-    """
-    if found is None or found.state != BatchState.SEALED or plan.request.fresh:
-        return found
-    if unsent := [name for name in plan.sent_columns if name not in found.meta.get("sent_columns", ())]:
-        what = f"an earlier release started {encode(found.id, 'batch')} without sending {listed(unsent)}"
-        if not owns_out(plan, found):
-            note(f"{what}, so its results are not reused")
-            return None
-        plan.warn(f"{what}, and it stays that way for all its rows; use " + _FRESH + " to ask again")
-    changed = changes(found.meta.get("revisions", {}), plan.revisions)
-    if not changed:
-        return found
-    what = f"{' and '.join(changed)} changed after {encode(found.id, 'batch')} started"
-    if owns_out(plan, found):
-        note(f"{what}; rows that have finished keep their results (use " + _FRESH + " to run them again)")
-        return found
-    note(f"{what}, so its results are not reused")
-    return None
-
-
-def owns_out(plan: BatchPlan, batch: Batch | None) -> bool:
-    """Return whether the batch was submitted with the same output files as the plan."""
-    return batch is not None and plan.files is not None and batch.meta.get("out") == str(plan.paths.results)
-
-
-def _hint(plan: BatchPlan) -> str:
+def refuse(plan: BatchPlan, reason: str, action: str = "replace it") -> NoReturn:
+    """Raise `InvalidInput` with the reason, and with the two ways to continue."""
     out = Path(plan.request.out)
     names = (out.with_name(f"{out.stem}-{number}{out.suffix}") for number in count(2))
     free = next(name for name in names if not (os.path.lexists(name) or os.path.lexists(errors_beside(name))))
-    return "name another " + _OUT + f", such as {free}, or add " + _FRESH + " to start over and replace it"
-
-
-def _is_false_start(plan: BatchPlan, batch: BatchView, files: Iterable[str]) -> bool:
-    """Return whether a model's batch has produced nothing, as after a misspelt name, so that nothing can be lost."""
-    idle = not batch.ended.get(State.SUCCEEDED.word) and not any(Path(file).exists() for file in files)
-    return idle and bool(plan.models.served) and "models" in batch.meta
-
-
-def _differs_only_in_rows(batch: BatchView, plan: BatchPlan) -> bool:
-    """Return whether a batch read the same path with the same options, and asked the same servers."""
-    mine, theirs = plan.meta(), batch.meta
-    names = ["input", *(name for name, _ in _META_LABELS if name not in _ROW_CONTENT)]
-    models = {name: revision for name, revision in plan.revisions.items() if name.startswith(MODEL)}
-    same = all(theirs.get(name) == mine.get(name) for name in names)
-    return same and mine["input"] != STANDARD_INPUT and not changes(theirs.get("revisions", {}), models)
-
-
-def _files(batch: BatchView) -> set[str]:
-    out = batch.meta.get("out")
-    return {out, str(errors_beside(Path(out)))} if isinstance(out, str) and out else set()
-
-
-def describe_other(writer: BatchView, plan: BatchPlan) -> str:
-    """Name a batch and its input, and say how it differs from the plan."""
-    mine, theirs = plan.meta(), writer.meta
-    differences = [label for name, label in _META_LABELS if theirs.get(name) != mine.get(name)]
-    source = Path(str(theirs.get("input", "another file")))
-    where = f"{writer.id} of {source.name if source.parent == plan.file.path.parent else source}"
-    return f"{where}, which differs in " + (joined(", ", differences) or "its version")
+    hint = "name another " + _OUT + f", such as {free}, or add " + option("overwrite", value=True) + f" to {action}"
+    raise InvalidInput(_OUT, reason + "; " + hint + ("; answers are reused either way" if plan.reuses else ""))

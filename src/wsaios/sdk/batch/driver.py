@@ -3,7 +3,8 @@
 import asyncio
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Any, Final, Literal, Protocol
 
 from msgspec.structs import replace
@@ -14,16 +15,18 @@ from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged,
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.ports.failpoints import Failpoint
+from wsaios.kernel.ports.ledger import Ledger
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Batch
+from wsaios.kernel.task import Batch, Outcome
 from wsaios.kernel.usage import NOTHING, Usage, format_cost
 from wsaios.kernel.views import BatchView, amount
 from wsaios.scheduler.api.blob_upload import upload_blob
 from wsaios.scheduler.api.requests import A, ActOn, BatchLookUp, BatchProgressOf, BatchResume, Request, WhyOf
 from wsaios.scheduler.core.dispatch.caps import UNCOUNTED
 from wsaios.sdk.batch.cascade_progress import CascadeProgress
-from wsaios.sdk.batch.conflicts import unless_outdated
+from wsaios.sdk.batch.changes import describe_change, describe_cost, may_continue
 from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.provider_progress import ProviderProgress
@@ -91,9 +94,39 @@ class Host(ABC):
         """Return the progress of a batch that has finished."""
         return await self.ask(BatchProgressOf(batch.id))
 
+    async def count_answered(self, plan: BatchPlan) -> int | None:  # noqa: ARG002  # for subclasses
+        """Return the number of the plan's rows for which the ledger has an answer; None if that is not known."""
+        return None
+
+
+class FileHost(Host):
+    """The scheduler of a run that writes files. `ledger`, at `url`, is only for reading."""
+
+    url: str
+    ledger: Ledger
+    failpoint: Failpoint
+
+    async def start(self, who: str) -> None:
+        """Get ready to answer requests, under the name `who`."""
+
+    async def pause(self, batch: int, note: Callable[[str], None]) -> None:
+        """Keep the rows of an interrupted run from starting, if they would after `stop`."""
+
+    @abstractmethod
+    async def stop(self) -> None:
+        """Release what the run has used."""
+
+    @abstractmethod
+    def outcomes(self, batch: Batch) -> AsyncIterator[tuple[Outcome, bytes]]:
+        """Yield the outcome and the encoded result of each finished row, in input order."""
+
+    def exclusive(self, name: str) -> AbstractAsyncContextManager[Any]:  # noqa: ARG002  # for subclasses
+        """Return a lock against other runs, if there can be any."""
+        return nullcontext()
+
 
 class BatchDriver:
-    """One run of a plan: call `find`, `start` and `follow`, in this order.
+    """One run of a plan: call `find`, `announce`, `start` and `follow`, in this order.
 
     With `handler_wait_s`, it is an error if nothing offers one of the batch's handlers for that long.
 
@@ -119,15 +152,35 @@ class BatchDriver:
         self.spent = NOTHING
         self.stopped: Stop | None = None
 
-    async def find(self) -> FoundBatch | None:
+    async def find(self, is_own_file: Callable[[Batch], bool] = lambda _: False) -> FoundBatch | None:
         """Return the earlier batch of the same plan, unless there is none or its results must not be used."""
         found = await self._host.ask(BatchLookUp(self._plan.key))
-        return found if found and unless_outdated(self._plan, found.batch, self._listener.note) else None
+        if found is None or self._plan.request.fresh:
+            return None
+        continues, note = may_continue(self._plan, found.batch, own_file=is_own_file(found.batch))
+        if note is not None:
+            self._listener.note(note)
+        return found if continues else None
+
+    async def announce(self, found: FoundBatch | None, earlier: BatchView | None) -> None:
+        """Say how the plan differs from the `earlier` batch that was run in its place, and what it will pay for."""
+        plan, ended = self._plan, {} if found is None else found.batch.ended
+        if earlier is None or (found is not None and encode(found.batch.id, "batch") == earlier.id):
+            return
+        if (change := describe_change(plan, earlier)) is not None:
+            self._listener.note(change)
+        reused = ended.get(State.SUCCEEDED, 0)
+        failed = 0 if plan.request.retry_failed else ended.get(State.FAILED, 0) + ended.get(State.LOST, 0)
+        if plan.reuses and reused + failed < plan.checked.rows:
+            if (answered := await self._host.count_answered(plan)) is None:
+                return
+            reused = max(reused, answered)
+        self._listener.note(describe_cost(plan, reused, max(0, plan.checked.rows - reused - failed)))
 
     async def start(self, found: FoundBatch | None) -> Batch:
         """Resume the batch that `find` returned, or submit a new one, and return it."""
         plan, accepted = self._plan, None
-        if found is None or plan.request.fresh:
+        if found is None:
             if plan.request.resume:
                 self._listener.note("there is nothing to resume; starting the batch")
             self.batch = accepted = await self._submit()
@@ -137,7 +190,8 @@ class BatchDriver:
         elif found.has_work:
             self._listener.note(f"resuming {encode(found.batch.id, 'batch')}")
         options = None if accepted else plan.request.changeable()
-        self.batch = await self._host.ask(BatchResume(plan.key, options, plan.meta().get("out", "")))
+        out = plan.meta().get("out", "")
+        self.batch = await self._host.ask(BatchResume(plan.key, options, out, bool(out) and not plan.request.fresh))
         self.before = 0 if accepted else sum(self.batch.ended.values())
         return self.batch
 

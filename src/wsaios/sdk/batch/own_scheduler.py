@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import Any
 
 from msgspec.structs import replace
@@ -17,36 +17,38 @@ from wsaios.kernel.batch_progress import BatchProgress
 from wsaios.kernel.config_version import ModelUpdate
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.kernel.ports.events import Hold, RestrictToBatch
-from wsaios.kernel.task import MODEL, Batch, HandlerSpec
+from wsaios.kernel.task import MODEL, Batch, HandlerSpec, Outcome
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, BatchEnd, Request
 from wsaios.scheduler.service.explain import NO_WORKER
 from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.sdk.batch.blockers import describe_limits, refuse_paused
-from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host
+from wsaios.sdk.batch.driver import TICK_S, BatchListener, FileHost
 from wsaios.sdk.batch.on_workers import is_stand_in, refuse_other_model
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.batch.reusable_rows import answered_rows
 from wsaios.sdk.batch.worker_signature import planned_for
 from wsaios.sdk.handler_info import described_by
 from wsaios.sdk.provider_batches import connect_provider_batches
 from wsaios.sdk.working_dir import lanes_from
 
 
-class OwnScheduler(Host):
+class OwnScheduler(FileHost):
     """Runs the handlers of one plan. `grace_s` is how long `stop` waits for running rows."""
 
     stall_hint = "; to change that, stop this run first"
 
     def __init__(self, plan: BatchPlan, url: str, grace_s: float) -> None:
         self._plan = plan
-        self._url = url
+        self.url = url
         self._refusal: InvalidInput | None = None
         settings = Settings(lanes_from(plan.folder), grace_s=grace_s, serves=False)
         settings = replace(settings, retention_s=plan.models.config.ledger.retention_s)
         settings = replace(settings, lanes=local_lanes(plan.models.config.lanes, settings.lanes))
         settings = replace(settings, limits=configured_limits(settings.limits, plan.models.config))
         self.wiring = Wiring(url, settings, plan.registry.handlers, plan.registry.specs, plan.remote)
+        self.ledger, self.failpoint = self.wiring.ledger, self.wiring.failpoint
         self._dispatcher = Dispatcher(self.wiring.service)
         self.wiring.follow_workers(self._take_offer)
         connect_provider_batches(self.wiring, plan.registry.handlers, plan.models.served)
@@ -68,6 +70,14 @@ class OwnScheduler(Host):
     async def ask(self, request: Request[A], /) -> A:
         """Return the answer to a request."""
         return await self._dispatcher.ask(request)
+
+    def outcomes(self, batch: Batch) -> AsyncIterator[tuple[Outcome, bytes]]:
+        """Yield the outcome and the encoded result of each finished row, in input order."""
+        return self.wiring.service.waits.outcomes(batch.ranges)
+
+    async def count_answered(self, plan: BatchPlan) -> int | None:
+        """Return the number of the plan's rows for which the ledger has an answer."""
+        return len(await asyncio.to_thread(answered_rows, plan, self.url))
 
     def has_rows_at_provider(self, batch: int) -> bool:
         """Return whether a provider's batch API has rows of this batch whose outcomes have not been collected."""
@@ -116,7 +126,7 @@ class OwnScheduler(Host):
             InvalidInput: the workers have other settings for a model.
         """
         wiring, plan = self.wiring, self._plan
-        await refuse_paused(wiring, self._url, plan, batch)
+        await refuse_paused(wiring, self.url, plan, batch)
         await plan.models.load(skip={name.removeprefix(MODEL) for name in plan.on_workers})
         TUNING.expect_requests(plan.models.concurrent_requests)
         for note in await describe_limits(wiring, plan, batch):

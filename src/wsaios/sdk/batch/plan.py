@@ -19,6 +19,7 @@ from wsaios.inference.models import resolve
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.inference.serving.registry import Models
+from wsaios.kernel.batch_definition import PROMPT_START, PROMPT_START_LENGTH
 from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS
@@ -154,6 +155,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "revisions": self.revisions,
             **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
             **({"attach": list(request.attach)} if request.attach else {}),
+            **({PROMPT_START: request.prompt[: 2 * PROMPT_START_LENGTH]} if request.attach and request.prompt else {}),
             **({"cheap": request.identity(BatchOptions)} if request.cheap_model else {}),
             "sent_columns": self.sent_columns,
             **_model_fingerprints(self.intake, self.models),
@@ -226,18 +228,18 @@ def prepare(
         on_size: called once with the size of the input in bytes, before it is read.
         on_bytes: called with the number of bytes read so far.
         on_note: called with each note on what was detected or skipped in the input, also if it is refused.
-        supplied: what a Python program gives. With it, there is no output file, and the request's `out` is not used.
+        supplied: what a Python program or a running scheduler gives.
 
     Raises:
         InvalidInput, InputError: names the option, or the position in the input.
         UnknownHandler, UnknownModel, MissingExtra: a handler or model is not available.
     """
-    given = supplied or Supplied()
+    given = supplied or Supplied(writes_file=True)
     file = given.rows or InputFile(request.source)
-    request, lines = _with_request_lines(request, file)
+    request, lines = with_request_lines(request, file)
     check_combination(request)
     columns = ColumnMapping(tuple(request.mapping.items()))
-    paths = _paths(request, file) if supplied is None else None
+    paths = _paths(request, file) if given.writes_file else None
     registry = _registry_with_models(request, folder, given.config)
     handlers, models = registry.handlers, registry.models
     if models.config.limits:
@@ -316,7 +318,7 @@ def _paths(request: BatchRequest, file: InputFile) -> Paths:
     return paths
 
 
-def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRequest, RequestLines | None]:
+def with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRequest, RequestLines | None]:
     """Fill in the model and the id column if the input is in the OpenAI Batch format and is not read as plain rows."""
     plain = request.handler is not None or request.mapping or request.prompt is not None
     lines = None if plain else request_lines(file.content, request.reading, model_given=request.model is not None)

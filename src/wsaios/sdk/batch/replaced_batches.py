@@ -8,19 +8,17 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from wsaios.kernel.batch_definition import Stop
-from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api.requests import ActOn, BatchProgressOf
-from wsaios.sdk.batch.conflicts import describe_other
 from wsaios.sdk.batch.driver import TICK_S
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.provider_progress import ProviderProgress
 
-_DISCARD: Final = "add " + option("fresh", value=True) + " to cancel it and discard its answers, which are still billed"
+_DISCARD: Final = "add " + option("fresh", value=True) + " to cancel it and pay again; its answers are still billed"
 
 
 def replaced_at_provider(plan: BatchPlan, scheduler: OwnScheduler, batches: Iterable[BatchView]) -> list[BatchView]:
@@ -30,13 +28,6 @@ def replaced_at_provider(plan: BatchPlan, scheduler: OwnScheduler, batches: Iter
     out = str(plan.paths.results)
     others = (each for each in batches if each.meta.get("out") == out and each.meta.get("key") != plan.key)
     return [each for each in others if not each.finished and scheduler.has_rows_at_provider(decode(each.id, "batch"))]
-
-
-def refuse_discarding(plan: BatchPlan, replaced: Iterable[BatchView]) -> None:
-    """Raise `InvalidInput` if there is a `replaced` batch. Call it for a plan that does not update their rows."""
-    for batch in replaced:
-        owner = f"{plan.request.out} belongs to " + describe_other(batch, plan) + ", and has rows at the provider"
-        raise InvalidInput(option("out"), owner + "; repeat its command to collect them, or " + _DISCARD)
 
 
 async def collect_answers(

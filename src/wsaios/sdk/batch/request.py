@@ -93,6 +93,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     keep_going: bool = False
     resume: bool = False
     fresh: bool = False
+    overwrite: bool = False
     retry_failed: bool = False
     keep_columns: bool = False
     keep_failed: bool = False
@@ -101,6 +102,11 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     def callee(self) -> str:
         """The handler's name in the ledger."""
         return self.handler if self.handler is not None else f"{MODEL}{self.model}"
+
+    @property
+    def overwrites(self) -> bool:
+        """Whether the output files are replaced whatever they hold."""
+        return self.overwrite or self.fresh
 
     @property
     def stages(self) -> tuple[str, ...]:
@@ -138,7 +144,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
 
     def rerun_suffix(self, *, accepted: bool) -> str:
         """Return the suffix for a "run the same command again" hint: once accepted, `fresh` must be dropped."""
-        return " without " + option("fresh", value=True) if self.fresh and accepted else ""
+        return " without " + option("fresh", value=True) + " (which pays again)" if self.fresh and accepted else ""
 
 
 def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
@@ -171,11 +177,14 @@ def check_combination(request: BatchRequest) -> None:
         reason = "give either " + option("handler", "MODULE:FUNCTION") + " or " + option("model", "NAME")
         raise InvalidInput(option("handler"), reason, code="conflict")
     if request.resume and request.fresh:
-        reason = "it starts over, while " + option("resume", value=True) + " continues; give only one of them"
+        reason = (
+            "it starts over and pays again, while " + option("resume", value=True) + " continues; give only one of them"
+        )
         raise InvalidInput(option("fresh"), reason, code="conflict")
     for name, opposite in (("fresh", "reuse"), ("keep_going", "hold")):
         if getattr(request, name) and getattr(request, opposite):
-            raise InvalidInput(option(name), "cannot be combined with " + option(opposite, value=True), code="conflict")
+            reason = ("pays again, so it " if name == "fresh" else "") + "cannot be combined with "
+            raise InvalidInput(option(name), reason + option(opposite, value=True), code="conflict")
     if request.no_wait and not request.provider_batch:
         reason = "applies only with " + option("provider_batch", value=True)
         raise InvalidInput(option("no_wait"), reason, code="no_effect")

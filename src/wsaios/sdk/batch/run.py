@@ -1,38 +1,53 @@
-"""Run one batch to completion as the ledger's owner, and write its files. An interrupted run resumes when repeated."""
+"""Run one batch to completion, and write its files. An interrupted run resumes when repeated."""
 
 import asyncio
+import hashlib
+import os
 import time
 from contextlib import suppress
+from typing import Final
 
 from msgspec.structs import replace
 
 from wsaios.bootstrap.settings import GRACE_S
+from wsaios.inference.serving.identity import changes
 from wsaios.kernel.batch_progress import FoundBatch
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable
-from wsaios.kernel.ids import IdRange, encode, walk
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.message import option
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import locate
+from wsaios.scheduler.api.requests import BatchStatusOf, ListBatches
 from wsaios.scheduler.service.batch_runs import MAX_BATCHES
+from wsaios.sdk.batch.changes import ROW_CONTENT, differences
 from wsaios.sdk.batch.committed import read_committed, read_spend
-from wsaios.sdk.batch.conflicts import owns_out, refuse_foreign, refuse_ledger, refuse_unknown, updates_out
-from wsaios.sdk.batch.driver import CHUNK_ROWS, BatchDriver, BatchListener, is_finished
+from wsaios.sdk.batch.conflicts import OutputGuard, refuse_ledger, refuse_unknown
+from wsaios.sdk.batch.driver import BatchDriver, BatchListener, FileHost, is_finished
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.batch.replaced_batches import collect_answers, refuse_discarding, replaced_at_provider
-from wsaios.sdk.batch.result_files import ResultFiles, result_files
+from wsaios.sdk.batch.replaced_batches import collect_answers, replaced_at_provider
 from wsaios.sdk.batch.summary import Summary, summary_of
-from wsaios.sdk.batch.written_files import remember
+from wsaios.sdk.batch.writing import temporary_files, wrote_files
+from wsaios.sdk.batch.written_files import WrittenFiles
 from wsaios.sdk.working_dir import ledger_from
+
+_PAGE: Final = 1000
 
 
 class BatchRun:
-    """One execution of a batch plan; call `go` only once."""
+    """One execution of a batch plan; call `go` only once. Without a `host`, the run owns the ledger."""
 
     def __init__(
-        self, plan: BatchPlan, listener: BatchListener, *, ledger: str | None = None, grace_s: float = GRACE_S
+        self,
+        plan: BatchPlan,
+        listener: BatchListener,
+        *,
+        ledger: str | None = None,
+        grace_s: float = GRACE_S,
+        host: FileHost | None = None,
     ) -> None:
         self._plan = plan
         self._listener = listener
@@ -40,12 +55,12 @@ class BatchRun:
         self._began_s = time.monotonic()
         self._work: asyncio.Task[None] | None = None
         self._stopping = False
-        self._updates = False
+        self._names_ledger = ledger is not None
         self._errors: tuple[ErrorCount, ...] = ()
         self._truncated: int | None = None
-        self._scheduler = OwnScheduler(plan, self._url, grace_s)
-        self._wiring = self._scheduler.wiring
+        self._scheduler = host or OwnScheduler(plan, self._url, grace_s)
         self._driver = BatchDriver(plan, self._scheduler, listener)
+        self._records = WrittenFiles(self._scheduler, plan.paths.results)
 
     async def go(self) -> Summary:
         """Acquire the ledger, run the remaining rows and write the files. After `stop`, return a partial summary.
@@ -54,14 +69,15 @@ class BatchRun:
         cost; the summary then says so.
 
         Raises:
-            InvalidInput, InputError: the output file belongs to another batch or the ledger, or the input has changed.
+            InvalidInput, InputError: the output file must not be replaced, or the input has changed.
             LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be used.
         """
         plan = self._plan
         location = locate(self._url)
         refuse_ledger(plan, location.path)
-        if not location.remote and (location.path is None or not location.path.exists()):
-            refuse_unknown(plan, plan.paths.existing())
+        is_new = not location.remote and (location.path is None or not location.path.exists())
+        if is_new and not plan.request.overwrites and (existing := plan.paths.existing()):
+            refuse_unknown(plan, existing[0])
         await self._scheduler.start(f"batch run of {plan.file.path.name}")
         try:
             self._work = asyncio.get_running_loop().create_task(self._run_and_write())
@@ -72,13 +88,15 @@ class BatchRun:
             final = self._driver.batch is not None and is_finished(self._driver.batch)
             if final:
                 await self._read_committed()
+            elif self._work.cancelled() and self._driver.batch is not None:
+                await self._scheduler.pause(self._driver.batch.id, self._listener.note)
         finally:
             await self._scheduler.stop()
         if not self._work.cancelled():
             self._work.result()
         if not final:
             await self._read_committed()
-            await asyncio.to_thread(self._wiring.ledger.close)
+            await asyncio.to_thread(self._scheduler.ledger.close)
         return self._summary()
 
     @property
@@ -93,73 +111,80 @@ class BatchRun:
             self._work.cancel()
 
     async def _run_and_write(self) -> None:
-        batches = await self._wiring.service.inspector.batches(MAX_BATCHES)
-        replaced = replaced_at_provider(self._plan, self._scheduler, batches)
-        found = await self._find_and_check_files(batches, replaced)
-        for each in replaced:
-            self._driver.stopped = await collect_answers(self._plan, self._scheduler, each, self._listener.note)
-            if self._driver.stopped is not None:
+        plan, host, driver = self._plan, self._scheduler, self._driver
+        lock = f"batch run/{hashlib.sha256(os.fsencode(plan.paths.results)).hexdigest()}"
+        async with host.exclusive(lock):
+            batches = await self._batches()
+            guard = OutputGuard(plan, self._records, batches, self._wrote_files)
+            await guard.load()
+            found = await self._find(guard)
+            await guard.check_start(None if found is None else found.batch)
+            if not await self._collect_from_provider(batches):
                 return
-        batch = await self._driver.start(found)
-        await self._driver.follow(batch)
-        if self._driver.stopped is None:
-            await self._write(batch)
+            of_my_input = (each for each in batches if each.meta.get("input") == str(plan.file.path))
+            await driver.announce(found, guard.earlier or (None if found else next(of_my_input, None)))
+            batch = await driver.start(found)
+            await guard.started(batch)
+            if guard.earlier is not None and guard.earlier.id != encode(batch.id, "batch"):
+                await self._say_how_to_export(guard.earlier)
+        await driver.follow(batch)
+        if driver.stopped is not None:
+            return
+        async with host.exclusive(lock):
+            await self._write(batch, guard)
 
-    async def _find_and_check_files(self, batches: list[BatchView], replaced: list[BatchView]) -> FoundBatch | None:
-        """Return the batch to resume, if any. Refuse to run rows whose results would replace another's files."""
-        plan = self._plan
-        self._updates = await updates_out(plan, batches, self._wiring.service.records)
-        if self._updates:
-            return await self._driver.find()
-        refuse_discarding(plan, replaced)
-        refuse_foreign(plan, batches)
-        found = await self._driver.find()
-        if found is None or ((found.has_work or plan.request.retry_failed) and not owns_out(plan, found.batch)):
-            refuse_unknown(plan, plan.paths.existing())
+    async def _batches(self) -> list[BatchView]:
+        """Return the newest batches that ``batch run`` has submitted, newest first."""
+        found: list[BatchView] = []
+        for _ in range(MAX_BATCHES // _PAGE):
+            before = decode(found[-1].id, "batch") if found else 0
+            page = await self._scheduler.ask(ListBatches(_PAGE, before, states=["sealed"]))
+            found += page
+            if len(page) < _PAGE:
+                break
+        return [each for each in found if "out" in each.meta]
+
+    async def _find(self, guard: OutputGuard) -> FoundBatch | None:
+        """Return the batch to continue. One that mixes two servers or versions of code serves only its own file."""
+        found = await self._driver.find(guard.is_repeated)
+        if found is None:
+            return None
+        batch = found.batch
+        if not guard.is_repeated(batch) and await self._records.is_mixed(batch.id):
+            name = encode(batch.id, "batch")
+            self._listener.note(f"{name} was resumed with another address or other code, so it is not continued")
+            return None
+        runs_rows = found.has_work or self._plan.request.retry_failed
+        if runs_rows and changes(batch.meta.get("revisions", {}), self._plan.revisions):
+            await self._records.mark_mixed(batch.id)
         return found
 
-    async def _write(self, batch: Batch) -> None:
-        plan, wiring = self._plan, self._wiring
-        self._listener.phase("write", batch.rows)
-        ranges = [IdRange(*part) for part in batch.ranges]
-        expected_rows = zip(walk(ranges), plan.row_ids(), strict=True)
-        with result_files(
-            plan.paths,
-            plan.request.stages,
-            self.rerun_suffix,
-            plan.kept,
-            plan.layout,
-            openai_format=plan.openai_format,
-            cheap_model=plan.request.cheap_model,
-        ) as files:
-            number = 0
-            async for outcome, result in wiring.service.waits.outcomes(batch.ranges):
-                task, row_id = next(expected_rows)
-                if outcome.id != task:
-                    raise LedgerBroken(self._url, f"row {number + 1} of {encode(batch.id, 'batch')} has no outcome")
-                number += 1
-                files.add(number, row_id, outcome, result)
-                if number % CHUNK_ROWS == 0:
-                    self._listener.advance(number)
-            if next(expected_rows, None) is not None:
-                raise LedgerBroken(self._url, f"row {number + 1} of {encode(batch.id, 'batch')} has no outcome")
-            self._truncated = files.truncated
-            for warning in await files.finish():
-                self._listener.note(warning)
-            await self._install(files, batch)
+    async def _collect_from_provider(self, batches: list[BatchView]) -> bool:
+        """Wait for the answers that a provider has for the same requests. Return whether the run continues."""
+        plan, host = self._plan, self._scheduler
+        if isinstance(host, OwnScheduler):
+            for each in replaced_at_provider(plan, host, batches):
+                if self._driver.stopped is None and (ROW_CONTENT | {"limit"}).issuperset(differences(plan, each.meta)):
+                    self._driver.stopped = await collect_answers(plan, host, each, self._listener.note)
+        return self._driver.stopped is None
 
-    async def _install(self, files: ResultFiles, batch: Batch) -> None:
-        plan, service = self._plan, self._wiring.service
-        differ = files.differ()
-        if differ and self._updates:
-            # The files may have been edited while the rows ran.
-            await updates_out(plan, await service.inspector.batches(MAX_BATCHES), service.records)
-        elif differ and not (owns_out(plan, batch) or await files.only_add_columns()):
-            refuse_unknown(plan, plan.paths.existing())
-        if plan.request.model is not None:
-            await remember(service.records, plan.paths, batch.id)
-        if differ:
-            files.install(self._wiring.failpoint)
+    async def _say_how_to_export(self, earlier: BatchView) -> None:
+        state = ", paused" if (await self._scheduler.ask(BatchStatusOf(decode(earlier.id, "batch")))).paused else ""
+        ledger = " " + option("ledger", locate(self._url).name) if self._names_ledger else ""
+        command = f"wsaios batch export {earlier.id} " + option("out", "FILE") + ledger
+        self._listener.note(f"{earlier.id} stays in the ledger{state}; to write its results: " + command)
+
+    async def _wrote_files(self, view: BatchView) -> bool:
+        batch = await asyncio.to_thread(lambda: self._scheduler.ledger.reads().batch(decode(view.id, "batch")))
+        return batch is not None and await wrote_files(self._plan, self._scheduler, batch)
+
+    async def _write(self, batch: Batch, guard: OutputGuard) -> None:
+        plan = self._plan
+        async with temporary_files(plan, self._scheduler, batch, plan.row_ids(), self._listener) as files:
+            self._truncated = files.truncated
+            await guard.before_install(batch)
+            if files.differ():
+                files.install(self._scheduler.failpoint)
 
     async def _read_committed(self) -> None:
         driver, batch = self._driver, self._driver.batch
@@ -167,9 +192,9 @@ class BatchRun:
             return
         # If the ledger cannot be read now, the last counts that were read from it stand.
         with suppress(LedgerUnavailable, LedgerBroken):
-            driver.spent = await asyncio.to_thread(read_spend, self._wiring.ledger, batch.id)
+            driver.spent = await asyncio.to_thread(read_spend, self._scheduler.ledger, batch.id)
             if batch.ended.get(State.SUCCEEDED, 0) < batch.rows:
-                driver.batch, self._errors = await asyncio.to_thread(read_committed, self._wiring.ledger, batch)
+                driver.batch, self._errors = await asyncio.to_thread(read_committed, self._scheduler.ledger, batch)
 
     def _summary(self) -> Summary:
         driver, seconds = self._driver, time.monotonic() - self._began_s
@@ -180,6 +205,8 @@ class BatchRun:
         summary = replace(
             summary, provider_batches=tuple(each.id for each in driver.provider.batches), cascade=driver.cascade.view
         )
+        if not isinstance(self._scheduler, OwnScheduler):
+            summary = replace(summary, prices={}, cache_hits=None)  # only that scheduler knows them
         usage = driver.spent.view() if driver.spent.calls else None
         truncated = driver.spent.truncated if self._truncated is None else self._truncated
         return replace(summary, top_errors=self._errors, stopped=driver.stopped, usage=usage, truncated=truncated)

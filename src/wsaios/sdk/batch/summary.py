@@ -22,7 +22,7 @@ class Summary(msgspec.Struct, frozen=True):
 
     Attributes:
         ran: the rows that finished in this run rather than in an earlier one.
-        first_out: the batch's original results file; only there are files replaced after rows have run again.
+        first_out: the results file for which the batch was submitted.
         errors: the errors file, or None if no row failed.
         top_errors: the most frequent errors of the rows that finished without a result.
         stopped: why the run stopped by itself, or None.

@@ -87,19 +87,21 @@ class _RowsTable(InputTable):
 
 
 class Supplied(msgspec.Struct, frozen=True, kw_only=True):
-    """The parts of a batch whose results go back to a Python program, and not to a file.
+    """The parts of a batch that a Python program or a running scheduler gives.
 
     Attributes:
         rows: The input, in place of the request's `source`.
         functions: Handlers that are not imported, by name.
         config: The configuration, in place of the file.
         revisions: The revisions of handlers, by name, in place of those of their source files or servers.
+        writes_file: Whether the results go to the request's `out`, and not back to the caller.
     """
 
     rows: InputFile | None = None
     functions: Mapping[str, Callable[..., Any]] = {}
     config: Config | None = None
     revisions: Mapping[str, str] = {}
+    writes_file: bool = False
 
 
 def _encodable(value: Any) -> Any:

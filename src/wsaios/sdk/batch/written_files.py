@@ -1,44 +1,90 @@
-"""Remember the output files that batch runs have written, to tell later whether they have been edited."""
+"""What the ledger remembers of output files: which contents batch runs have written, and which batch ran last."""
 
 import asyncio
 import hashlib
 import os
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
+
+import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.record import RecordChange
-from wsaios.scheduler.service.records import RecordService
-from wsaios.sdk.batch.result_files import Paths, temp_path
+from wsaios.scheduler.api.requests import GetRecords, PutRecords
+from wsaios.sdk.batch.driver import Host
 
 WRITTEN: Final = "written_files"
-"""The collection of records whose keys are digests of a file's path and content, and the ids of the writers."""
+"""The collection of the records. Release 0.3.0 stored `_YES` under each content's digest and each writer's id."""
+_YES: Final = b"1"
 
 
-async def remember(records: RecordService, paths: Paths, batch: int) -> None:
-    """Record the temporary files of a batch as written. Call this before they are moved into place."""
-    files = [(path, temp_path(path)) for path in (paths.results, paths.errors) if temp_path(path).exists()]
-    keys = [await asyncio.to_thread(_key, *each) for each in files]
-    await records.write([RecordChange(WRITTEN, key, b"1") for key in (*keys, str(batch))])
+class Written(msgspec.Struct, frozen=True):
+    """The batch that wrote a file, with the path of its input and its number of rows.
 
-
-async def has_written(records: RecordService, batch: int) -> bool:
-    """Return whether a batch has written its output files at least once."""
-    return bool(await records.get(WRITTEN, [str(batch)]))
-
-
-async def is_unedited(records: RecordService, path: Path) -> bool:
-    """Return whether a file is exactly as a batch run with this ledger wrote it.
-
-    Raises:
-        InvalidInput: the file cannot be read.
+    An errors file has only the `batch`. Nothing is known of a file that release 0.3.0 recorded.
     """
-    try:
-        key = await asyncio.to_thread(_key, path, path)
-    except OSError as error:
-        raise InvalidInput(option("out"), f"{path} cannot be read: {error.strerror or error}") from error
-    return bool(await records.get(WRITTEN, [key]))
+
+    batch: str = ""
+    input: str = ""
+    rows: int = 0
+
+
+class LastRun(msgspec.Struct, frozen=True):
+    """The batch that was last run for an output path, and whether it may replace whatever is there."""
+
+    batch: str
+    may_replace: bool
+
+
+class WrittenFiles:
+    """Reads and writes the records of one results path."""
+
+    def __init__(self, host: Host, results: Path) -> None:
+        self._host = host
+        self._results = results
+        self._last_key = f"last/{hashlib.sha256(os.fsencode(results)).hexdigest()}"
+
+    async def writer(self, path: Path) -> Written | None:
+        """Return who wrote a file, if it is exactly as a batch run with this ledger wrote it.
+
+        Raises:
+            InvalidInput: the file cannot be read.
+        """
+        try:
+            value = await self._get(await asyncio.to_thread(_key, path, path))
+        except OSError as error:
+            raise InvalidInput(option("out"), f"{path} cannot be read: {error.strerror or error}") from error
+        return None if value is None else Written() if value == _YES else msgspec.json.decode(value, type=Written)
+
+    async def remember(self, files: Iterable[tuple[Path, Path]], by: Written, last: LastRun | None = None) -> None:
+        """Record that each path has, or is about to get, the content of the file beside it."""
+        values: dict[str, object] = {} if last is None else {self._last_key: last}
+        for path, content in files:
+            values[await asyncio.to_thread(_key, path, content)] = by if path == self._results else Written(by.batch)
+        changes = [RecordChange(WRITTEN, key, msgspec.json.encode(value)) for key, value in values.items()]
+        await self._host.ask(PutRecords(changes))
+
+    async def last_run(self) -> LastRun | None:
+        """Return the last run. There is none before the path's first batch has written, or from an earlier release."""
+        value = await self._get(self._last_key)
+        return None if value is None else msgspec.json.decode(value, type=LastRun)
+
+    async def has_written(self, batch: int) -> bool:
+        """Return whether release 0.3.0 recorded that a batch has written its output files."""
+        return await self._get(str(batch)) is not None
+
+    async def mark_mixed(self, batch: int) -> None:
+        """Record that a batch continues with another server or other code than it started with."""
+        await self._host.ask(PutRecords([RecordChange(WRITTEN, f"mixed/{batch}", _YES)]))
+
+    async def is_mixed(self, batch: int) -> bool:
+        """Return whether `mark_mixed` was called for a batch."""
+        return await self._get(f"mixed/{batch}") is not None
+
+    async def _get(self, key: str) -> bytes | None:
+        return next((record.value for record in await self._host.ask(GetRecords(WRITTEN, [key]))), None)
 
 
 def _key(path: Path, content: Path) -> str:

@@ -9,12 +9,15 @@ from typing import Any, Final
 from wsaios.config.file import Config
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.cascade import describe_cascade
-from wsaios.kernel.errors import BatchStopped
+from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
+from wsaios.kernel.message import option
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.usage import format_usage
-from wsaios.kernel.views import amount
+from wsaios.kernel.views import BatchView, amount
+from wsaios.scheduler.api.requests import ListBatches
 from wsaios.scheduler.planning.batch_definitions import no_effect
+from wsaios.sdk.batch.changes import PAYS_AGAIN
 from wsaios.sdk.batch.driver import BatchDriver, Host
 from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.plan import BatchPlan, prepare
@@ -23,13 +26,14 @@ from wsaios.sdk.batch.supplied import InputRows, Supplied
 from wsaios.sdk.map.frames import DictRows, Frame
 from wsaios.sdk.map.inputs import frame_of
 from wsaios.sdk.map.options import parse
-from wsaios.sdk.map.results import Results
+from wsaios.sdk.map.results import Results, result_column
 from wsaios.sdk.progress.displays import SilentProgress, progress_for
 from wsaios.sdk.progress.notebook import notebook_progress
 from wsaios.tables.options import TableOptions
 
 HANDLER_WAIT_S: Final = 30.0
 """How long rows may wait for a worker that has their handler."""
+_RECENT_BATCHES: Final = 50
 _BEFORE_RESUMING: Final = {
     "cap": "raise the cap, and ",
     "uncounted": "remove the cap, and ",
@@ -98,7 +102,17 @@ class MapJob:
         )
         if self._is_path:
             self._frame = DictRows(row.values for row in plan.table.verified_rows(plan.checked.rows))
+        self._check_result_column()
         return plan
+
+    def _check_result_column(self) -> None:
+        into, names = self.call.run.into, self._frame.names
+        if into is None and "result" in names:
+            where = f"the column 'result' exists and is kept, so the new results are in {result_column(names)!r}"
+            self.plan.warn(f"{where}; " + option("into", "result") + " replaces it, or name another column")
+        elif into in names and into in self.plan.table.wanted:
+            reason = f"the rows are read from the column {into!r}, so a second call would be given its own results"
+            raise InvalidInput(option("into"), f"{reason}; name another column", code="conflict")
 
     def preview(self, model_named: Callable[[str], ServedModel | None], reused: Container[int] = ()) -> Preview:
         """Return what the batch would send to its model. The rows with the 0-based numbers `reused` send nothing."""
@@ -111,9 +125,19 @@ class MapJob:
         """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""
         self._driver = driver = BatchDriver(self.plan, host, self._listener, handler_wait_s=HANDLER_WAIT_S)
         async with alone or nullcontext():
-            batch = await driver.start(await driver.find())
+            found = await driver.find()
+            await driver.announce(found, await self._previous(host))
+            batch = await driver.start(found)
         await driver.follow(batch)
         await self._results.read(host, batch, self._listener)
+
+    async def _previous(self, host: Host) -> BatchView | None:
+        """Return the newest batch of `map` on the same file or kind of data, unless nothing is shown anyway."""
+        if self.call.run.quiet:
+            return None
+        name, recent = self.plan.file.path.name, await host.ask(ListBatches(_RECENT_BATCHES, states=["sealed"]))
+        of_map = (each for each in recent if "key" in each.meta and "out" not in each.meta)
+        return next((each for each in of_map if each.meta.get("name") == name), None)
 
     @property
     def batch(self) -> int | None:
@@ -128,7 +152,8 @@ class MapJob:
         """
         frame, driver = self._frame, self._driver
         layout = self.plan.layout
-        columns = self._results.columns(frame.names, layout.fields, names_model=layout.model is not None)
+        names_model, into = layout.model is not None, self.call.run.into
+        columns = self._results.columns(frame.names, layout.fields, names_model=names_model, into=into)
         rows = frame.with_columns(columns, self.plan.checked.rows)
         if driver is None or driver.batch is None:
             return rows
@@ -150,7 +175,7 @@ class MapJob:
         if driver.cascade.view is not None:
             yield from describe_cascade(driver.cascade.view, rows)
         if reused := driver.batch and driver.batch.meta.get(REUSED):
-            yield f"reused: {amount(reused, 'row')} from earlier batches, at no cost (fresh=True asks again)"
+            yield f"reused: {amount(reused, 'row')} from earlier batches, at no cost ({PAYS_AGAIN})"
         if results.truncated:
             count = amount(len(results.truncated), "result")
             yield f"truncated: {count} may be incomplete (token limit or unknown finish reason)"
@@ -158,4 +183,4 @@ class MapJob:
             yield f"first error: {one_line(next(filter(None, results.errors)))}"
             yield "to run the failed rows again, add retry_failed=True"
         if driver.before >= rows:
-            yield "the batch had already finished; nothing was run (fresh=True starts over)"
+            yield f"the batch had already finished; nothing was run ({PAYS_AGAIN})"

@@ -41,6 +41,7 @@ class MapOptions(TypedDict, total=False):
     id_column: str | int | None
     limit: int | None
     store_columns: bool | None
+    into: str | None
 
     then: HandlerOption | Sequence[HandlerOption] | None
     then_prompt: Sequence[str | None] | None

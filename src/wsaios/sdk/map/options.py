@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, NoReturn
+from typing import Annotated, Any, Final, NoReturn
 
 import msgspec
 
@@ -14,7 +14,7 @@ from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.inference.answer_schema import answer_schema
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.scheduler.planning.batch_options import check_options, refuse_max_tokens, text
+from wsaios.scheduler.planning.batch_options import Rule, check_options, refuse_max_tokens, text
 from wsaios.sdk.batch.request import BatchRequest, request_of
 from wsaios.sdk.batch.text_forms import parse_params, parse_price
 from wsaios.sdk.map.option_types import MapOptions
@@ -29,6 +29,7 @@ REFUSED: Final = {
     "out": "map returns the rows; write them yourself, or use `wsaios batch run`",
     "keep_columns": "map always returns the input's columns",
     "keep_failed": "map always returns failed rows, with the cause in the column error",
+    "overwrite": "map writes no file; to replace a column, name it with into",
     "json": "map returns the rows, and prints no JSON",
 }
 """The flags of ``batch run`` that are no options, with the reason."""
@@ -41,6 +42,7 @@ class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
     grace_s: float = GRACE_S
     quiet: bool = False
     dry_run: bool = False
+    into: Annotated[str | None, Rule(text)] = None
 
 
 class MapCall(msgspec.Struct, frozen=True):

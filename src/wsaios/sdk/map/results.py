@@ -15,6 +15,7 @@ from wsaios.tables.output.layout import error_text, free_name, free_names
 from wsaios.tables.output.table import field_values
 
 _PREFIX: Final = "result_"
+_OPTIONAL: Final = ("truncated", "thinking", "model")
 _SUCCEEDED: Final = State.SUCCEEDED.word
 _decode: Final = msgspec.json.Decoder().decode
 
@@ -40,12 +41,21 @@ class Results:
             self.models += [row.model or None for row in page]
             listener.advance(len(self.values))
 
-    def columns(self, taken: Collection[str], fields: Sequence[str], *, names_model: bool = False) -> Columns:
+    def columns(
+        self, taken: Collection[str], fields: Sequence[str], *, names_model: bool = False, into: str | None = None
+    ) -> Columns:
         """Return ``result``, the `fields`, ``truncated`` and ``thinking`` if any row has them, and ``error``.
 
         With `names_model`, ``model`` says which of a batch's two models answered.
         A name that is in `taken`, or that a field shares with one of the others, gets the prefix ``result_``.
+        With `into`, that is the name of the results and the prefix of all other names, so they replace earlier ones.
         """
+        if into is not None:
+            own = self.columns((), fields, names_model=names_model)
+            named = {into if name == "result" else f"{into}_{name}": values for name, values in own.items()}
+            # The marks of an earlier call must not stay beside the new results.
+            earlier = (f"{into}_{name}" for name in _OPTIONAL if name not in own)
+            return named | {name: [None] * len(self.values) for name in earlier if name in taken}
         result, truncated, error = (free_name(name, taken, _PREFIX) for name in ("result", "truncated", "error"))
         marker: Columns = (
             {truncated: [at in self.truncated for at in range(len(self.values))]} if self.truncated else {}
@@ -59,6 +69,11 @@ class Results:
         names = free_names(fields, {*taken, result, *marker, error}, _PREFIX)
         values = {name: [each.get(field) for each in objects] for field, name in names.items()}
         return {result: self.values, **values, **marker, error: self.errors}
+
+
+def result_column(taken: Collection[str]) -> str:
+    """Return the column that gets the results if the call names none."""
+    return free_name("result", taken, _PREFIX)
 
 
 def _error(row: RowResult) -> str:

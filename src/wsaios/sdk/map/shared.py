@@ -3,7 +3,7 @@
 import asyncio
 import time
 from abc import abstractmethod
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -24,6 +24,7 @@ from wsaios.scheduler.planning.batch_options import declared
 from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.request import BatchRequest
+from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.handler_info import function_stand_in, model_stand_in
 from wsaios.sdk.map.job import HANDLER_WAIT_S, MapJob
 from wsaios.sdk.map.options import MapCall
@@ -53,7 +54,8 @@ class SharedScheduler(Host):
                     # The lock keeps two equal calls from submitting the batch twice.
                     await job.run(self, self._operations.lock(f"map/{plan.key}"))
                 except asyncio.CancelledError:
-                    await self._pause(job)
+                    if job.batch is not None:
+                        await self.pause(job.batch, job.note)
                     raise
             return await asyncio.to_thread(job.rows)
 
@@ -110,9 +112,20 @@ class SharedScheduler(Host):
         return Config(Path.cwd())
 
     async def _prepare(self, job: MapJob) -> BatchPlan:
-        call, request = job.call, job.call.request
+        request, supplied = await self.stand_ins(job.call)
+        job.call = replace(job.call, request=request)
+        return await asyncio.to_thread(job.prepare, supplied.config, supplied.functions, supplied.revisions)
+
+    async def stand_ins(self, call: MapCall) -> tuple[BatchRequest, Supplied]:
+        """Return the request to plan, and stand-ins for the handlers of the scheduler that it names.
+
+        Raises:
+            UnknownHandler: the scheduler lacks one.
+            InvalidInput: an option would change the scheduler or one of those handlers.
+        """
+        request = call.request
         if refused := call.given.keys() & _OF_SCHEDULER:
-            raise no_effect(call.given[min(refused)], "is a setting of the scheduler; only wsaios.map takes it")
+            raise no_effect(call.given[min(refused)], "is a setting of the scheduler, which is already running")
         offered: dict[str, HandlerInfo] = {}
         for name in (*request.stages, *request.cheap_handlers):
             if not self._adds(name, call):
@@ -123,13 +136,11 @@ class SharedScheduler(Host):
                 where = "the scheduler's configuration, add_model or add_handler"
                 raise no_effect(call.given[setting], f"the scheduler already has {name}; set this in {where}")
         self._row_options = request.given(("lane", "max_attempts"))
-        job.call = replace(call, request=replace(request, lane=None))
         models = {name.removeprefix(MODEL): model_stand_in(each) for name, each in offered.items() if each.model}
-        return await asyncio.to_thread(
-            job.prepare,
-            replace(self._config(), models=models, lanes={}, limits={}),
-            {name: function_stand_in(each) for name, each in offered.items() if not each.model},
-            {name: f"definition:{each.revision}" for name, each in offered.items()},
+        return replace(request, lane=None), Supplied(
+            config=replace(self._config(), models=models, lanes={}, limits={}),
+            functions={name: function_stand_in(each) for name, each in offered.items() if not each.model},
+            revisions={name: f"definition:{each.revision}" for name, each in offered.items()},
         )
 
     async def _described(self, name: str) -> HandlerInfo:
@@ -141,12 +152,11 @@ class SharedScheduler(Host):
             await asyncio.sleep(TICK_S)
         return info
 
-    async def _pause(self, job: MapJob) -> None:
-        if job.batch is None:
-            return
-        name = encode(job.batch, "batch")
+    async def pause(self, batch: int, note: Callable[[str], None]) -> None:
+        """Pause the batch of an interrupted run, and say whether that was possible."""
+        name = encode(batch, "batch")
         with suppress(WsaiosError, TimeoutError):
-            await asyncio.wait_for(self.ask(ActOn("pause", Scope("batch", job.batch), "map was interrupted")), _PAUSE_S)
-            job.note(f"paused {name}; the same call resumes it")
+            await asyncio.wait_for(self.ask(ActOn("pause", Scope("batch", batch), "its run was interrupted")), _PAUSE_S)
+            note(f"paused {name}; the same call resumes it")
             return
-        job.note(f"{name} could not be paused, and continues; the same call follows it, and cancel({name!r}) ends it")
+        note(f"{name} could not be paused, and continues; the same call follows it, and cancel({name!r}) ends it")

@@ -204,10 +204,10 @@ class AsyncClient(Operations):
         """
         from wsaios.sdk.remote.map import RemoteScheduler  # noqa: PLC0415  # most programs never need it
 
-        async def upload(opening: requests.BatchOpen, rows: Rows) -> object:
-            return await self._add_rows(await open_upload(self._transport, opening), rows)
+        return await RemoteScheduler(self, self._upload_batch).map(data, {**options, "dry_run": dry_run})
 
-        return await RemoteScheduler(self, upload).map(data, {**options, "dry_run": dry_run})
+    async def _upload_batch(self, opening: requests.BatchOpen, rows: Rows) -> object:
+        return await self._add_rows(await open_upload(self._transport, opening), rows)
 
     async def outgoing(self, handler: str, *, keep: bool, name: str | None, options: Mapping[str, Any]) -> OpenUpload:
         """Open a batch upload to which encoded rows can be added. Prefer `submit_many`."""

@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from typing import Any, Final, cast
 
+from msgspec.structs import replace
+
 from wsaios.kernel.batch_progress import FoundBatch
 from wsaios.kernel.errors import InvalidInput, Unacknowledged
 from wsaios.kernel.message import option
@@ -37,7 +39,7 @@ class RemoteScheduler(SharedScheduler):
             return cast("A", await self._newest(request.key))
         if isinstance(request, BatchResume):
             key = _numbered(request.key, self._batches - 1)
-            return cast("A", await super().ask(BatchResume(key, request.options, request.out)))
+            return cast("A", await super().ask(replace(request, key=key)))
         return await super().ask(request)
 
     async def _newest(self, key: str) -> FoundBatch | None:

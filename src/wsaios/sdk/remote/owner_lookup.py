@@ -1,10 +1,13 @@
 """Find the process that holds a ledger, without waiting for its lock."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, cast
 
 from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.errors import LedgerOwned
+from wsaios.kernel.errors import LedgerOwned, UnknownHandler
+from wsaios.kernel.message import option
 from wsaios.ledger.location import is_service, locate
 from wsaios.ledger.ownership import Holder, holder_of
 
@@ -32,12 +35,19 @@ def live_owner(ledger: str | None) -> Holder | None:
     return holder if holder is not None and holder.kind == "owner" else None
 
 
-def refuse_owned(ledger: str | None) -> None:
-    """Fail early if a scheduler owns the ledger, before doing work that must precede opening it.
+def owned(url: str, holder: Holder, advice: str) -> LedgerOwned:
+    """Return the error for a run that cannot use the scheduler which owns its ledger."""
+    other = ", or use another " + option("ledger") + ", which has none of this one's answers"
+    return LedgerOwned(locate(url).name, holder.described(), advice + other)
 
-    Raises:
-        LedgerOwned: a running scheduler owns the ledger.
-    """
-    holder = live_owner(ledger)
-    if holder is not None:
-        raise LedgerOwned(locate(ledger_url(ledger)).name, holder.described())
+
+@contextmanager
+def using_owner(url: str, holder: Holder) -> Iterator[None]:
+    """Raise `LedgerOwned` with what to do, if the block finds that the ledger's owner cannot run its batch."""
+    try:
+        yield
+    except UnknownHandler as error:
+        advice = f"it does not have {error.name}, so name one that it has, add this one to it, stop it"
+        raise owned(url, holder, advice) from error
+    except LedgerOwned as error:
+        raise owned(url, holder, "it takes no other work, so wait until it has finished") from error

@@ -58,6 +58,12 @@ async def _usage(caller: Caller, request: requests.GetUsage) -> Any:
     return await caller.forward(replace(request, tenant=caller.tenant_filter(request.tenant or "") or None))
 
 
+async def _batches(caller: Caller, request: requests.ListBatches) -> Any:
+    """List the tenant's batches. A viewer may not read what they ask."""
+    found = await of_tenant(caller, request)
+    return found if caller.identity.role >= Role.SUBMITTER else [replace(each, prompt_start=None) for each in found]
+
+
 async def _batch_rows(caller: Caller, request: requests.BatchRowsOf) -> Any:
     if request.arguments:
         caller.require(Role.SUBMITTER)
@@ -143,7 +149,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchRowsOf: Rule(Role.VIEWER, _batch_rows),
     requests.BatchFields: Rule(Role.VIEWER, owned("batch")),
     requests.BatchDefinitionOf: Rule(Role.SUBMITTER, owned("batch")),
-    requests.ListBatches: Rule(Role.VIEWER, of_tenant),
+    requests.ListBatches: Rule(Role.VIEWER, _batches),
     requests.RunStart: Rule(Role.SUBMITTER, workflows.start),
     requests.RunStatus: Rule(Role.VIEWER, workflows.run_status),
     requests.RunEnd: Rule(Role.VIEWER, workflows.run_end),

@@ -49,15 +49,17 @@ def test_what_continues_with_a_fresh_batch_is_the_command_without_fresh() -> Non
     fresh = replace(IN, fresh=True)
     assert (
         list(summary_lines(replace(DONE, finished=False), fresh))[-1]
-        == "run the same command again without --fresh to resume"
+        == "run the same command again without --fresh (which pays again) to resume"
     )
-    assert list(summary_lines(replace(DONE, failed=1), fresh))[-1].endswith("--retry-failed without --fresh")
+    assert list(summary_lines(replace(DONE, failed=1), fresh))[-1].endswith(
+        "--retry-failed without --fresh (which pays again)"
+    )
 
 
 def test_a_batch_that_was_finished_before() -> None:
     assert (
         list(summary_lines(replace(DONE, ran=0), IN))[1]
-        == "the batch had already finished; nothing was run (use --fresh to start over)"
+        == "the batch had already finished; nothing was run (--fresh asks again and pays again)"
     )
 
 

@@ -209,3 +209,18 @@ async def test_a_scheduler_runs_a_given_function_in_the_given_lane():
         out = await scheduler.map([{"s": "a b"}], handler=string.capwords, lane="process", quiet=True)
         (task,) = await scheduler.tasks()
     assert (out[0]["result"], task.lane) == ("A B", "process")
+
+
+def test_a_second_call_says_where_its_results_are(capsys):
+    rows = wsaios.map([{"n": 1, "result": "old"}], handler=lambda n: 2 * n)
+    assert (rows[0]["result"], rows[0]["result_result"]) == ("old", 2)
+    assert "the new results are in 'result_result'" in capsys.readouterr().err
+
+
+def test_into_replaces_the_columns_of_an_earlier_call():
+    rows = [{"n": 1, "twice_truncated": True}]
+    for factor in (2, 3):
+        rows = run(rows, lambda n, factor=factor: factor * n, into="twice")
+    assert rows == [{"n": 1, "twice": 3, "twice_error": None, "twice_truncated": None}]
+    with pytest.raises(InvalidInput, match="would be given its own results"):
+        run(rows, lambda n: n, into="n")

@@ -2,12 +2,9 @@
 
 from pathlib import Path
 
-import pytest
-
-from wsaios.kernel.errors import LedgerOwned
 from wsaios.ledger.ownership import holder_of
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.sdk.remote.owner_lookup import refuse_owned
+from wsaios.sdk.remote.owner_lookup import live_owner
 
 
 def test_the_holder_is_the_process_that_owns_the_ledger_as_long_as_it_does(tmp_path: Path) -> None:
@@ -34,15 +31,13 @@ def test_a_holder_that_died_is_none(tmp_path: Path) -> None:
     assert holder_of(lock) is None
 
 
-def test_a_live_owner_is_refused_by_name_and_a_client_is_not(tmp_path: Path) -> None:
+def test_a_live_owner_is_found_by_name_and_a_client_is_not(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path}/work.db"
-    refuse_owned(url)
-    refuse_owned("sqlite:///:memory:")
+    assert (live_owner(url), live_owner("sqlite:///:memory:")) == (None, None)
     ledger = SqliteLedger(tmp_path / "work.db")
     ledger.open(1, "the night shift")
-    with pytest.raises(LedgerOwned, match="the night shift"):
-        refuse_owned(url)
+    assert "the night shift" in str(live_owner(url))
     ledger.close()
     ledger.open_as_client(2, "a short visit")
-    refuse_owned(url)
+    assert live_owner(url) is None
     ledger.close()

@@ -109,7 +109,7 @@ async def list_batches(
     cursor: Cursor = "",
     limit: PageSize = PAGE_SIZE,
 ) -> Page[Batch]:
-    """List batches, newest first."""
+    """List batches, newest first. A model is the `handler` ``model/NAME``. Only a submitter gets `prompt_start`."""
     request = requests.ListBatches(limit, number_in("cursor", cursor, "batch"), tenant, handler, list(state))
     return page([_batch(each) for each in await call.guard.ask(request)], limit, lambda batch: batch.id)
 

@@ -47,6 +47,7 @@ export const batchColumns = () => [
   [t("Batch"), (batch) => link("batches", batch.id, shortened(nameOf(batch), 48))],
   [t("State"), (batch) => badge(stateOf(batch))],
   [t("Handler"), (batch) => batch.handler],
+  [t("Prompt"), (batch) => shortened(batch.prompt_start ?? "", 48)],
   [t("Progress"), (batch) => bar(batch.ended, batch.rows), "wide"],
   [t("Rows"), (batch) => `${number(batch.done)} / ${number(batch.rows)}`, "number"],
   [t("Submitted"), (batch) => moment(batch.created_at)],

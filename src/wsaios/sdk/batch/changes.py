@@ -1,0 +1,97 @@
+"""Compare a plan with an earlier batch, and say what a run will pay for."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from wsaios.inference.serving.identity import changes
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.ids import encode
+from wsaios.kernel.message import joined, option
+from wsaios.kernel.task import MODEL, Batch
+from wsaios.kernel.views import BatchView, amount
+from wsaios.sdk.batch.plan import BatchPlan
+
+
+def _any_of(*names: str) -> str:
+    return joined(", ", map(option, names[:-1])) + " or " + option(names[-1])
+
+
+PAYS_AGAIN: Final = option("fresh", value=True) + " asks again and pays again"
+ROW_CONTENT: Final = frozenset({"digest", "attachments"})
+_LABELS: Final = {
+    "digest": "the content of the input",
+    "reading": "how the input is read",
+    "map": option("mapping"),
+    "id": option("id_column"),
+    "handler": _any_of("handler", "model"),
+    "limit": option("limit"),
+    "lane": option("lane"),
+    "batch_size": option("batch_size"),
+    "max_attempts": option("max_attempts"),
+    "way": _any_of("then", "buffer", "overflow"),
+    "template": "the prompt template",
+    "then_prompts": option("then_prompt"),
+    "attach": option("attach"),
+    "attachments": "the attached files",
+    "system": option("system"),
+    "params": option("params"),
+    "schema": option("schema"),
+    "labels": option("labels"),
+    "cheap": _any_of("cheap_model", "agreement", "confidence"),
+    "models": "the model's settings",
+}
+
+
+def differences(plan: BatchPlan, meta: Mapping[str, Any]) -> list[str]:
+    """Return the keys in which the metadata of a batch differs from that of the plan."""
+    mine = plan.meta()
+    return [name for name in _LABELS if meta.get(name) != mine.get(name)]
+
+
+def describe_change(plan: BatchPlan, earlier: BatchView) -> str | None:
+    """Say how the plan differs from an earlier batch; None if no difference is recorded."""
+    labels = [_LABELS[name] for name in differences(plan, earlier.meta)]
+    labels += changes(earlier.meta.get("revisions", {}), plan.revisions)
+    return f"changed since {earlier.id}: " + joined(", ", labels) if labels else None
+
+
+def describe_cost(plan: BatchPlan, reused: int, asked: int) -> str:
+    """Say how many rows have an answer from the plan's first handler, and how many are sent to it."""
+    request = plan.request
+    if request.model is None:
+        return f"reusing {amount(reused, 'row')}, running {amount(asked, 'row')}"
+    has_others = request.cheap_model is not None or any(name.startswith(MODEL) for name in request.then)
+    others = f" of {request.model}; other models are paid only for requests without an answer" if has_others else ""
+    return f"reusing {amount(reused, 'row')}, paying for {amount(asked, 'row')}{others if plan.reuses else ''}"
+
+
+def functions_of(meta: Mapping[str, Any]) -> set[str]:
+    """Return the handlers of a batch of ``batch run`` that are not models."""
+    names = [meta.get("handler", MODEL), *(stage["handler"] for stage in meta.get("way") or ())]
+    return {name for name in names if not name.startswith(MODEL)}
+
+
+def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool, str | None]:
+    """Return whether the batch with the plan's key is continued, and a note if something has changed since it started.
+
+    After a change to a handler's source or a server's address, the batch continues only for its `own_file`. That
+    allows fixing a bug and resuming, while a new file never gets old results. The same holds for a batch that an
+    earlier release started without columns that are sent now.
+    """
+    name, before = encode(found.id, "batch"), found.meta.get("revisions", {})
+    if unsent := [each for each in plan.sent_columns if each not in found.meta.get("sent_columns", ())]:
+        what = f"an earlier release started {name} without sending {listed(unsent)}"
+        if not own_file:
+            return False, f"{what}, so its results are not reused"
+        plan.warn(f"{what}, and it stays that way for all its rows; " + PAYS_AGAIN)
+    changed = {each: now for each, now in plan.revisions.items() if before.get(each, now) != now}
+    if not changed:
+        return True, None
+    what = f"{' and '.join(changes(before, changed))} changed after {name} started"
+    is_code = not changed.keys().isdisjoint(functions_of(found.meta))
+    # The revision of a running scheduler's model also covers its settings, which are otherwise part of the key.
+    is_other_model = any(each.startswith(MODEL) and now.startswith("definition:") for each, now in changed.items())
+    if not own_file or is_other_model or (is_code and plan.request.overwrite):
+        return False, f"{what}, so it is not continued"
+    again = option("overwrite", value=True) + " runs them again" if is_code else PAYS_AGAIN
+    return True, f"{what}; rows that have finished keep their results (" + again + ")"
