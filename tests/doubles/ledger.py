@@ -107,6 +107,13 @@ class SimLedger:
             raise Fenced(self.name, self._epoch)
         return prune(self.tables, before_us, rows, held)
 
+    def delete_batch(self, batch_id: int) -> bool:
+        """Delete the record of a finished batch. See `Ledger.delete_batch`."""
+        self._ready()
+        if self._epoch != self.tables.epoch:
+            raise Fenced(self.name, self._epoch)
+        return batch_id not in self.tables.unfinished() and self.tables.batches.pop(batch_id, None) is not None
+
     def reads(self) -> Reads:
         """Return a new reader, which is closed together with the ledger."""
         reader = SimReads(self.name, self.tables)

@@ -49,6 +49,7 @@ class Tables:
         self.clock_us = 0
         self.shards: dict[int, Shard] = {}
         self.batches: dict[int, Batch] = {}
+        self.batch_ends: dict[int, int] = {}
         self.live: dict[int, Task] = {}
         self.payloads: dict[int, Payload] = {}
         self.checkpoints: dict[int, Payload] = {}
@@ -107,6 +108,8 @@ class CommitApplier:
         tables.id_high = max(tables.id_high, batch.id_high)
         tables.clock_us = max(tables.clock_us, batch.now_us)
         self._add(tables.shards, ((shard.id, shard) for shard in batch.shards), "shard")
+        settled = tables.batches.keys() - tables.unfinished().keys() if batch.batches else ()
+        tables.batch_ends |= {row.id: tables.clock_us for row in batch.batches if row.id not in settled}
         tables.batches.update((row.id, clone(row)) for row in batch.batches)
         self._replay(batch.replayed)
         self._accept(batch.accepted)
@@ -305,10 +308,16 @@ def prune(tables: Tables, before_us: int, limit: int, held: Collection[int] | No
     named = {row.task for row in tables.steps.values()}
     unfinished, shards = tables.unfinished(), tables.shards
     staying = {row.id for row in tables.batches.values() if row.keep or row.id in unfinished}
-    old = [row for row in tables.outcomes.values() if row.ended_us < before_us and row.id not in tables.releases]
-    old = [row for row in old if row.id not in named]
-    free = sorted((row.ended_us, row.id) for row in old if shards[row.shard].batch not in staying)[:limit]
-    forget(tables, [number for _, number in free])
+    ended = sorted(
+        (row.ended_us, row.id, shards[row.shard].batch)
+        for row in tables.outcomes.values()
+        if row.id not in tables.releases and row.id not in named
+    )
+    retained = staying | {number for number in tables.batches if tables.batch_ends.get(number, 0) >= before_us}
+    free = [number for at_us, number, batch in ended if at_us < before_us and batch not in retained][:limit]
+    deleted = [number for _, number, batch in ended if batch and batch not in tables.batches and number not in free]
+    free += deleted[:limit]
+    forget(tables, free)
     over = sorted((row.until_us, pair) for pair, row in tables.keys.items() if row.until_us <= tables.clock_us)[:limit]
     for _, pair in over:
         del tables.keys[pair]

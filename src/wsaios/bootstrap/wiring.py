@@ -136,12 +136,14 @@ class Wiring:
         self.reader = reader = CallThread("wsaios-reader")
         self.reads = reads = cast("Any", LazyReads(self.ledger))
         read: Read = reader.call
+        self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.service = Service(
             self.loop,
             reads,
             read,
             self.clock,
             settings.limits,
+            pruning=self.pruning,
             specs=specs,
             parsers=TRIGGER_PARSERS,
             expressions=Cel(),
@@ -161,7 +163,6 @@ class Wiring:
             self.remote.answer_with(self.calls)
         self.service.rollouts.log = self.log
         self.service.goals.queue = self.components.goals
-        self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.lifecycle = Lifecycle(self.loop, engine, reader, self.pruning, settings.grace_s)
         self.step_handlers = StepHandlers(self.service.workflows, self.lifecycle)
         self._missing_handlers = MissingHandlerLog(self.loop, self.log)

@@ -20,6 +20,8 @@ RAISE_LIMIT: Final = "to raise it, set model_mib under [payloads] in wsaios.toml
 CHUNKS: Final = "blobs.chunks"
 LAST_USED: Final = "blobs.last_used"
 """The collection that lists every blob, even an incomplete one, with the time in µs at which it was last wanted."""
+UPLOADED: Final = b" uploaded"
+"""Follows that time if a client has stored the blob for a task that it has yet to submit."""
 USES: Final = "blobs.uses"
 """The collection that has, by task number, the keys of the blobs that a task refers to, one per line."""
 JSON: Final = "json"
@@ -92,9 +94,9 @@ def too_large(size_bytes: int, limit_bytes: int) -> str:
     return f"the request has {size_bytes:,} bytes as JSON, and the limit is {limit_bytes:,}; {RAISE_LIMIT}"
 
 
-def touching(key: str, now_us: int) -> RecordChange:
+def touching(key: str, now_us: int, *, uploaded: bool = False) -> RecordChange:
     """Return the change that keeps a blob from being pruned for now. It must not come later than the content."""
-    return RecordChange(LAST_USED, key, b"%d" % now_us)
+    return RecordChange(LAST_USED, key, b"%d%s" % (now_us, UPLOADED if uploaded else b""))
 
 
 def writing(key: str, offset: int, data: bytes) -> list[RecordChange]:

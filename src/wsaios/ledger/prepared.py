@@ -44,6 +44,8 @@ OF_ENDED_TASKS: Final = (
     "links_remove_child",
 )
 """The statements that delete a finished task and all its data, used for pruning."""
+ANY_AGE_US: Final = (1 << 63) - 1
+"""A time before which every task has finished."""
 CHECKS: Final = {
     "check_owner": "owner rows are missing",
     "check_both": "tasks are both live and finished",
@@ -57,7 +59,6 @@ CHECKS: Final = {
     "check_runs": "runs have no definition, or are finished but have live tasks",
     "check_ids": "tables hold an id above the highest one recorded",
     "check_batches": "batches have a wrong count of finished rows",
-    "check_answers": "entries in the index of answers belong to no batch",
 }
 """Maps each statement that counts inconsistencies to the message that follows its count."""
 

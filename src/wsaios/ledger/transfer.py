@@ -53,7 +53,7 @@ def _table(name: str, columns: str, key: str = "integer", booleans: tuple[int, .
 TABLES: Final = (
     _table(
         "batch",
-        "id state handler tenant created_us sealed_us rows keep key ranges ended meta unfinished",
+        "id state handler tenant created_us sealed_us rows keep key ranges ended meta unfinished ended_us",
         booleans=(7, 12),
     ),
     _table("shard", "id lane tenant handler batch concurrency_key grade tasks"),

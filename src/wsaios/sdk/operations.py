@@ -241,6 +241,17 @@ class Operations(ABC):
         """
         await self._send(requests.BatchDefine(number_of(batch_id, "batch"), changes_of(options)))
 
+    async def delete_batch(self, batch_id: str) -> BatchView:
+        """Delete a finished batch with its rows, results and attachments, and return its last status.
+
+        Its answers can no longer be reused, unless another batch has them too. Its usage stays on record.
+
+        Raises:
+            UnknownBatch: no batch has this id.
+            NotPossible: the batch is unfinished; wait for it or `cancel` it first.
+        """
+        return await self._send(requests.BatchDelete(number_of(batch_id, "batch")))
+
     async def wait(self, batch_id: str, *, timeout_s: float | None = None) -> BatchView:
         """Wait until every row of a batch has finished; `timeout_s` works as in `result`."""
         view: BatchView = await self._wait(requests.BatchEnd(number_of(batch_id, "batch")), timeout_s)

@@ -63,6 +63,38 @@ def test_rows_of_a_kept_or_unfinished_batch_stay(owner: LedgerOwner) -> None:
     assert _left(owner) == [3]
 
 
+def test_the_retention_of_a_row_counts_from_the_end_of_its_batch(owner: LedgerOwner) -> None:
+    owner.write(shards=[shard(2, batch=50)], batches=[batch(50, rows=2, ended={6: 1})])
+    _ended(owner, 1, of=2)
+    owner.now_us = LATER_US
+    _ended(owner, 2, of=2, at_us=LATER_US)
+    owner.write(batches=[batch(50, rows=2, ended={6: 2})])
+    assert owner.ledger.prune(LATER_US, 10) == 0
+    owner.now_us += 1000
+    owner.write(batches=[batch(50, rows=2, ended={6: 2}, meta={"changed": True})])
+    assert owner.ledger.prune(LATER_US + 100, 10) == 2
+
+
+def test_the_rows_of_a_deleted_batch_go_in_steps_whatever_their_age(owner: LedgerOwner) -> None:
+    batches = [batch(50, keep=True, rows=3, ended={6: 3}), batch(51, keep=True, rows=1, ended={6: 1})]
+    owner.write(shards=[shard(2, batch=50), shard(3, batch=51)], batches=batches)
+    _ended(owner, 1, 2, 3, of=2, at_us=LATER_US)
+    _ended(owner, 4, of=3)
+    _ended(owner, 5)
+    assert owner.ledger.delete_batch(50)
+    assert owner.ledger.reads().batch(50) is None
+    assert owner.ledger.prune(0, 2) == 2
+    owner.reopen()
+    assert owner.ledger.prune(0, 2) == 1
+    assert _left(owner) == [4, 5]
+
+
+def test_an_unfinished_or_unknown_batch_is_not_deleted(owner: LedgerOwner) -> None:
+    owner.write(batches=[batch(50, rows=2, ended={6: 1}), batch(51, state=0)])
+    assert [owner.ledger.delete_batch(number) for number in (50, 51, 52)] == [False] * 3
+    assert owner.ledger.reads().batch(50) is not None
+
+
 def test_a_parent_is_kept_until_its_dependents_are_released(owner: LedgerOwner) -> None:
     _ended(owner, 1)
     owner.write(releases=[1])

@@ -129,6 +129,16 @@ def test_errors_are_grouped_by_cause_and_replayed(served, page, key):
     shows_state(page, "succeeded")
 
 
+def test_a_finished_batch_is_deleted(served, page, key):
+    http = served.client(key)
+    batch = ok(http.post("/batches", json={"handler": "second_time", "rows": [{"name": "deleted"}]}), 201)
+    sign_in(page, key, f"#/batches/{batch['id']}")
+    shows_state(page, "failed")
+    press(page, "Delete")
+    expect(page.locator("main")).to_contain_text("No batches yet")
+    assert http.get(f"/batches/{batch['id']}").status_code == 404
+
+
 def test_a_task_says_why_it_waits_and_follows_its_stream(served, page, key):
     http = served.client(key)
     task = submit(http, "score", delay_s=3600)

@@ -311,6 +311,27 @@ def looked_up() -> dict[str, dict[str, Any]]:
     }
 
 
+async def test_a_day_stays_until_the_retention_of_its_batches_has_passed(place: Place) -> None:
+    place.ledger_owner.write(batches=[batch(50, rows=2, ended={6: 1})])
+    rows = place.run(TODAY, 1, of=2)
+    place.on(TODAY + 5)
+    place.ledger_owner.write(batches=[batch(50, rows=1, ended={6: 1})])
+    place.on(TODAY + 9)
+    place.round(start_us(TODAY + 4))
+    assert place.left() == rows
+    place.round(start_us(TODAY + 6))
+    assert (place.left(), place.contradictions()) == ([], [])
+
+
+async def test_the_rows_of_a_deleted_batch_do_not_wait_for_their_day(place: Place) -> None:
+    place.ledger_owner.write(batches=[batch(50, keep=True, rows=2, ended={6: 2})])
+    place.run(TODAY, 1, 2, of=2)
+    others = place.run(TODAY, 3)
+    assert place.ledger_owner.ledger.delete_batch(50)
+    place.round(0)
+    assert (place.left(), place.contradictions()) == (others, [])
+
+
 async def test_a_task_is_looked_up_in_one_partition_only(place: Place, looked_up: dict[str, dict[str, Any]]) -> None:
     for day in range(TODAY - 9, TODAY + 3):
         await place.connection.fetchval("SELECT day_make($1)", day)

@@ -74,6 +74,20 @@ def cancel(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
 
 
 @batch.command()
+def delete(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Delete a finished batch with its rows, results and attachments. Output files stay.
+
+    A later run pays again for the answers that no other batch has.
+    """
+    with open_client(ledger, as_json=as_json) as client:
+        view = client.delete_batch(batch_id)
+        if as_json:
+            print_json({"id": batch_id, "deleted": view.rows})
+        else:
+            print_lines([f"{batch_id}: deleted with {amount(view.rows, 'row')}"])
+
+
+@batch.command()
 def pause(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Pause a batch: no more rows start until it is resumed. Running rows continue."""
     with open_client(ledger, as_json=as_json) as client:

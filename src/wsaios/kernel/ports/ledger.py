@@ -599,14 +599,21 @@ class Ledger(Protocol):
         """Delete old data and return the number of rows deleted.
 
         This deletes up to `rows` outcomes that finished before `before_us`, with all their related rows, except those
-        in a retained batch or referenced by a step of a run. It also deletes runs that finished before that time,
-        expired idempotency keys and records, and unused shards. A batch's entries in the index of answers are deleted
-        after its rows, and before the batch itself.
+        of a run's steps, or of a batch that is kept or had not finished by then. It also deletes runs of that age,
+        expired idempotency keys and records, unused shards, and up to `rows` outcomes of deleted batches, of any age. A
+        batch's entries in the index of answers are deleted after its rows.
 
         `held` lists the shards that the core has in memory. If it is None, only the shards of deleted batches are
         deleted. If it is given, a ledger may keep expired data for up to two more days in order to drop a whole day at
         once, and then returns more than `rows`. While it prepares such a drop it returns `rows`, so that it is called
         again.
+        """
+
+    def delete_batch(self, batch_id: int) -> bool:
+        """Delete a batch's record durably, and leave its rows to `prune`. Return False if it is unfinished or unknown.
+
+        Raises:
+            Fenced: this owner's epoch has ended.
         """
 
     def reads(self) -> Reads:

@@ -137,6 +137,12 @@ class PostgresLedger:
             owned = self._require_session()
             return self._run(owned, owned.pruner.prune(self._epoch, before_us, rows, held))
 
+    def delete_batch(self, batch_id: int) -> bool:
+        """Delete the record of a finished batch. See `Ledger.delete_batch`."""
+        with self._mutex:
+            owned = self._require_session()
+            return self._run(owned, owned.pruner.delete_batch(self._epoch, batch_id))
+
     def reads(self) -> Reads:
         """Return a read-only view of the ledger, which does not have to be opened first. All callers share one view.
 

@@ -126,6 +126,10 @@ class Partitions:
             return removed, _ID_MAX
         return removed, first_id(max(0, day_of(before_us - GRACE_US)))
 
+    def discard_count(self) -> None:
+        """Discard the count of a day that is in progress, because some of the counted tasks may have been deleted."""
+        self._count = None
+
     async def _drop_day(self, epoch: int, day: int, before_us: int, *, incremental: bool) -> int:
         if self._retry_us.get(day, before_us) > before_us:
             return 0

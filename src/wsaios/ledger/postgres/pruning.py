@@ -1,16 +1,18 @@
 """Incremental pruning and consistency checks for a PostgreSQL ledger."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from contextlib import asynccontextmanager
 from typing import Any
 
 import asyncpg
 
 from wsaios.kernel.ports.failpoints import Failpoint
+from wsaios.kernel.ports.filters import ID_MAX
 from wsaios.ledger.postgres.commit import check_epoch, rollback
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.partitions import Partitions
 from wsaios.ledger.postgres.rows import growth
-from wsaios.ledger.prepared import CHECKS, OF_ENDED_TASKS
+from wsaios.ledger.prepared import ANY_AGE_US, CHECKS, OF_ENDED_TASKS
 
 
 class Pruner:
@@ -22,8 +24,14 @@ class Pruner:
         self._session = session
         self._lease_us = lease_us
         self._partitions = Partitions(ledger, session, lease_us)
-        self._from_us = 0
+        self._from_us = self._deleted_from_us = 0
         self._beyond = 0
+
+    async def delete_batch(self, epoch: int, batch: int) -> bool:
+        """Delete the record of a finished batch, and return whether there was one. Raises `Fenced`."""
+        self._deleted_from_us = 0
+        async with self._transaction(epoch):
+            return await self._run("batch_delete", id=batch) > 0
 
     async def prune(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
         """Run one pruning step and return the number of rows deleted.
@@ -42,7 +50,7 @@ class Pruner:
         try:
             removed = await self._step(epoch, before_us, limit, in_memory)
         except asyncpg.LockNotAvailableError:
-            self._from_us = 0
+            self._from_us = self._deleted_from_us = 0
             return 0
         finally:
             if not self._session.closed():
@@ -53,13 +61,12 @@ class Pruner:
         dropped = 0
         if not self._from_us:
             dropped, self._beyond = await self._partitions.sweep(epoch, before_us, incremental=in_memory is not None)
-        await self._run("commit_begin")
-        try:
+        async with self._transaction(epoch):
             self._failpoint("prune.begin")
-            await check_epoch(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)
             removed = dropped + await self._runs(before_us, limit)
             self._failpoint("prune.runs")
-            removed += await self._outcomes(before_us, limit)
+            expired, self._from_us = await self._outcomes(self._from_us, before_us, self._beyond, limit)
+            removed += expired + await self._rows_of_deleted_batches(limit)
             self._failpoint("prune.outcomes")
             clock_us = await self._session.value("clock_of")
             removed += await self._run("keys_forget", now_us=clock_us, limit=limit)
@@ -76,12 +83,19 @@ class Pruner:
                 await self._run("shards_forget_batches")
                 self._failpoint("prune.batches")
             self._failpoint("prune.before_commit")
+        self._failpoint("prune.after_commit")
+        return removed
+
+    @asynccontextmanager
+    async def _transaction(self, epoch: int) -> AsyncIterator[None]:
+        await self._run("commit_begin")
+        try:
+            await check_epoch(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)
+            yield
             await self._run("commit_end")
         except BaseException:
             await rollback(self._session)
             raise
-        self._failpoint("prune.after_commit")
-        return removed
 
     async def _runs(self, before_us: int, limit: int) -> int:
         """Delete expired runs, steps first, so that the tasks that the steps refer to can be pruned next."""
@@ -92,20 +106,33 @@ class Pruner:
             await self._run("definitions_forget")
         return removed + gone
 
-    async def _outcomes(self, before_us: int, limit: int) -> int:
+    async def _rows_of_deleted_batches(self, limit: int) -> int:
+        """Delete these row by row, without waiting until their day's partition can be dropped."""
+        shards = await self._session.value("shards_of_deleted")
+        if not shards:
+            return 0
+        removed, self._deleted_from_us = await self._outcomes(self._deleted_from_us, ANY_AGE_US, ID_MAX, limit, shards)
+        if removed:
+            self._partitions.discard_count()
+        return removed
+
+    async def _outcomes(
+        self, from_us: int, before_us: int, beyond: int, limit: int, only_shards: Sequence[int] = ()
+    ) -> tuple[int, int]:
+        """Delete outcomes, and return their number and the `from_us` of the next step.
+
+        With that cursor, rows that must stay are scanned once per sweep instead of at every step.
+        """
         pinned = await self._session.value("pins_take")
-        chosen = await self._session.rows(
-            "prune_choose", from_us=self._from_us, before_us=before_us, beyond=self._beyond, pinned=pinned, limit=limit
-        )
-        # Keep a cursor, so that rows that must stay are scanned once per sweep instead of at every step.
-        self._from_us = chosen[-1][2] if len(chosen) == limit else 0
+        place = {"from_us": from_us, "before_us": before_us, "beyond": beyond, "shards": list(only_shards)}
+        chosen = await self._session.rows("prune_choose", **place, pinned=pinned, limit=limit)
         if chosen:
             await self._session.value("pruned_note", ended_us=chosen[-1][2])
             ids: Mapping[str, Any] = {"ids": [task for task, _, _ in chosen]}
             for name in OF_ENDED_TASKS:
                 await self._session.change(name, ids)
             await self._session.change("shards_grow", growth((shard for _, shard, _ in chosen), -1))
-        return len(chosen)
+        return len(chosen), chosen[-1][2] if len(chosen) == limit else 0
 
     async def _run(self, name: str, **parameters: Any) -> int:
         return await self._session.change(name, parameters)

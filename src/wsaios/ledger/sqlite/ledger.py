@@ -145,6 +145,13 @@ class SqliteLedger:
             with translated(self.name):
                 return session.pruner.prune(self._epoch, before_us, rows, held)
 
+    def delete_batch(self, batch_id: int) -> bool:
+        """Delete the record of a finished batch. See `Ledger.delete_batch`."""
+        with self._mutex:
+            session = self._require_session()
+            with translated(self.name):
+                return session.pruner.delete_batch(self._epoch, batch_id)
+
     def reads(self) -> Reads:
         """Return a read-only view of the ledger. A ledger in a file does not have to be opened first.
 

@@ -1,14 +1,15 @@
 """Incremental pruning and consistency checks for a SQLite ledger."""
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final
 
 import apsw
 import msgspec
 
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
-from wsaios.ledger.prepared import CHECKS, OF_ENDED_TASKS, as_json
+from wsaios.ledger.prepared import ANY_AGE_US, CHECKS, OF_ENDED_TASKS, as_json
 from wsaios.ledger.sqlite.commit import check_epoch
 
 _CHOSEN: Final = msgspec.json.Decoder(list[tuple[int, int, int]])
@@ -25,7 +26,13 @@ class Pruner:
         self._ledger = ledger
         self._connection = connection
         self._sql = sql
-        self._from_us = 0
+        self._from_us = self._deleted_from_us = 0
+
+    def delete_batch(self, epoch: int, batch: int) -> bool:
+        """Delete the record of a finished batch, and return whether there was one. Raises `Fenced`."""
+        self._deleted_from_us = 0
+        with self._transaction(epoch):
+            return self._run("batch_delete", id=batch) > 0
 
     def prune(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
         """Run one pruning step in one transaction and return the number of rows deleted.
@@ -36,15 +43,12 @@ class Pruner:
         Raises:
             Fenced: the epoch is stale.
         """
-        self._run("commit_begin")
-        try:
+        with self._transaction(epoch):
             self._failpoint("prune.begin")
-            check_epoch(
-                self._connection, self._sql["owner_advance"], self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}
-            )
             removed = self._runs(before_us, limit)
             self._failpoint("prune.runs")
-            removed += self._outcomes(before_us, limit)
+            expired, self._from_us = self._outcomes(self._from_us, before_us, limit)
+            removed += expired + self._rows_of_deleted_batches(limit)
             self._failpoint("prune.outcomes")
             clock_us = self._connection.execute(self._sql["clock_of"]).get
             removed += self._run("keys_forget", now_us=clock_us, limit=limit)
@@ -61,13 +65,22 @@ class Pruner:
                 self._run("shards_forget_batches")
                 self._failpoint("prune.batches")
             self._failpoint("prune.before_commit")
+        self._failpoint("prune.after_commit")
+        return removed
+
+    @contextmanager
+    def _transaction(self, epoch: int) -> Iterator[None]:
+        self._run("commit_begin")
+        try:
+            check_epoch(
+                self._connection, self._sql["owner_advance"], self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}
+            )
+            yield
             self._run("commit_end")
         except BaseException:
             if self._connection.in_transaction:
                 self._run("commit_undo")
             raise
-        self._failpoint("prune.after_commit")
-        return removed
 
     def _runs(self, before_us: int, limit: int) -> int:
         """Delete expired runs, steps first, so that the tasks that the steps refer to can be pruned next."""
@@ -78,18 +91,27 @@ class Pruner:
             self._run("definitions_forget")
         return removed + gone
 
-    def _outcomes(self, before_us: int, limit: int) -> int:
-        place = {"from_us": self._from_us, "before_us": before_us, "limit": limit}
+    def _rows_of_deleted_batches(self, limit: int) -> int:
+        shards = self._connection.execute(self._sql["shards_of_deleted"]).get
+        if shards == "[]":
+            return 0
+        removed, self._deleted_from_us = self._outcomes(self._deleted_from_us, ANY_AGE_US, limit, shards)
+        return removed
+
+    def _outcomes(self, from_us: int, before_us: int, limit: int, only_shards: str = "[]") -> tuple[int, int]:
+        """Delete outcomes, and return their number and the `from_us` of the next step.
+
+        With that cursor, rows that must stay are scanned once per sweep instead of at every step.
+        """
+        place = {"from_us": from_us, "before_us": before_us, "shards": only_shards, "limit": limit}
         chosen = _CHOSEN.decode(self._connection.execute(self._sql["prune_choose"], place).get)
-        # Keep a cursor, so that rows that must stay are scanned once per sweep instead of at every step.
-        self._from_us = chosen[-1][2] if len(chosen) == limit else 0
         if chosen:
             ids = as_json([task for task, _, _ in chosen])
             for name in OF_ENDED_TASKS:
                 self._run(name, ids=ids)
             shards = Counter(shard for _, shard, _ in chosen)
             self._run("shards_grow", rows=as_json([(shard, -count) for shard, count in shards.items()]))
-        return len(chosen)
+        return len(chosen), chosen[-1][2] if len(chosen) == limit else 0
 
     def _run(self, name: str, **parameters: Any) -> int:
         self._connection.execute(self._sql[name], parameters)

@@ -26,6 +26,7 @@ from wsaios.scheduler.api.requests import (
     BatchAbort,
     BatchDefine,
     BatchDefinitionOf,
+    BatchDelete,
     BatchEnd,
     BatchFields,
     BatchFind,
@@ -136,6 +137,7 @@ class Dispatcher:
             BatchAbort: self._batch_abort,
             BatchDefine: lambda request: service.control.define(request.batch, request.options),
             BatchRelease: lambda request: service.control.release(request.batch),
+            BatchDelete: lambda request: service.batch_deletion.delete(request.batch),
             BatchFind: lambda request: service.batch_by_key(request.key),
             BatchLookUp: lambda request: service.batch_runs.look_up(request.key),
             BatchResume: lambda request: service.batch_runs.resume(

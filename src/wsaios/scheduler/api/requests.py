@@ -233,6 +233,20 @@ class BatchRelease(Write[None], frozen=True, tag="batch_release"):
     batch: Number
 
 
+class BatchDelete(Write[BatchView], frozen=True, tag="batch_delete"):
+    """Delete a finished batch with its rows and results, and return its last status."""
+
+    batch: Number
+
+    def may_resend(self) -> bool:
+        """Return False: a second attempt would report the deleted batch as unknown."""
+        return False
+
+    def changes(self) -> Changes:
+        """Return ``tasks``, so that a batch in the intake is reported as unfinished and not as unknown."""
+        return "tasks"
+
+
 class ResultOf(Wait[bytes], frozen=True, tag="result"):
     """Wait for a task to finish and return its result as JSON."""
 

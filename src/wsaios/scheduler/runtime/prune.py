@@ -1,4 +1,4 @@
-"""Deletes finished work from the ledger, in small chunks, once its retention time has passed."""
+"""Deletes finished work from the ledger in small chunks, after its retention time or when its batch is deleted."""
 
 import asyncio
 from collections.abc import Iterable
@@ -72,17 +72,32 @@ class Pruning:
 
     async def round(self, pause_s: float = _PAUSE_S) -> int:
         """Prune everything past its retention time, and return the number of rows deleted."""
+        if self._retention_us is None:
+            return 0
+        now_us = self._clock.now_us()
+        return await self._round(now_us - self._retention_us, now_us - max(self._retention_us, _UPLOAD_US), pause_s)
+
+    async def delete_batch(self, number: int) -> bool:
+        """Delete a batch with its rows and the blobs that only they use. Return False if it is unfinished or unknown.
+
+        One transaction deletes the batch's record. If the rest is interrupted, the next round of pruning completes it.
+        """
+        if not await self._loop.run_between_steps(self._ledger.delete_batch, number):
+            return False
+        try:
+            await self._round(0, 0, 0.0)
+        except WsaiosError as error:
+            self._log.warning("the rows of a deleted batch will be removed later", reason=str(error))
+        return True
+
+    async def _round(self, before_us: int, blobs_before_us: int, pause_s: float) -> int:
         total, deleted = 0, _ROWS
-        while deleted >= _ROWS and self._loop.running() and self._retention_us is not None:
-            before_us = self._clock.now_us() - self._retention_us
+        while deleted >= _ROWS and self._loop.running():
             deleted = await self._loop.run_between_steps(self._prune, before_us)
             total += deleted
             if deleted >= _ROWS:
                 await asyncio.sleep(pause_s)
-        if self._retention_us is None:
-            return total
         total += await self._finish(StepSweep(self._ledger), pause_s)
-        blobs_before_us = self._clock.now_us() - max(self._retention_us, _UPLOAD_US)
         return total + await self._finish(BlobSweep(self._ledger, blobs_before_us), pause_s)
 
     async def _finish(self, sweep: BlobSweep | StepSweep, pause_s: float) -> int:
@@ -95,7 +110,7 @@ class Pruning:
 
     def _sweep(self, sweep: BlobSweep | StepSweep) -> bool:
         core = self._loop.core
-        return core is not None and sweep.step(core.table.epoch, core.table.now_us)
+        return core is not None and sweep.step(core.table.epoch, self._clock.now_us())
 
     def _prune(self, before_us: int) -> int:
         # This runs between two steps, so the core's set of shards cannot change during the call.

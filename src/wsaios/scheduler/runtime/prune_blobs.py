@@ -15,6 +15,8 @@ _LAST_KEY: Final = "\U0010ffff"
 class BlobSweep:
     """One pass that deletes the blobs which no remaining task refers to, and which were last used long ago.
 
+    A blob whose last task has just gone is deleted whatever its age, unless a client has uploaded it again since.
+
     The scheduler may commit between two steps of the pass, so the pass can miss a new reference. That is safe: adding a
     reference also updates the blob's time of last use, and the pass reads that time and deletes in one step.
 
@@ -36,22 +38,27 @@ class BlobSweep:
 
     def _sweep(self) -> Iterator[bool]:
         used: set[str] = set()
+        released: set[str] = set()
+        began_us = self._now_us
         for page in self._pages(blobs.USES):
             tasks = {record.key: int(record.key.partition("/")[0]) for record in page}
             answer = self._ask(ById(tuple(set(tasks.values()))))
             remaining = {task.id for task in answer.tasks} | {outcome.id for outcome in answer.outcomes}
             for record in page:
-                if tasks[record.key] in remaining:
-                    used.update(record.value.decode().split("\n"))
+                (used if tasks[record.key] in remaining else released).update(record.value.decode().split("\n"))
             self._write([RecordChange(blobs.USES, key, None) for key, task in tasks.items() if task not in remaining])
             yield True
         low = ""
         while page := self._page(blobs.LAST_USED, low):
-            unused = [each.key for each in page if each.key not in used and int(each.value) < self._before_us]
+            unused = [each.key for each in page if each.key not in used and self._expired(each, released, began_us)]
             self._write([change for key in unused[:_BLOBS_PER_STEP] for change in blobs.deleting(key)])
             self.deleted += len(unused[:_BLOBS_PER_STEP])
             low = unused[_BLOBS_PER_STEP] if len(unused) > _BLOBS_PER_STEP else page[-1].key + "\0"
             yield True
+
+    def _expired(self, last_use: Record, released: set[str], began_us: int) -> bool:
+        at_once = last_use.key in released and not last_use.value.endswith(blobs.UPLOADED)
+        return int(last_use.value.removesuffix(blobs.UPLOADED)) < (began_us if at_once else self._before_us)
 
     def _pages(self, collection: str) -> Iterator[list[Record]]:
         low = ""

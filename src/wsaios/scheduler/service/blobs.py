@@ -109,5 +109,5 @@ class BlobService(BlobReader):
 
         The update comes first, so that pruning cannot delete the blob after the check.
         """
-        await self._write([blobs.touching(key, self._clock.now_us())])
+        await self._write([blobs.touching(key, self._clock.now_us(), uploaded=True)])
         return await self.chunks([chunk_key(key, blobs.size_of(key) - 1)]) is not None

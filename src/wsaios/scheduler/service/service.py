@@ -15,6 +15,8 @@ from wsaios.kernel.task import MODEL, Batch, HandlerSpec
 from wsaios.kernel.trigger import TriggerParsers
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.runtime.prune import Pruning
+from wsaios.scheduler.service.batch_deletion import BatchDeletion
 from wsaios.scheduler.service.batch_runs import BatchRunService
 from wsaios.scheduler.service.blobs import BlobService
 from wsaios.scheduler.service.component_calls import ComponentCallService
@@ -57,6 +59,7 @@ class Service:
         clock: Clock,
         limits: Limits,
         *,
+        pruning: Pruning | None = None,
         specs: Mapping[str, HandlerSpec] | None = None,
         parsers: TriggerParsers | None = None,
         expressions: Expressions | None = None,
@@ -71,6 +74,7 @@ class Service:
             read: runs a method of `reads` off the event loop.
             clock: the current time.
             limits: bounds on uncommitted work and on payload size.
+            pruning: deletes batches. None in a client that sends all writes to the owner.
             specs: the registered handlers; later additions to the mapping are seen.
             parsers: validate triggers when they are declared; without them a trigger is validated when it is loaded.
             expressions: validate workflow definitions that clients send.
@@ -97,6 +101,7 @@ class Service:
         self.batch_runs = BatchRunService(
             loop, self.batch_by_key, self.inspector, self.waits, self.control, self.records
         )
+        self.batch_deletion = BatchDeletion(pruning, self.inspector, self.records)
         self.configs = ConfigService(self.records)
         self.rollouts = RolloutService(self.workflows, self.records, clock)
         self.goals = GoalService(loop, self.records)

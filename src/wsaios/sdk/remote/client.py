@@ -477,6 +477,7 @@ class Client(Blocking[AsyncClient]):
     limit = blocking(AsyncClient.limit)
     batch_status = blocking(AsyncClient.batch_status)
     update_batch = blocking(AsyncClient.update_batch)
+    delete_batch = blocking(AsyncClient.delete_batch)
     wait = blocking(AsyncClient.wait)
     cancel = blocking(AsyncClient.cancel)
     pause = blocking(AsyncClient.pause)

@@ -84,6 +84,10 @@ class Meter:
         used = self._measured + self.added + self.pending
         return used + amount > self._most or used >= self._most
 
+    def expire(self) -> None:
+        """Let the next request that finds no room measure again at once."""
+        self._next_s = -math.inf
+
     def _due(self, amount: int) -> bool:
         return time.monotonic() >= (self._next_s if self.exceeds(amount) else self._stale_s)
 

@@ -90,6 +90,11 @@ class Quotas:
             meter.pending -= amount
             meter.added += amount
 
+    def freed_bytes(self, tenant: str) -> None:
+        """Measure a tenant's stored bytes again before its next request, because some have been deleted."""
+        if (meter := self._meters_of(tenant).get(BYTES)) is not None:
+            meter.expire()
+
     async def check_usage(self, tenant: str) -> None:
         """Raise `QuotaExceeded` if the tenant has used up its tokens, its cost or its stored bytes."""
         for unit, meter in self._meters_of(tenant).items():
@@ -167,7 +172,7 @@ class Quotas:
         return sum(live.values()) - live.get(State.RUNNING.word, 0), 1.0
 
     async def _stored(self, tenant: str, _: str) -> Measurement:
-        # Room is made only when finished tasks are pruned or files are deleted.
+        # Room is made only when finished tasks are pruned, or batches or files are deleted.
         return await self.stored_bytes(tenant), 3600.0
 
     async def _used(self, tenant: str, unit: str) -> Measurement:

@@ -71,6 +71,13 @@ async def _batch_rows(caller: Caller, request: requests.BatchRowsOf) -> Any:
     return await caller.forward(request)
 
 
+async def _delete_batch(caller: Caller, request: requests.BatchDelete) -> Any:
+    await caller.check_batch(request.batch)
+    deleted = await caller.forward(request)
+    caller.quotas.freed_bytes(deleted.tenant)
+    return deleted
+
+
 async def _signal_task(caller: Caller, request: requests.SignalTask) -> None:
     await caller.check_task(request.task)
     size_bytes, scoped = len(msgspec.json.encode(request.data)), replace(request, token=caller.token(request.token))
@@ -144,6 +151,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.HandlerOf: Rule(Role.SUBMITTER, tasks.describe_handler),
     requests.BatchStatusOf: Rule(Role.VIEWER, lambda caller, request: caller.status("batch", request.batch)),
     requests.BatchDefine: Rule(Role.OPERATOR, owned("batch")),
+    requests.BatchDelete: Rule(Role.OPERATOR, _delete_batch, lambda each: ("delete", encode(each.batch, "batch"))),
     requests.BatchEnd: Rule(Role.VIEWER, owned("batch")),
     requests.BatchResults: Rule(Role.VIEWER, owned("batch")),
     requests.BatchRowsOf: Rule(Role.VIEWER, _batch_rows),

@@ -18,3 +18,9 @@ CREATE INDEX answer_repeated ON answer_entry (batch, digest, occurrence) WHERE o
 -- The answers that were asked for until this time have no entries yet (scheduler/service/reuse/earlier_releases.py).
 INSERT INTO record (collection, key, expires_us, value)
 SELECT 'answers.earlier', 'until_us', 0, convert_to(clock_us::text, 'UTF8') FROM owner WHERE EXISTS (SELECT 1 FROM batch);
+
+-- When a batch finished, which is when the retention time of its rows begins. It means nothing while the batch is unfinished.
+ALTER TABLE batch ADD COLUMN ended_us bigint NOT NULL DEFAULT 0;
+UPDATE batch SET ended_us = last.ended_us FROM (
+    SELECT shard.batch, max(outcome.ended_us) AS ended_us FROM outcome JOIN shard ON shard.id = outcome.shard GROUP BY shard.batch
+) AS last WHERE last.batch = batch.id;

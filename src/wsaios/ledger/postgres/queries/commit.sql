@@ -40,15 +40,16 @@ SELECT * FROM unnest(
 -- Insert or update batches. Each id may appear only once.
 -- Parameters: ids, states, handlers, tenants, created_us, sealed_us, rows, keeps, keys, ranges, ended, metas,
 --     unfinished
-INSERT INTO batch (id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished)
-SELECT * FROM unnest(
+INSERT INTO batch (id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished, ended_us)
+SELECT *, (SELECT clock_us FROM owner) FROM unnest(
     :ids::bigint[], :states::smallint[], :handlers::text[], :tenants::text[], :created_us::bigint[], :sealed_us::bigint[],
     :rows::bigint[], :keeps::boolean[], :keys::bytea[], :ranges::json[], :ended::json[], :metas::json[], :unfinished::boolean[]
 )
 ON CONFLICT (id) DO UPDATE SET
     state = excluded.state, handler = excluded.handler, tenant = excluded.tenant, created_us = excluded.created_us,
     sealed_us = excluded.sealed_us, rows = excluded.rows, keep = excluded.keep, key = excluded.key,
-    ranges = excluded.ranges, ended = excluded.ended, meta = excluded.meta, unfinished = excluded.unfinished;
+    ranges = excluded.ranges, ended = excluded.ended, meta = excluded.meta, unfinished = excluded.unfinished,
+    ended_us = CASE WHEN batch.unfinished THEN excluded.ended_us ELSE batch.ended_us END;
 
 -- name: outcomes_recall
 -- Delete the outcomes of replayed tasks. The new fence must be higher than the one the task finished with.

@@ -79,7 +79,7 @@ UNION ALL SELECT 'answer_entry', count(*) FROM answer_entry;
 -- name: copy_read_batch
 -- Select a page of the `batch` table in key order.
 -- Parameters: first (the key of the last row read), limit
-SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished FROM batch
+SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished, ended_us FROM batch
 WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: copy_read_shard

@@ -18,19 +18,34 @@ SET lock_timeout = '200ms';
 -- Restore the default lock timeout.
 RESET lock_timeout;
 
+-- name: batch_delete
+-- Delete the record of a finished batch. Its rows stay until they are pruned.
+-- Parameters: id
+DELETE FROM batch WHERE id = :id::bigint AND NOT unfinished;
+
+-- name: shards_of_deleted
+-- Select the shards that still have rows of a deleted batch.
+SELECT ARRAY(SELECT id FROM shard
+WHERE batch <> 0 AND tasks > 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch));
+
 -- name: prune_choose
 -- Work in the record collection durable.kept stays as long as its parent task; the keys there start with its id.
--- Select the prunable outcomes that finished before before_us, in order of finish time. Skips the rows of kept or
--- unfinished batches, the tasks of workflow steps, and parents with dependents that are not yet notified, are in the
--- intake, or are being enqueued. Ids from `beyond` on are left to be dropped with their day's partition. The intake's
--- parents pass through an array so that they are hashed, however many the planner expects.
+-- Select the prunable outcomes that finished before before_us, in order of finish time. Skips the rows of batches
+-- that are kept or had not finished by then, the tasks of workflow steps, and parents with dependents that are not yet
+-- notified, are in the intake, or are being enqueued. Ids from `beyond` on are left to be dropped with their day's
+-- partition. The intake's parents pass through an array so that they are hashed, however many the planner expects.
 -- Returns: (id, shard, ended_us)
--- Parameters: from_us, before_us, beyond (an id), pinned (the result of pins_take, run as an earlier statement), limit
+-- Parameters: from_us, before_us, beyond (an id), shards (empty for all), pinned (the result of pins_take, run as an
+--     earlier statement), limit
 SELECT id, shard, ended_us FROM outcome
 WHERE ended_us >= :from_us::bigint AND ended_us < :before_us::bigint AND id < :beyond::bigint
-    AND shard NOT IN (SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE batch.keep OR batch.unfinished)
+    AND (cardinality(:shards::bigint[]) = 0 OR shard = ANY (:shards::bigint[]))
     AND shard NOT IN (
-        SELECT shard.id FROM shard WHERE shard.batch <> 0 AND EXISTS (
+        SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id
+        WHERE batch.keep OR batch.unfinished OR batch.ended_us >= :before_us::bigint
+    )
+    AND shard NOT IN (
+        SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE shard.batch <> 0 AND EXISTS (
             SELECT 1 FROM record WHERE record.collection = 'durable.kept'::bytea
             AND record.key >= convert_to(lpad(shard.batch::text, 19, '0') || '/', 'UTF8')
             AND record.key < convert_to(lpad(shard.batch::text, 19, '0') || '0', 'UTF8')
@@ -108,7 +123,10 @@ SELECT shard, count(*), max(id) FROM some_of_it GROUP BY shard;
 -- Drop the partitions of an expired day, unless any of its tasks must be kept. Returns false if that is not possible
 -- now.
 -- Parameters: day, before_us, shards and counts (the day's tasks per shard)
-SELECT day_drop(:day::integer, :before_us::bigint, :shards::bigint[], :counts::bigint[]);
+SELECT CASE WHEN EXISTS (
+    SELECT 1 FROM shard JOIN batch ON batch.id = shard.batch
+    WHERE shard.id = ANY (:shards::bigint[]) AND batch.ended_us >= :before_us::bigint
+) THEN false ELSE day_drop(:day::integer, :before_us::bigint, :shards::bigint[], :counts::bigint[]) END;
 
 -- name: day_fold
 -- Move a day's remaining rows, if there are few, to the default partitions. Returns false if that is not possible now.
@@ -116,15 +134,21 @@ SELECT day_drop(:day::integer, :before_us::bigint, :shards::bigint[], :counts::b
 SELECT day_fold(:day::integer, :most::bigint);
 
 -- name: answers_forget
--- Delete the entries in the index of answers of the finished batches that have no tasks left.
+-- Delete the entries in the index of answers of the finished or deleted batches that have no tasks left. The recursion
+-- reads one entry of each batch.
 -- Parameters: limit
+WITH RECURSIVE with_entries (id) AS (
+    SELECT min(batch) FROM answer_entry
+    UNION ALL
+    SELECT (SELECT min(batch) FROM answer_entry WHERE batch > with_entries.id) FROM with_entries WHERE id IS NOT NULL
+), emptied AS MATERIALIZED (
+    SELECT id FROM with_entries WHERE NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = with_entries.id AND batch.unfinished)
+    AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = with_entries.id AND shard.batch <> 0 AND shard.tasks > 0)
+)
 DELETE FROM answer_entry WHERE (batch, task, handler) IN (
-    SELECT found.* FROM batch, LATERAL (
-        SELECT batch, task, handler FROM answer_entry WHERE answer_entry.batch = batch.id LIMIT :limit::bigint
-    ) AS found
-    WHERE NOT batch.unfinished
-    AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = batch.id AND shard.batch <> 0 AND shard.tasks > 0)
-    LIMIT :limit::bigint
+    SELECT found.* FROM emptied, LATERAL (
+        SELECT batch, task, handler FROM answer_entry WHERE answer_entry.batch = emptied.id LIMIT :limit::bigint
+    ) AS found LIMIT :limit::bigint
 );
 
 -- name: batches_forget
@@ -234,10 +258,6 @@ SELECT count(*) FROM step WHERE NOT EXISTS (SELECT 1 FROM run WHERE run.id = ste
 -- Count runs without a definition, and finished runs that still have a live task.
 SELECT (SELECT count(*) FROM run WHERE NOT EXISTS (SELECT 1 FROM definition WHERE definition.version = run.version))
     + (SELECT count(DISTINCT run.id) FROM run JOIN step ON step.run = run.id JOIN live ON live.id = step.task WHERE run.state >= 6);
-
--- name: check_answers
--- Count entries in the index of answers whose batch does not exist.
-SELECT count(*) FROM answer_entry WHERE NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = answer_entry.batch);
 
 -- name: check_ids
 -- Count tables that hold an id above the recorded high-water mark; a new task, batch or run could reuse that id.

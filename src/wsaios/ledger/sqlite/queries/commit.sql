@@ -28,17 +28,19 @@ SELECT value ->> 0, value ->> 1, value ->> 2, value ->> 3, value ->> 4, value ->
 -- name: batches_put
 -- Insert or update batches.
 -- Parameters: rows: [[id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta], …]
-INSERT INTO batch (id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished)
+INSERT INTO batch (id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished, ended_us)
 SELECT
     value ->> 0, value ->> 1, value ->> 2, value ->> 3, value ->> 4, value ->> 5, value ->> 6, value ->> 7, value ->> 8,
     value ->> 9, value ->> 10, value ->> 11,
-    value ->> 1 = 0 OR value ->> 6 > (SELECT coalesce(sum(n.value), 0) FROM json_each(rows.value ->> 10) AS n)
+    value ->> 1 = 0 OR value ->> 6 > (SELECT coalesce(sum(n.value), 0) FROM json_each(rows.value ->> 10) AS n),
+    (SELECT clock_us FROM owner)
 FROM jsonb_each(:rows) AS rows
 WHERE true
 ON CONFLICT (id) DO UPDATE SET
     state = excluded.state, handler = excluded.handler, tenant = excluded.tenant, created_us = excluded.created_us,
     sealed_us = excluded.sealed_us, rows = excluded.rows, keep = excluded.keep, key = excluded.key,
-    ranges = excluded.ranges, ended = excluded.ended, meta = excluded.meta, unfinished = excluded.unfinished;
+    ranges = excluded.ranges, ended = excluded.ended, meta = excluded.meta, unfinished = excluded.unfinished,
+    ended_us = CASE WHEN batch.unfinished THEN excluded.ended_us ELSE batch.ended_us END;
 
 -- name: outcomes_recall
 -- Delete the outcomes of replayed tasks. The new fence must be higher than the one the task finished with.

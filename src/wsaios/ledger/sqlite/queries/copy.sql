@@ -79,14 +79,15 @@ DELETE FROM fact_log;
 -- name: copy_read_batch
 -- Select a page of the `batch` table in key order.
 -- Parameters: first (the key of the last row read), limit
-SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, CAST(key AS BLOB), ranges, ended, meta, unfinished FROM batch
+SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, CAST(key AS BLOB), ranges, ended, meta, unfinished, ended_us FROM batch
 WHERE id > :first ORDER BY id LIMIT :limit;
 
 -- name: copy_add_batch
 -- Insert one row into the `batch` table.
--- Parameters: id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished
-INSERT INTO batch (id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished)
-VALUES (:id, :state, :handler, :tenant, :created_us, :sealed_us, :rows, :keep, CAST(:key AS TEXT), :ranges, :ended, :meta, :unfinished);
+-- Parameters: id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished, ended_us
+INSERT INTO batch (id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished, ended_us)
+VALUES (:id, :state, :handler, :tenant, :created_us, :sealed_us, :rows, :keep, CAST(:key AS TEXT), :ranges, :ended, :meta, :unfinished,
+    :ended_us);
 
 -- name: copy_read_shard
 -- Select a page of the `shard` table in key order.

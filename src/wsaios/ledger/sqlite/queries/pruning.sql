@@ -1,17 +1,32 @@
 -- Statements that delete expired data, and the consistency checks (check_*).
 
+-- name: batch_delete
+-- Delete the record of a finished batch. Its rows stay until they are pruned.
+-- Parameters: id
+DELETE FROM batch WHERE id = :id AND NOT unfinished;
+
+-- name: shards_of_deleted
+-- Select the shards that still have rows of a deleted batch.
+SELECT json_group_array(id) FROM shard
+WHERE batch <> 0 AND tasks > 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch);
+
 -- name: prune_choose
 -- Work in the record collection durable.kept stays as long as its parent task; the keys there start with its id.
--- Select the prunable outcomes that finished before before_us, in order of finish time. Skips the rows of kept or
--- unfinished batches, the tasks of workflow steps, and parents whose dependents have yet to be notified.
+-- Select the prunable outcomes that finished before before_us, in order of finish time. Skips the rows of batches
+-- that are kept or had not finished by then, the tasks of workflow steps, and parents whose dependents have yet to be
+-- notified.
 -- Returns: [[id, shard, ended_us], …]
--- Parameters: from_us, before_us, limit
+-- Parameters: from_us, before_us, shards: [id, …] (empty for all), limit
 SELECT json_group_array(json_array(id, shard, ended_us)) FROM (
     SELECT id, shard, ended_us FROM outcome INDEXED BY outcome_by_end
     WHERE ended_us >= :from_us AND ended_us < :before_us
-    AND shard NOT IN (SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE batch.keep = 1 OR batch.unfinished = 1)
+    AND (:shards = '[]' OR shard IN (SELECT value FROM json_each(:shards)))
     AND shard NOT IN (
-        SELECT shard.id FROM shard WHERE shard.batch <> 0 AND EXISTS (
+        SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id
+        WHERE batch.keep = 1 OR batch.unfinished = 1 OR batch.ended_us >= :before_us
+    )
+    AND shard NOT IN (
+        SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE shard.batch <> 0 AND EXISTS (
             SELECT 1 FROM record WHERE record.collection = 'durable.kept'
             AND record.key >= printf('%019d/', shard.batch)
             AND record.key < printf('%019d0', shard.batch)
@@ -64,13 +79,19 @@ DELETE FROM definition WHERE NOT EXISTS (SELECT 1 FROM run WHERE run.version = d
 DELETE FROM outcome WHERE id IN (SELECT value FROM json_each(:ids));
 
 -- name: answers_forget
--- Delete the entries in the index of answers of the finished batches that have no tasks left.
+-- Delete the entries in the index of answers of the finished or deleted batches that have no tasks left. The recursion
+-- reads one entry of each batch.
 -- Parameters: limit
+WITH RECURSIVE with_entries (id) AS (
+    SELECT min(batch) FROM answer_entry
+    UNION ALL
+    SELECT (SELECT min(batch) FROM answer_entry WHERE batch > with_entries.id) FROM with_entries WHERE id IS NOT NULL
+), emptied AS MATERIALIZED (
+    SELECT id FROM with_entries WHERE NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = with_entries.id AND batch.unfinished)
+    AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = with_entries.id AND shard.batch <> 0 AND shard.tasks > 0)
+)
 DELETE FROM answer_entry WHERE rowid IN (
-    SELECT answer_entry.rowid FROM batch CROSS JOIN answer_entry ON answer_entry.batch = batch.id
-    WHERE batch.unfinished = 0
-    AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = batch.id AND shard.batch <> 0 AND shard.tasks > 0)
-    LIMIT :limit
+    SELECT answer_entry.rowid FROM emptied CROSS JOIN answer_entry ON answer_entry.batch = emptied.id LIMIT :limit
 );
 
 -- name: batches_forget
@@ -182,10 +203,6 @@ SELECT count(*) FROM step WHERE NOT EXISTS (SELECT 1 FROM run WHERE run.id = ste
 -- Count runs without a definition, and finished runs that still have a live task.
 SELECT (SELECT count(*) FROM run WHERE NOT EXISTS (SELECT 1 FROM definition WHERE definition.version = run.version))
     + (SELECT count(DISTINCT run.id) FROM run JOIN step ON step.run = run.id JOIN live ON live.id = step.task WHERE run.state >= 6);
-
--- name: check_answers
--- Count entries in the index of answers whose batch does not exist.
-SELECT count(*) FROM answer_entry WHERE NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = answer_entry.batch);
 
 -- name: check_ids
 -- Count tables that hold an id above the recorded high-water mark; a new task, batch or run could reuse that id.

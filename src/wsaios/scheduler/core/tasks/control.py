@@ -235,6 +235,12 @@ class TaskControl:
         gone = Batch(number, BatchState.ABORTED, "", "", 0)
         self._visit(answer.batches[0] if answer.batches else gone)
 
+    def _is_deleted(self, outcome: Outcome) -> bool:
+        """Return whether this is a row of a deleted batch, which has yet to be pruned. Call `_missing` first."""
+        shard = self._table.shards.get(outcome.shard)
+        batch = None if shard is None else self._table.batches.get(shard.batch)
+        return batch is not None and batch.state == BatchState.ABORTED
+
     def _visit(self, batch: Batch) -> None:
         self._table.batches.setdefault(batch.id, batch)
         self._table.visited.append(batch.id)
@@ -310,7 +316,9 @@ class TaskControl:
             table.executor.due.add(task)
 
     def _replay_one(self, event: Act, outcome: Outcome) -> None:
-        if outcome.body.step is not None:
+        if self._is_deleted(outcome):
+            self._table.reply(event.token, error=UnknownTask(encode(outcome.id)))
+        elif outcome.body.step is not None:
             name, run = encode(outcome.id), encode(outcome.body.step[0], "run")
             hint = f"it belongs to a workflow step; retry the run: {run}"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
@@ -443,7 +451,8 @@ class TaskControl:
             self._next(sweep)
             return
         for outcome in answer.outcomes:
-            if _sweep_may_replay(outcome) and not sweep.before(outcome.ended_us) and self._covers(sweep, outcome.shard):
+            is_due = _sweep_may_replay(outcome) and not sweep.before(outcome.ended_us)
+            if is_due and self._covers(sweep, outcome.shard) and not self._is_deleted(outcome):
                 self.replay(outcome)
                 sweep.met += 1
         self._advance(sweep, [outcome.id for outcome in answer.outcomes])

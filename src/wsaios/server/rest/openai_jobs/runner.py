@@ -126,8 +126,9 @@ class BatchRunner:
         if seen.batch.status in ENDED:
             await self._close(seen)
             return False
-        if seen.number and not await self._rows_ended(seen):
-            return True
+        with suppress(UnknownBatch):  # `_finalize` ends a job whose batch has been deleted
+            if seen.number and not await self._rows_ended(seen):
+                return True
         async with room, self.lock(seen.batch.id) as lock:
             job = await self.jobs.by_key(key)
             if job is not None and job.batch.status not in ENDED and job.number == seen.number:
@@ -163,6 +164,15 @@ class BatchRunner:
         return False
 
     async def _finalize(self, job: Job, lock: LockHolder) -> None:
+        try:
+            await self._publish(job, lock)
+        except UnknownBatch:
+            # An operator has deleted the rows before their output files were written.
+            await self._end(job, "cancelled")
+            await lock.confirm()
+            await self.jobs.save(job)
+
+    async def _publish(self, job: Job, lock: LockHolder) -> None:
         batch = job.batch
         view = await read_progress(self._responder, job)
         if batch.finalizing_at is None:

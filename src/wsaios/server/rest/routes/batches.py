@@ -1,4 +1,4 @@
-"""List and inspect batches, and read their results."""
+"""List, inspect, change and delete batches, and read their results."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -157,6 +157,12 @@ async def update_batch(call: Call, batch_id: str, body: BatchChanges) -> Batch:
     number = number_in_path(batch_id, "batch")
     await call.guard.ask(requests.BatchDefine(number, body.given()))
     return _batch(await call.guard.ask(requests.BatchStatusOf(number)))
+
+
+@routes.add("DELETE", "/batches/{batch_id}", Role.OPERATOR)
+async def delete_batch(call: Call, batch_id: str) -> Batch:
+    """Delete a finished batch with its rows and results, and return its last state. Its usage stays on record."""
+    return _batch(await call.guard.ask(requests.BatchDelete(number_in_path(batch_id, "batch"))))
 
 
 @routes.add("GET", "/batches/{batch_id}/results", Role.VIEWER)

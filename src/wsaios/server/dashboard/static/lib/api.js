@@ -66,6 +66,8 @@ export const post = (path, body = {}) => send("POST", path, body);
 
 export const patch = (path, body) => send("PATCH", path, body);
 
+export const remove = (path) => request(path, { method: "DELETE" });
+
 export async function download(path, query, name) {
   const href = URL.createObjectURL(await (await request(path, { query })).blob());
   Object.assign(document.createElement("a"), { href, download: name }).click();

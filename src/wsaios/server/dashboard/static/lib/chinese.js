@@ -73,6 +73,8 @@ export const CHINESE = {
   "Declare one under [models.NAME] in wsaios.toml.": "请在 wsaios.toml 的 [models.NAME] 下声明模型。",
   "Degrade": "降级",
   "Degraded mode is on.": "降级模式已开启。",
+  "Delete": "删除",
+  "Delete this batch and its results? This cannot be undone.": "确定要删除此批次及其结果吗？此操作无法撤销。",
   "Details": "详情",
   "Download": "下载",
   "Drain": "排空",

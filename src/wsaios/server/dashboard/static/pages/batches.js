@@ -1,5 +1,5 @@
 // The list of batches, and one batch.
-import { download, get, items } from "../lib/api.js";
+import { download, get, items, remove } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { moment, number, shortened, text } from "../lib/format.js";
 import { t } from "../lib/language.js";
@@ -81,6 +81,15 @@ function downloads(batch, hasInputs) {
   );
 }
 
+function deleteButton(path) {
+  const onclick = busy(async () => {
+    if (!confirm(t("Delete this batch and its results? This cannot be undone."))) return;
+    await remove(path);
+    location.hash = "#/batches";
+  });
+  return h("button", { onclick, class: "danger", "data-path": path }, t("Delete"));
+}
+
 function resultsCard(batch, rows, query, failed) {
   const only = query.get("only") ?? "";
   const tab = (value, label) =>
@@ -154,6 +163,7 @@ export function batchPage({ root, id, query, signal }) {
         stateOf(batch),
         failed > 0 && action(t("Replay failed rows"), `${path}/replay`),
         !batch.finished && batch.state === "sealed" && controls(path, batch.paused),
+        batch.finished && deleteButton(path),
       ),
       summaryCard(batch),
       h("div", {}, statusCard(batch, hold)),

@@ -125,7 +125,7 @@ export async function uploadPage({ root, query, signal }) {
   if (!models.length) return root.append(card(null, noModels()));
 
   const [prompts, trial] = [h("div", { id: "first-prompts" }), h("div", { id: "trial" })];
-  const options = (data, name) => ({ name, hold: true, reuse: data.has("reuse") || null, ...capsIn(data) });
+  const options = (data, name) => ({ name, keep: true, hold: true, reuse: data.has("reuse") || null, ...capsIn(data) });
   const nameOf = (data) => data.get("file").name.slice(0, 50).toWellFormed();
   const onsubmit = busy(async () => {
     const data = new FormData(form);

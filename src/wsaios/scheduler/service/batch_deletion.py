@@ -1,0 +1,50 @@
+"""Delete a finished batch."""
+
+from typing import Final
+
+from wsaios.kernel.durable import KEPT, prefix_of
+from wsaios.kernel.errors import NotPossible, UnknownTask
+from wsaios.kernel.ids import encode
+from wsaios.kernel.views import BatchView
+from wsaios.scheduler.runtime.prune import Pruning
+from wsaios.scheduler.service.inspect import Inspector
+from wsaios.scheduler.service.records import RecordService
+
+_MAX_PARENTS: Final = 1000
+
+
+class BatchDeletion:
+    """Checks that nothing needs a batch any more, and has the pruning delete it."""
+
+    def __init__(self, pruning: Pruning | None, inspector: Inspector, records: RecordService) -> None:
+        self._pruning = pruning
+        self._inspector = inspector
+        self._records = records
+
+    async def delete(self, number: int) -> BatchView:
+        """Delete a batch, and return its last status.
+
+        Raises:
+            UnknownBatch: no batch has this id.
+            NotPossible: the batch is unfinished, or an unfinished durable function would read it again.
+        """
+        assert self._pruning is not None
+        view = await self._inspector.batch(number)
+        for record in await self._records.scan(KEPT, prefix_of(number), "", _MAX_PARENTS, descending=False):
+            parent = int(record.key.partition("/")[2])
+            if await self._is_unfinished(parent):
+                state = f"a step of the durable function {encode(parent)}, which is unfinished"
+                raise NotPossible("delete", view.id, state, "wait for that task or cancel it first")
+        if await self._pruning.delete_batch(number):
+            return view
+        view = await self._inspector.batch(number)
+        if view.state != "sealed":
+            raise NotPossible("delete", view.id, "not completely uploaded", "try again later")
+        state = f"unfinished ({view.done:,} of {view.rows:,} rows have finished)"
+        raise NotPossible("delete", view.id, state, "wait for it or cancel it first")
+
+    async def _is_unfinished(self, task: int) -> bool:
+        try:
+            return (await self._inspector.view(task)).live is not None
+        except UnknownTask:
+            return False
