@@ -62,6 +62,7 @@ class Cascade(msgspec.Struct):
         online_nanocost: In a batch that uses the provider's batch API, what the online sample has cost extra.
         cheap_unpriced: Whether the cost of a cheap call is unknown.
         usd: Whether the expensive model's cost is known to be in US dollars.
+        spellings: How the expensive model spells its short answers, by their trimmed and case-folded form.
     """
 
     seed: int
@@ -80,6 +81,7 @@ class Cascade(msgspec.Struct):
     online_nanocost: int = 0
     cheap_unpriced: bool = False
     usd: bool = False
+    spellings: dict[str, str] = {}
 
     def expensive_nanocost(self, tokens: int) -> float | None:
         """Estimate the expensive model's cost for rows that took the cheap one this many tokens; None if unknown."""

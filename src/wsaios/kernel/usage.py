@@ -83,7 +83,10 @@ class UsageRow(Usage, frozen=True):
 
 
 class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """`Usage` as the ledger stores it, with the finish reason of the latest answer."""
+    """`Usage` as the ledger stores it, with the finish reason of the latest answer.
+
+    `cut_prompts` counts the answers for which the server read only a part of the prompt.
+    """
 
     calls: int = 0
     input_tokens: int = 0
@@ -98,6 +101,7 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
     reasoning_tokens: int = 0
     estimated: int = 0
     nanodollars: int = 0
+    cut_prompts: int = 0
 
     def __add__(self, later: "Spend") -> "Spend":
         return Spend(
@@ -114,6 +118,7 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
             self.reasoning_tokens + later.reasoning_tokens,
             self.estimated + later.estimated,
             self.nanodollars + later.nanodollars,
+            self.cut_prompts + later.cut_prompts,
         )
 
     def view(self) -> Usage:

@@ -1,7 +1,7 @@
 """Read-only views of tasks, batches and runs, and helpers that format values for display."""
 
 from datetime import UTC, datetime
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -170,6 +170,8 @@ class RowResult(msgspec.Struct, frozen=True):
         arguments: Its arguments as JSON, if `BatchRowsOf` asked for them and the ledger has them; otherwise empty.
         thinking: As in `Status`.
         model: In a batch with a cheap model, the one of the two whose answer the row has; otherwise empty.
+        prompt_warning: ``"cut"`` if the server read only a part of the prompt, ``"blank"`` if the row had no text for
+            it, and otherwise empty. Only `BatchRowsOf` gives ``"blank"``.
     """
 
     row: int
@@ -182,6 +184,11 @@ class RowResult(msgspec.Struct, frozen=True):
     arguments: bytes = b""
     thinking: str = ""
     model: str = ""
+    prompt_warning: str = ""
+
+
+BLANK_PROMPT: Final = "blank"
+CUT_PROMPT: Final = "cut"
 
 
 class RunView(msgspec.Struct, frozen=True):

@@ -36,11 +36,13 @@ def sheet_rows(
     wanted: Collection[str],
     findings: Findings,
     max_bytes: int | None = None,
+    *,
+    typed: bool = False,
 ) -> list[Row]:
     """Return the rows of the chosen sheet, or else of the first visible one that has the most wanted columns.
 
-    Formulas give their stored results. Dates become ISO 8601 text, durations seconds, and empty cells "".
-    `max_bytes` limits the sheet's text, with 64 bytes added for each cell.
+    Formulas give their stored results. Empty cells become "". Unless the rows are `typed`, dates become ISO 8601 text
+    and durations seconds. `max_bytes` limits the sheet's text, with 64 bytes added for each cell.
 
     Raises:
         InputError: the workbook is damaged or too large, the sheet does not exist, or a row does not fit the header.
@@ -71,7 +73,8 @@ def sheet_rows(
         raise _too_large(source, max_bytes)
     rows: list[Row] = []
     for line, cells in lines[index + 1 :]:
-        if (values := header.values(cells + [""] * (width - len(cells)), len(rows) + 1, line)) is not None:
+        padded = [*(cells if typed else map(_json_value, cells)), *[""] * (width - len(cells))]
+        if (values := header.values(padded, len(rows) + 1, line)) is not None:
             rows.append(Row(len(rows) + 1, line, values))
     if rows:
         header.note_total(rows[-1].values, len(rows))
@@ -139,7 +142,7 @@ def _lines(sheet: Any, source: str, first: int, max_bytes: int | None) -> Genera
 
 
 def _records(lines: list[_Line]) -> list[Record]:
-    return [Record(line, list(map(str, cells))) for line, cells in lines[:SAMPLE_ROWS]]
+    return [Record(line, [str(_json_value(cell)) for cell in cells]) for line, cells in lines[:SAMPLE_ROWS]]
 
 
 def _value(cell: object) -> object:
@@ -148,12 +151,14 @@ def _value(cell: object) -> object:
     if isinstance(cell, float) and cell.is_integer() and abs(cell) < _EXACT_INTEGERS:
         return int(cell)
     if isinstance(cell, datetime) and cell.time() == time():
-        cell = cell.date()
+        return cell.date()
+    return "" if cell is None else cell
+
+
+def _json_value(cell: object) -> object:
     if isinstance(cell, date | time):
         return cell.isoformat()
-    if isinstance(cell, timedelta):
-        return cell.total_seconds()
-    return "" if cell is None else cell
+    return cell.total_seconds() if isinstance(cell, timedelta) else cell
 
 
 def _too_large(source: str, max_bytes: int) -> InputError:

@@ -1,7 +1,8 @@
 """Read a Parquet file in batches of rows."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import datetime
+from itertools import groupby
 from typing import IO, Any, Final
 
 import msgspec
@@ -52,7 +53,7 @@ def _records(stream: IO[bytes], source: str, findings: Findings, max_bytes: int 
             step = max(1, len(batch) * _SLICE_BYTES // max(1, batch.nbytes))
             for first in range(0, len(batch), step):
                 part = batch.slice(first, step)
-                for cells in zip(*(_values(part.column(name)) for name in names), strict=True):
+                for cells in zip(*(values_of(part.column(name)) for name in names), strict=True):
                     yield dict(zip(names, cells, strict=True))
     except InputError:
         raise
@@ -62,12 +63,37 @@ def _records(stream: IO[bytes], source: str, findings: Findings, max_bytes: int 
         raise InputError(source, "", f"this is not a readable Parquet file: {error}") from error
 
 
+class ArrowRows:
+    """Reads chosen rows of a Parquet file in one pass, as Arrow arrays. `names` are its columns."""
+
+    def __init__(self, stream: IO[bytes]) -> None:
+        file = pq.ParquetFile(stream, buffer_size=_BUFFER_BYTES, pre_buffer=False)
+        self._schema, self.names = file.schema_arrow, file.schema_arrow.names
+        self._batches = file.iter_batches(_BATCH_ROWS, use_threads=False)
+        self._batch: Any = ()
+        self._first = 1
+
+    def take(self, numbers: Sequence[int], names: Sequence[str]) -> list[Any]:
+        """Return these columns of the rows with these numbers, which count from 1 and follow all earlier ones."""
+        parts = []
+        for _, consecutive in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
+            run = [number for _, number in consecutive]
+            start, end = run[0], run[-1] + 1
+            while start < end:
+                while start >= self._first + len(self._batch):
+                    self._first, self._batch = self._first + len(self._batch), next(self._batches)
+                parts.append(self._batch.slice(start - self._first, end - start))
+                start += len(parts[-1])
+        return list(pa.Table.from_batches(parts, self._schema).select(names).columns)
+
+
 def _check_size(stream: IO[bytes], source: str, max_bytes: int) -> None:
     if expands_beyond(stream, max_bytes):
         raise InputError(source, "", f"it may expand to at most {max_bytes >> 20} MiB")
 
 
-def _values(column: Any) -> list[Any]:
+def values_of(column: Any) -> list[Any]:
+    """Return the values of an Arrow array as Python's."""
     if pa.types.is_timestamp(column.type) and column.type.unit == "ns":
         column = column.cast(pa.timestamp("us", column.type.tz), safe=False)  # Python has no nanoseconds
     if pa.types.is_float32(column.type):

@@ -3,6 +3,7 @@
 import codecs
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager
 from pathlib import Path, PurePath
 from typing import IO, Final
 
@@ -120,6 +121,17 @@ class Table:
         else:
             rows = (json_rows if self.kind == "json" else jsonl_rows)(self._chunks(on_bytes), self.name)
         return with_wanted_keys(rows, self.wanted, self.findings) if self.wanted else rows
+
+    def open(self) -> AbstractContextManager[IO[bytes]]:
+        """Open the content, decompressed."""
+        return self._content.open()
+
+    def typed_sheet(self) -> list[Row]:
+        """Read a workbook's rows again, with Python's dates, times and durations."""
+        from wsaios.tables.excel import sheet_rows  # noqa: PLC0415 - an extra
+
+        with self.open() as stream:
+            return sheet_rows(stream, self.name, self.options, self.wanted, Findings(), self._max_bytes, typed=True)
 
     def document(self) -> bytes:
         """Return the whole content in UTF-8.

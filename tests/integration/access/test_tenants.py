@@ -33,6 +33,7 @@ async def test_another_tenants_work_gives_the_same_error_as_work_that_does_not_e
             *(b.batch_status, b.wait),
             lambda each: b.usage(batch=each),
             lambda each: b.ask(requests.BatchRowsOf(decode(each, "batch"), 0, 10, arguments=True)),
+            lambda each: b.ask(requests.BatchResultType(decode(each, "batch"))),
             lambda each: b.ask(requests.BatchFields(decode(each, "batch"))),
             lambda each: b.ask(requests.BatchResults(decode(each, "batch"), 0, 10)),
         ],

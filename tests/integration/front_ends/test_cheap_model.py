@@ -37,7 +37,8 @@ async def test_confident_answers_are_kept(way, provider):
 async def test_map_runs_both_models_in_their_lane(provider):
     provider.script = answer
     rows = await asyncio.to_thread(wsaios.map, rows_of(48), model="chat", cheap_model="unpriced", agreement=0.6)
-    assert {(row["model"], row["result"].isupper()) for row in rows} == {("chat", False), ("unpriced", True)}
+    assert {row["model"] for row in rows} == {"chat", "unpriced"}
+    assert {row["result"] for row in rows} - {" WRONG\n"} == {"even", "odd"}
 
 
 def test_a_cheap_model_that_the_service_does_not_offer_is_refused(server):

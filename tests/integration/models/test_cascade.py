@@ -56,7 +56,7 @@ async def test_each_row_names_its_model_and_the_saving_agrees_with_the_bill(sche
     small, big = asked(service, "small"), asked(service, "big")
     assert (len(small), {*small.values(), *big.values()}) == (ROWS, {1})
     assert [row.model for row in rows] == ["big" if n in big else "small" for n in range(ROWS)]
-    assert all(json.loads(row.result).isupper() == (row.model == "small") for row in rows)
+    assert {json.loads(row.result) for n, row in enumerate(rows) if not is_hard(n)} == {"even", "odd"}
     assert view.cascade.kept == ROWS - len(big) > ROWS / 4
     assert view.cascade.saved == pytest.approx(view.cascade.kept * COSTS["big"] - ROWS * COSTS["small"])
     assert not any(each.body.get("logprobs") for each in service.requests if each.body["model"] == "big")
@@ -209,4 +209,4 @@ async def test_map_adds_the_column_model_and_previews_each_way(scheduler):
     online, batched, cheap, both = (await scheduler.map(rows, dry_run=True, **options)).ways
     assert [way.input_cost / online.input_cost for way in (batched, cheap, both)] == pytest.approx([0.5, 0.6, 0.3])
     done = await scheduler.map(rows, agreement=0.8, quiet=True, **options)
-    assert {(row["model"], row["result"].isupper()) for row in done} == {("big", False), ("small", True)}
+    assert {row["model"] for row in done} == {"big", "small"}

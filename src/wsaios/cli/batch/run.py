@@ -36,6 +36,7 @@ from wsaios.sdk.batch.provider_progress import WAITING
 from wsaios.sdk.batch.request import BatchRequest, request_of
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.batch.summary import Summary
+from wsaios.sdk.batch.tally import label_lines, warning_lines
 from wsaios.sdk.batch.text_forms import parse_params, parse_price
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.progress.displays import progress_for
@@ -189,6 +190,9 @@ def _handling_signals(interrupts: Interrupts) -> Iterator[None]:
 
 
 def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_json: bool) -> None:
+    if quiet or as_json:
+        for line in warning_lines(summary.prompt_warnings):
+            print_stderr(spell(line, flag_spelling))
     if as_json:
         print_json(plain(summary) | {"rate": round(summary.rate, 3)})
         return
@@ -219,6 +223,8 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         return
     yield f"{name}: {amount(summary.rows, 'row')}, {parts}"
     yield from _error_lines(summary)
+    yield from map(printable, label_lines(summary.labels))
+    yield from (spell(line, flag_spelling) for line in warning_lines(summary.prompt_warnings))
     yield from _usage_lines(summary)
     if summary.ran:
         before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""

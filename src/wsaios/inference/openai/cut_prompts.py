@@ -3,6 +3,8 @@
 import re
 from typing import Final
 
+from msgspec.structs import replace
+
 from wsaios.inference.openai.failover import Warn
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
@@ -23,11 +25,11 @@ class CutPrompts:
         self._found = 0
         self._next_warning = 1
 
-    def check(self, given: ModelInput, output: ModelOutput) -> None:
-        """Compare the input tokens that the server reports with the prompt that was sent."""
+    def check(self, given: ModelInput, output: ModelOutput) -> ModelOutput:
+        """Return the output, with a mark if the input tokens that the server reports are too few for the prompt."""
         tokens = output.input_tokens or 0
         if tokens < _SMALLEST_CONTEXT or output.estimated or not _was_cut(text := given.text, tokens):
-            return
+            return output
         self._found += 1
         if self._found == self._next_warning:
             self._next_warning *= 10
@@ -38,6 +40,7 @@ class CutPrompts:
                 input_tokens=tokens,
                 prompts_so_far=self._found,
             )
+        return replace(output, prompt_cut=True)
 
 
 def _was_cut(text: str, tokens: int) -> bool:

@@ -127,9 +127,7 @@ class OpenAiModel(Backend):
         """Stream a whole request, and pass on the server's own chunks. Failover is possible only before the first."""
         send = partial(self._forwarder.forward, given, on_chunk=on_chunk)
         output = await _or_error(self._failover.call(send, at_most_once=True))
-        if isinstance(output, ModelOutput):
-            self._cut_prompts.check(given, output)
-        return output
+        return self._cut_prompts.check(given, output) if isinstance(output, ModelOutput) else output
 
     async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Request the vectors together, if the inputs have the same parameters, and otherwise one by one."""
@@ -166,8 +164,7 @@ class OpenAiModel(Backend):
         else:
             document = await self._client.post(server, *self._request(given))
             output = delivered(_piece_of(document, server), given, server)
-        self._cut_prompts.check(given, output)
-        return output
+        return self._cut_prompts.check(given, output)
 
     async def _pieces(
         self, given: ModelInput, server: Server, answer: StreamedAnswer

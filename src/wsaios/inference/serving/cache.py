@@ -21,7 +21,7 @@ from wsaios.scheduler.api.records import Records
 
 ANSWERS: Final = MODEL_CACHE
 """The collection of records."""
-_ALSO_STORED: Final = ("thinking", "tool_calls", "logprobs")
+_ALSO_STORED: Final = ("thinking", "tool_calls", "logprobs", "prompt_cut")
 
 
 class AnswerCache:

@@ -65,9 +65,11 @@ class Meter:
         reason, cut_off = self._reasons.get(row), False
         if isinstance(output, ModelOutput) and output.finish_reason is not None:
             reason, cut_off = output.finish_reason, may_be_incomplete(output)
-        if reason is None:
+        prompt_cut = isinstance(output, ModelOutput) and output.prompt_cut
+        if reason is None and not prompt_cut:
             return result
-        return Metered(result, Spend(truncated=int(cut_off), finish_reason=safe_name(reason)))
+        ending = None if reason is None else safe_name(reason)
+        return Metered(result, Spend(truncated=int(cut_off), finish_reason=ending, cut_prompts=int(prompt_cut)))
 
     def _count_unanswered(self, inputs: Sequence[ModelInput], error: Exception) -> None:
         self._count(inputs, [error] * len(inputs))

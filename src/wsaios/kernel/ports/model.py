@@ -66,6 +66,7 @@ class ModelOutput(msgspec.Struct, frozen=True):
         refusal: The model's own words, if it declined to answer.
         service_tier: The tier that served the request, if the provider says.
         long_cache_write_tokens: How many of the cache writes are kept for an hour, which costs more.
+        prompt_cut: Whether the server seems to have read only a part of the prompt.
     """
 
     value: Any
@@ -82,6 +83,7 @@ class ModelOutput(msgspec.Struct, frozen=True):
     refusal: str = ""
     service_tier: str = ""
     long_cache_write_tokens: int = 0
+    prompt_cut: bool = False
 
 
 class UnusableAnswer(Exception):

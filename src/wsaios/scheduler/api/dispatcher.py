@@ -14,6 +14,7 @@ from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.filters import BatchFilter, TaskFilter
 from wsaios.kernel.rollout import Rollout
 from wsaios.kernel.task import DEFAULT_TENANT, Batch, BatchState
+from wsaios.kernel.value_type import ValueType
 from wsaios.kernel.views import BatchView, RowResult, RunView, Status
 from wsaios.scheduler.api.requests import (
     MAX_NUMBER,
@@ -35,6 +36,7 @@ from wsaios.scheduler.api.requests import (
     BatchProgressOf,
     BatchRelease,
     BatchResults,
+    BatchResultType,
     BatchResume,
     BatchRows,
     BatchRowsOf,
@@ -103,7 +105,7 @@ from wsaios.scheduler.api.requests import (
 from wsaios.scheduler.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.scheduler.planning.calls import check_integer, check_name
 from wsaios.scheduler.service.alerts import list_alerts
-from wsaios.scheduler.service.batch_results import result_fields, results_page, with_input_ids, with_inputs
+from wsaios.scheduler.service.batch_results import result_fields, result_type, results_page, with_input_ids, with_inputs
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.task_logs import task_logs
 from wsaios.scheduler.service.usage import usage_rows
@@ -193,6 +195,7 @@ class Dispatcher:
             BatchResults: self._batch_results,
             BatchRowsOf: self._batch_rows,
             BatchFields: self._batch_fields,
+            BatchResultType: self._batch_result_type,
             BatchDefinitionOf: self._batch_definition,
             BatchEnd: self.wait,
             FollowOpen: self._follow_open,
@@ -339,6 +342,9 @@ class Dispatcher:
 
     async def _batch_fields(self, request: BatchFields) -> list[str] | None:
         return await result_fields(self._service.inspector, await self._service.batch(request.batch))
+
+    async def _batch_result_type(self, request: BatchResultType) -> ValueType | None:
+        return result_type(await self._service.batch(request.batch))
 
     async def _arguments(self, request: ArgumentsOf) -> bytes:
         return await self._service.inspector.arguments(request.task)

@@ -27,6 +27,7 @@ from wsaios.kernel.task import Batch
 from wsaios.kernel.task_log import LogLine
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb, TriggerView
 from wsaios.kernel.usage import UsageRow
+from wsaios.kernel.value_type import ValueType
 from wsaios.kernel.views import BatchView, Overview, RowResult, RunView, Status, StepView, Transition, Why
 
 A = TypeVar("A")
@@ -488,6 +489,12 @@ class BatchRowsOf(Read[list[RowResult]], frozen=True, tag="batch_rows_of"):
 
 class BatchFields(Read[list[str] | None], frozen=True, tag="batch_fields"):
     """Return the fields of the schema that a batch's results fit, or None if the ledger does not say."""
+
+    batch: Number
+
+
+class BatchResultType(Read[ValueType | None], frozen=True, tag="batch_result_type"):
+    """Return the type that a schema gives to a batch's results, or None if the ledger does not say."""
 
     batch: Number
 

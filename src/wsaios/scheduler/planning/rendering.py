@@ -5,6 +5,7 @@ refuse that codec, so they fail such a row instead of sending it as it is. Each 
 """
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -62,6 +63,14 @@ def render_row(
     if "params" in own and "params" in shared:
         arguments["params"] = shared["params"] | check_params("params", own["params"])
     return arguments
+
+
+def has_blank_prompt(definition: BatchDefinition, stored: bytes) -> bool:
+    """Return whether a stored row has no text for any placeholder of its batch's template."""
+    with suppress(InvalidInput):
+        row = decode_row(split_stored(stored)[0])
+        return definition.prompt is not None and template_of(definition.prompt).is_blank(row)
+    return False
 
 
 def render_stage(template: str, row: Mapping[str, Any], result: object) -> str:

@@ -17,6 +17,7 @@ _MAX_PATH_CHARS: Final = 2000
 _TOKEN: Final = re.compile(r"(\{\{|\}\}|\{[^{}]+\}|[{}])")
 _STEP: Final = re.compile(r"""\.([^.\[\]]+)|\["([^"]*)"\]|\['([^']*)'\]|\[([^\[\]]+)\]""")
 _INDEX: Final = re.compile(r"-?[0-9]{1,9}")
+_INVISIBLE: Final = re.compile(r"[\s\u200b-\u200d\ufeff]*+")
 _BRACES: Final = "write {{ and }} for literal braces"
 
 
@@ -56,6 +57,10 @@ class Template(msgspec.Struct, frozen=True):
         """The columns to look for: each placeholder as it is written, then the column at which each path starts."""
         return (*self.columns, *(steps[0].before for each in self.columns if (steps := _steps(each))))
 
+    def is_blank(self, values: Mapping[str, Any]) -> bool:
+        """Return whether the row has no text for any placeholder, so that a model would see only the instructions."""
+        return all(is_blank(value_of(column, values)) for column in self.columns)
+
     def render(self, values: Mapping[str, Any]) -> str:
         """Insert the row's values verbatim. Null is inserted as nothing, and any other non-string as JSON.
 
@@ -78,6 +83,11 @@ class Template(msgspec.Struct, frozen=True):
 def template_of(text: str) -> Template:
     """Parse a template that has been validated. Recent ones are cached."""
     return Template.parse(text, "prompt")
+
+
+def is_blank(value: object) -> bool:
+    """Return whether a cell is null, has only invisible characters, or is an empty list or object."""
+    return _INVISIBLE.fullmatch(value) is not None if isinstance(value, str) else value in (None, [], {})
 
 
 def value_of(placeholder: str, values: Mapping[str, Any], field: str = "prompt") -> object:

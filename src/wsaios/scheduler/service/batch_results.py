@@ -16,8 +16,11 @@ from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch, BatchState, Failure
-from wsaios.kernel.views import RowResult
+from wsaios.kernel.value_type import ValueType
+from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, RowResult
 from wsaios.scheduler.planning.json_schema import schema_fields
+from wsaios.scheduler.planning.rendering import has_blank_prompt
+from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.scheduler.service.inspect import ID_COLUMN, Inspector
 from wsaios.scheduler.service.records import RecordService
 from wsaios.scheduler.service.task_inputs import arguments_json, stored_columns
@@ -25,6 +28,8 @@ from wsaios.scheduler.service.wait import WaitService
 
 FIELDS: Final = "fields"
 """The key under which `batch run` stores the names in a batch's `meta`."""
+RESULT_TYPE: Final = "result_type"
+"""The key under which it stores the type of the results, if the definition does not have their schema."""
 INPUT_IDS: Final = "input_ids"
 """The records in which release 0.2.0 stored an upload's ids, `IDS_PER_RECORD` under each key ``BATCH/ROWS_BEFORE``."""
 IDS_PER_RECORD: Final = 1000
@@ -40,6 +45,7 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
     found: dict[int, tuple[str, bytes, Failure | None, bool]] = {}
     thinking: dict[int, str] = {}
     models: dict[int, str] = {}
+    warnings: dict[int, str] = {}
     size_bytes, last, cheap_model = 0, 0, definition_of(batch.meta).cheap_model
     async for outcome, result in waits.outcomes([(part.first, part.length) for part in window]):
         state = State(outcome.state)
@@ -49,6 +55,8 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
         thinking[outcome.id] = outcome.body.thinking
         if cheap_model is not None and failure is None:
             models[outcome.id] = cheap_model if is_kept(outcome.body.cascade) else batch.handler.removeprefix(MODEL)
+        if failure is None and outcome.body.spend is not None and outcome.body.spend.cut_prompts:
+            warnings[outcome.id] = CUT_PROMPT
         size_bytes += len(result) + len(outcome.body.thinking)
         if size_bytes > _PAGE_BYTES:
             last = outcome.id
@@ -56,8 +64,9 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
     absent = ("pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished", b"", None, False)
     page = []
     for row, number in enumerate(walk(window), after + 1):
-        thought, model = thinking.get(number, ""), models.get(number, "")
-        page.append(RowResult(row, encode(number), *found.get(number, absent), thinking=thought, model=model))
+        thought, model, warning = (each.get(number, "") for each in (thinking, models, warnings))
+        ending = found.get(number, absent)
+        page.append(RowResult(row, encode(number), *ending, thinking=thought, model=model, prompt_warning=warning))
         if number == last:
             break
     return page
@@ -78,7 +87,8 @@ async def with_input_ids(records: RecordService, batch: Batch, page: list[RowRes
 async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult], *, columns: bool) -> list[RowResult]:
     """Return the rows of a page with their ids and, with `columns`, their inputs; fewer rows once those exceed 4 MiB.
 
-    A row's inputs are its columns if the batch stores them, and otherwise its arguments.
+    A row's inputs are its columns if the batch stores them, and otherwise its arguments. A row whose placeholders
+    are all blank gets its `prompt_warning`.
 
     Raises:
         NotPossible: later stages have replaced the inputs.
@@ -87,7 +97,7 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
     if columns and batch.meta.get(THEN) and not definition.renders:
         hint = "each stage replaces a row's arguments, so the ledger does not have them; submit with store_columns"
         raise NotPossible("add the input's columns to", encode(batch.id, "batch"), "a batch with stages", hint)
-    if not columns and definition.id_column is None:
+    if not columns and definition.id_column is None and definition.prompt is None:
         return page
     rows, size_bytes = [], 0
     for first in range(0, len(page), _ARGUMENTS_PER_QUERY):
@@ -98,6 +108,8 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
             if payload is None and row.state == "unfinished" and batch.state != BatchState.ABORTED:
                 with suppress(UnknownTask):
                     payload = (await inspector.view(number)).payload  # it is still in the intake
+            if payload is not None and has_blank_prompt(definition, payload.data):
+                row = replace(row, prompt_warning=BLANK_PROMPT)  # noqa: PLW2901
             if payload is not None and batch.handler.startswith(MODEL) and MARK in payload.data:
                 payload = await _with_content(inspector, batch.tenant, payload, definition.id_column, columns=columns)
             rows.append(row if payload is None else _with_input(row, payload, definition.id_column, columns=columns))
@@ -133,6 +145,15 @@ def _window(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:
             yield IdRange(part.at(skip), length)
             count -= length
         skip = max(0, skip - part.length)
+
+
+def result_type(batch: Batch) -> ValueType | None:
+    """Return the type of a batch's results, if its definition or ``batch run`` has recorded their schema."""
+    if (schema := definition_of(batch.meta).answer_schema) is not None and not batch.meta.get(THEN):
+        return type_of(schema)
+    with suppress(msgspec.ValidationError):  # it is absent, or the submitter has used the key for something else
+        return msgspec.convert(batch.meta.get(RESULT_TYPE), ValueType)
+    return None
 
 
 async def result_fields(inspector: Inspector, batch: Batch) -> list[str] | None:

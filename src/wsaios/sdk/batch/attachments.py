@@ -5,11 +5,14 @@ Only the process that reads the input opens files. Its rows refer to their conte
 
 import binascii
 import hashlib
+import io
 import os
 import re
 import stat
+import sys
 from base64 import b64decode
 from collections.abc import Iterable, Iterator, Sequence
+from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import unquote, urlsplit
@@ -35,6 +38,7 @@ _URL: Final = re.compile(r"(?!file:)[a-z][a-z0-9+.-]+://", re.IGNORECASE)
 _DATA_URL: Final = re.compile(r"data:[^,]{0,200};base64,")
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/]{16,}={0,2}")
 _MAX_PATH_CHARS: Final = 4096
+_PNG_MODES: Final = frozenset({"1", "L", "LA", "I;16", "P", "RGB", "RGBA"})
 
 
 class _Content(NamedTuple):
@@ -210,6 +214,25 @@ class Attachments:
         if (encoded := size_bytes * 4 // 3) > self._limit_bytes:
             sizes = f"{encoded:,} bytes in base64, and a request may have {self._limit_bytes:,}"
             raise InvalidInput(what, f"has {sizes}; {RAISE_LIMIT}")
+
+
+def with_image_bytes(cell: Any) -> Any:
+    """Return a cell with each Pillow image in it encoded: as JPEG if it was read from one, and otherwise as PNG."""
+    if isinstance(cell, list | tuple):
+        return [with_image_bytes(each) for each in cell]
+    # Pillow is no dependency, but it is loaded if the cell is one of its images.
+    if (pillow := sys.modules.get("PIL.Image")) is None or not isinstance(cell, pillow.Image):
+        return cell
+    file = io.BytesIO()
+    # The orientation of a photo is in its EXIF data. The rest of it, such as the location, is not sent.
+    upright = import_module("PIL.ImageOps").exif_transpose(cell) if getattr(cell, "info", {}).get("exif") else cell
+    if upright.mode not in _PNG_MODES:
+        upright = upright.convert("RGB")
+    if cell.format in {"JPEG", "MPO"}:
+        upright.save(file, "JPEG", quality=95)
+    else:
+        upright.save(file, "PNG", exif=b"")
+    return file.getvalue()
 
 
 def _content_part(url: str, pdf_name: str | None) -> dict[str, Any]:

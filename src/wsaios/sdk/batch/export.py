@@ -5,17 +5,20 @@ import tempfile
 import threading
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 from typing import IO, Any, Final, Self
 
 import msgspec
 
+from wsaios.kernel.errors import WrongVersion
 from wsaios.kernel.ids import decode
 from wsaios.kernel.task import HandlerSpec
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.planning.json_schema import schema_fields
+from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.scheduler.service.inspect import ID_COLUMN
 from wsaios.sdk.batch.result_files import in_thread
 from wsaios.sdk.batch.row_ids import OriginalInput
@@ -45,7 +48,7 @@ class BatchExport:
         self._layout = layout
         self._names = names
         self._original = original
-        self._any_truncated = self._any_thinking = False
+        self._any_truncated = self._any_thinking = self._any_warning = False
         self.states: Counter[str] = Counter()
 
     @classmethod
@@ -74,9 +77,13 @@ class BatchExport:
             NotPossible: the arguments are needed, but later stages have replaced them.
         """
         fields = await ask(requests.BatchFields(decode(batch.id, "batch")))
-        if fields is None:
+        answer = None
+        with suppress(WrongVersion):  # the owner is of an earlier release
+            answer = await ask(requests.BatchResultType(decode(batch.id, "batch")))
+        if fields is None and answer is None:
             last = (specs or {}).get(batch.then[-1].handler if batch.then else batch.handler)
-            fields = () if last is None or last.model is None else schema_fields(last.model.schema)
+            if last is not None and last.model is not None and last.model.schema is not None:
+                fields, answer = schema_fields(last.model.schema), type_of(last.model.schema)
         has_ids = ID_COLUMN in batch.meta or (original is not None and original.id_column is not None)
         own = (_INPUT_ID, *_COLUMNS) if has_ids else _COLUMNS
         inputs: Sequence[str] = ()
@@ -84,7 +91,13 @@ class BatchExport:
             inputs = await (_input_names(ask, batch) if original is None else asyncio.to_thread(original.columns))
         names = free_names(inputs, own, INPUT_PREFIX)
         layout = ResultLayout.of(
-            own, tuple(names.values()), fields, keep_failed=keep_failed, names_model=batch.cascade is not None
+            own,
+            tuple(names.values()),
+            fields or (),
+            keep_failed=keep_failed,
+            names_model=batch.cascade is not None,
+            answer=answer,
+            originals=None if original is None else original.originals(names, "row"),
         )
         return cls(ask, batch, layout, names, original)
 
@@ -104,6 +117,7 @@ class BatchExport:
             self.states.update(row.state for row in page)
             self._any_truncated |= any(row.truncated for row in page)
             self._any_thinking |= any(row.thinking for row in page)
+            self._any_warning |= any(row.prompt_warning for row in page)
             yield _encode_lines([self._line(row, *given) for row, given in zip(page, inputs, strict=False)])
         if originals is not None:
             await asyncio.to_thread(next, originals, None)  # reading past the last row verifies the file
@@ -123,7 +137,13 @@ class BatchExport:
         with tempfile.TemporaryFile(dir=path.parent) as file:
             await self._copy_lines(file)
             stop = threading.Event()
-            table = self._layout.table(file, stop, any_truncated=self._any_truncated, any_thinking=self._any_thinking)
+            table = self._layout.table(
+                file,
+                stop,
+                any_truncated=self._any_truncated,
+                any_thinking=self._any_thinking,
+                any_warning=self._any_warning,
+            )
             return await in_thread(lambda: write_table(table, path), stop)
 
     async def _copy_lines(self, file: IO[bytes]) -> None:
@@ -145,6 +165,8 @@ class BatchExport:
             line[layout.model] = row.model or None
         if row.truncated:
             line[layout.truncated] = True
+        if row.prompt_warning:
+            line[layout.prompt_warning] = row.prompt_warning
         if row.thinking:
             line[layout.thinking] = row.thinking
         line.update((column, inputs[name]) for name, column in self._names.items() if name in inputs)

@@ -1,24 +1,28 @@
-"""The columns that results get beside their own: the input's, with `keep_columns`, and a schema's fields."""
+"""The columns that results get beside their own: the input's, with `keep_columns`, and those of a schema."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL
-from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.sdk.batch.input_file import InputTable
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection
-from wsaios.tables.output.layout import INPUT_PREFIX, RESULT_COLUMNS, free_names
+from wsaios.tables.originals import TYPED_KINDS, Originals, python_values
+from wsaios.tables.output.layout import INPUT_PREFIX, RESULT_COLUMNS, free_name, free_names
 
 
 class KeptColumns:
-    """All columns of a checked input. `names` are their names in the results, in order of first appearance."""
+    """All columns of a checked input. `names` are their names in the results, in order of first appearance.
 
-    def __init__(self, table: InputTable, selection: RowSelection, checked: CheckedInput) -> None:
-        """Read the input to find its columns.
+    `originals` has their own types, if both the input and the results have a format with more types than JSON.
+    """
+
+    def __init__(self, table: InputTable, selection: RowSelection, checked: CheckedInput, out: str = "") -> None:
+        """Read the input to find its columns. `out` is the name of the results file.
 
         Raises:
             InputError: a column is named ``result``, or the input has changed since it was checked.
@@ -37,6 +41,8 @@ class KeptColumns:
         # Refusing a column `id` would send the user to `id_column`, which makes another batch and runs every row again.
         self._names = free_names(found, RESULT_COLUMNS, INPUT_PREFIX)
         self.names = tuple(self._names.values())
+        is_typed = table.kind in TYPED_KINDS and Path(out).suffix.lower()[1:] in TYPED_KINDS
+        self.originals = Originals(table, self._names, free_name("row", self.names, "$")) if is_typed else None
 
     def values(self) -> Iterator[dict[str, Any]]:
         """Yield the kept values of each row, in order.
@@ -46,20 +52,27 @@ class KeptColumns:
         """
         names = self._names
         for row in self._table.verified_rows(self._count):
-            yield {names[name]: value for name, value in row.values.items() if name in names}
+            kept = {names[name]: value for name, value in row.values.items() if name in names}
+            yield kept if self.originals is None else {self.originals.row_key: row.number, **kept}
 
 
-def declared_fields(models: Mapping[str, ServedModel], handler: str) -> tuple[str, ...]:
-    """Return the fields of the schema in the settings of the model that this handler runs, if it runs one."""
-    model = models.get(handler.removeprefix(MODEL)) if handler.startswith(MODEL) else None
-    return () if model is None else schema_fields(model.config.schema)
+def typed_rows(table: InputTable, count: int) -> list[dict[str, Any]]:
+    """Return the first `count` rows, with the values of a Parquet file or a workbook in their own types."""
+    rows = [dict(row.values) for row in table.verified_rows(count)]
+    if rows and table.kind in TYPED_KINDS:
+        with Originals(table, {name: name for name in rows[0]}, "").reader() as take:
+            for name, column in take(range(1, count + 1)).items():
+                for row, value in zip(rows, python_values(column), strict=True):
+                    row[name] = value
+    return rows
 
 
-def answer_fields(stages: Sequence[str], prompts: Prompts | None, models: Mapping[str, ServedModel]) -> tuple[str, ...]:
-    """Return the fields of what the last of these handlers answers. The option `schema` applies only to the first."""
+def result_schema(stages: Sequence[str], prompts: Prompts | None, models: Mapping[str, ServedModel]) -> object:
+    """Return the schema of what the last of these handlers answers, or None. The batch's own is only for the first."""
     if len(stages) == 1 and prompts is not None:
         if prompts.lines is not None:
-            return ()
+            return None
         if "schema" in prompts.shared:
-            return schema_fields(prompts.shared["schema"])
-    return declared_fields(models, stages[-1])
+            return prompts.shared["schema"]
+    model = models.get(stages[-1].removeprefix(MODEL)) if stages[-1].startswith(MODEL) else None
+    return None if model is None else model.config.schema

@@ -30,12 +30,14 @@ from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS, BatchOp
 from wsaios.scheduler.planning.calls import stages_of
 from wsaios.scheduler.planning.cascade_options import WHOLE_REQUEST
 from wsaios.scheduler.planning.chains import Chain
+from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.scheduler.planning.provider_batch_options import check_url
-from wsaios.scheduler.service.batch_results import FIELDS
+from wsaios.scheduler.planning.schema_types import type_of
+from wsaios.scheduler.service.batch_results import FIELDS, RESULT_TYPE
 from wsaios.sdk.batch.attachments import RUNNING_WITH_ATTACHMENTS, Attachments
 from wsaios.sdk.batch.input_file import InputFile, InputTable
-from wsaios.sdk.batch.kept_columns import KeptColumns, answer_fields
+from wsaios.sdk.batch.kept_columns import KeptColumns, result_schema
 from wsaios.sdk.batch.on_workers import (
     function_or_stand_in,
     is_stand_in,
@@ -52,6 +54,7 @@ from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entr
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
 from wsaios.sdk.batch.supplied import Supplied
+from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.registry import Registry
 from wsaios.tables.content import OnBytes
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
@@ -134,6 +137,16 @@ class BatchPlan(msgspec.Struct, frozen=True):
         }
         return {name: lane for name, lane in lanes.items() if lane is not None and lane in remote}
 
+    @property
+    def _type_is_in_settings(self) -> bool:
+        is_own = not self.request.then and self.request.given(("schema", "labels"))
+        return self.layout.answer is not None and not is_own
+
+    def tally(self) -> Tally:
+        """Return new counts for the results. A later stage replaces the labels, so they are then not counted."""
+        prompts = self.intake.prompts
+        return Tally(None if prompts is None or self.request.then else prompts.labels)
+
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""
         request, files = self.request, self.files
@@ -154,6 +167,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "way": request.way,
             "revisions": self.revisions,
             **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
+            **({RESULT_TYPE: msgspec.to_builtins(self.layout.answer)} if self._type_is_in_settings else {}),
             **({"attach": list(request.attach)} if request.attach else {}),
             **({PROMPT_START: request.prompt[: 2 * PROMPT_START_LENGTH]} if request.attach and request.prompt else {}),
             **({"cheap": request.identity(BatchOptions)} if request.cheap_model else {}),
@@ -287,10 +301,21 @@ def prepare(
     finally:
         for note in table.notes:
             on_note(note)
-    kept = KeptColumns(table, intake, checked) if request.keep_columns else None
-    fields = answer_fields(request.stages, prompts, models.served)
+    kept = (
+        KeptColumns(table, intake, checked, "" if paths is None else paths.results.name)
+        if request.keep_columns
+        else None
+    )
+    schema = result_schema(request.stages, prompts, models.served)
     inputs, names_model = () if kept is None else kept.names, bool(request.cheap_handlers)
-    layout = ResultLayout.of(inputs=inputs, fields=fields, keep_failed=request.keep_failed, names_model=names_model)
+    layout = ResultLayout.of(
+        inputs=inputs,
+        fields=schema_fields(schema),
+        keep_failed=request.keep_failed,
+        names_model=names_model,
+        answer=None if schema is None else type_of(schema),
+        originals=None if kept is None else kept.originals,
+    )
     if paths is not None:
         paths.check_format(checked.rows, layout)
     key = _key(

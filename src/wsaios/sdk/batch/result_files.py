@@ -18,8 +18,10 @@ from wsaios.kernel.message import option
 from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Outcome
+from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT
 from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.kept_columns import KeptColumns
+from wsaios.sdk.batch.tally import Tally
 from wsaios.tables.output.formats import check_extension, writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
 from wsaios.tables.output.layout import ResultLayout, error_text
@@ -80,7 +82,7 @@ class ResultFiles:
 
     `stages` are the handlers that a row passes through. If there are several, an error names the one that failed.
     `results` and `errors` collect JSON lines, which `finish` converts if the output has another format.
-    `truncated` counts the results that may be incomplete.
+    `truncated` counts the results that may be incomplete, and `tally` their labels and warnings.
     """
 
     def __init__(
@@ -105,21 +107,25 @@ class ResultFiles:
         self._any_thinking = False
         self._error_thinking = False
         self.truncated = 0
+        self.tally = Tally(None)
         self._layout = layout
         self._inputs = None if kept is None else kept.values()
         self._write_table = writer_for(paths.results)
         self._stop = threading.Event()
 
-    def add(self, number: int, row_id: RowId, outcome: Outcome, result: bytes) -> None:
-        """Write the outcome of data row `number` (counted from 1)."""
+    def add(self, number: int, row_id: RowId, outcome: Outcome, result: bytes, *, blank: bool = False) -> None:
+        """Write the outcome of data row `number` (counted from 1). `blank` says that it had no text for its prompt."""
         truncated = outcome.state == _SUCCEEDED and outcome.body.spend is not None and outcome.body.spend.truncated > 0
         self.truncated += truncated
+        warning = self._count(outcome, result, blank=blank)
         if self._openai_format:
             self._add_openai_line(str(row_id), outcome, result)
             return
         more = {} if self._inputs is None else next(self._inputs, {})
         if thinking := outcome.body.thinking:
             more = {self._layout.thinking: thinking, **more}
+        if warning:
+            more = {self._layout.prompt_warning: warning, **more}
         if outcome.state == _SUCCEEDED:
             if self._layout.model is not None:
                 model = self._cheap_model if is_kept(outcome.body.cascade) else self._stages[0].removeprefix(MODEL)
@@ -138,6 +144,15 @@ class ResultFiles:
         self._failed = True
         if self._layout.error is not None:
             self._add_result(row_id, b"null", more, error_text(kind, message))
+
+    def _count(self, outcome: Outcome, result: bytes, *, blank: bool) -> str:
+        """Add a row to `tally`, and return the warning about its prompt, if any."""
+        is_cut = outcome.state == _SUCCEEDED and outcome.body.spend is not None and outcome.body.spend.cut_prompts > 0
+        if warning := BLANK_PROMPT if blank else CUT_PROMPT if is_cut else "":
+            self.tally.warnings[warning] += 1
+        if self.tally.labels is not None and outcome.state == _SUCCEEDED:
+            self.tally.add_label(msgspec.json.decode(result))
+        return warning
 
     def _add_result(self, row_id: RowId, result: bytes, more: dict[str, Any], error: str | None) -> None:
         if self._layout.error is not None:
@@ -208,6 +223,7 @@ class ResultFiles:
             self._stop,
             any_truncated=self.truncated > 0,
             any_thinking=self._any_thinking,
+            any_warning=bool(self.tally.warnings),
             as_lines=as_lines,
             skip=skip,
         )

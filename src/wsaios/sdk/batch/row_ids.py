@@ -11,6 +11,7 @@ from wsaios.sdk.batch.result_files import RowId
 from wsaios.sdk.batch.rows.reader import text_column
 from wsaios.tables.formats.mapping import row_id
 from wsaios.tables.options import TableOptions
+from wsaios.tables.originals import TYPED_KINDS, Originals
 
 
 class OriginalInput:
@@ -36,6 +37,10 @@ class OriginalInput:
         """Return the columns in order of first appearance, without one named ``id`` that is the id column."""
         found = {name: None for _, values in self.rows() for name in values}
         return [name for name in found if not name == self.id_column == "id"]
+
+    def originals(self, names: Mapping[str, str], row_key: str) -> Originals | None:
+        """Return the columns with their own types, or None if the file's format has only those of JSON."""
+        return Originals(self._table, names, row_key) if self._table.kind in TYPED_KINDS else None
 
     def rows(self) -> Iterator[tuple[RowId, Mapping[str, Any]]]:
         """Yield the id and the values of each row. Without an id column, the id is the row's number.

@@ -30,6 +30,7 @@ from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.replaced_batches import collect_answers, replaced_at_provider
 from wsaios.sdk.batch.summary import Summary, summary_of
+from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.batch.writing import temporary_files, wrote_files
 from wsaios.sdk.batch.written_files import WrittenFiles
 from wsaios.sdk.working_dir import ledger_from
@@ -58,6 +59,7 @@ class BatchRun:
         self._names_ledger = ledger is not None
         self._errors: tuple[ErrorCount, ...] = ()
         self._truncated: int | None = None
+        self._tally = Tally(None)
         self._scheduler = host or OwnScheduler(plan, self._url, grace_s)
         self._driver = BatchDriver(plan, self._scheduler, listener)
         self._records = WrittenFiles(self._scheduler, plan.paths.results)
@@ -179,9 +181,9 @@ class BatchRun:
         return batch is not None and await wrote_files(self._plan, self._scheduler, batch)
 
     async def _write(self, batch: Batch, guard: OutputGuard) -> None:
-        plan = self._plan
-        async with temporary_files(plan, self._scheduler, batch, plan.row_ids(), self._listener) as files:
-            self._truncated = files.truncated
+        plan, blank_rows = self._plan, self._plan.table.findings.blank_rows
+        async with temporary_files(plan, self._scheduler, batch, plan.row_ids(), self._listener, blank_rows) as files:
+            self._truncated, self._tally = files.truncated, files.tally
             await guard.before_install(batch)
             if files.differ():
                 files.install(self._scheduler.failpoint)
@@ -207,6 +209,8 @@ class BatchRun:
         )
         if not isinstance(self._scheduler, OwnScheduler):
             summary = replace(summary, prices={}, cache_hits=None)  # only that scheduler knows them
+        if summary.finished:
+            summary = replace(summary, labels=self._tally.labels, prompt_warnings=dict(self._tally.warnings))
         usage = driver.spent.view() if driver.spent.calls else None
         truncated = driver.spent.truncated if self._truncated is None else self._truncated
         return replace(summary, top_errors=self._errors, stopped=driver.stopped, usage=usage, truncated=truncated)

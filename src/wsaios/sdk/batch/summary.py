@@ -33,6 +33,8 @@ class Summary(msgspec.Struct, frozen=True):
         prices: by model, the price in this run and where it came from.
         provider_batches: the ids of its latest batches at the provider's batch API.
         cascade: what the cheap model has done and saved; None if there is none.
+        labels: the rows of each label; None unless the batch has finished and its results are labels.
+        prompt_warnings: the rows of a finished batch whose prompt was ``blank``, and those whose prompt was ``cut``.
     """
 
     id: str | None
@@ -58,6 +60,8 @@ class Summary(msgspec.Struct, frozen=True):
     prices: dict[str, str] = {}
     provider_batches: tuple[str, ...] = ()
     cascade: CascadeView | None = None
+    labels: dict[str, int] | None = None
+    prompt_warnings: dict[str, int] = {}
 
     @property
     def ended(self) -> int:

@@ -10,6 +10,7 @@ import msgspec
 from wsaios.config.file import Config
 from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InputError
+from wsaios.sdk.batch.attachments import with_image_bytes
 from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.formats.header import folded
@@ -30,10 +31,11 @@ class Records(Protocol):
 
 
 class InputRows(InputFile):
-    """Rows in memory, which a batch reads as JSON Lines."""
+    """Rows in memory, which a batch reads as JSON Lines. The columns in `attach` may hold Pillow images."""
 
-    def __init__(self, rows: Records) -> None:
+    def __init__(self, rows: Records, attach: Collection[str] = ()) -> None:
         self._rows = rows
+        self._attach = set(map(folded, attach))
         self.source, self.path = rows.label, Path(rows.label)
         self.content, self.size_bytes = Content(io.BytesIO(), rows.label), 0
 
@@ -48,6 +50,7 @@ class InputRows(InputFile):
         # If a column is missing, the error lists those that exist.
         complete = all(any(folded(each).startswith(folded(name)) for name in needed) for each in wanted)
         records, left_out = self._rows.records(needed if only_wanted and wanted and complete else names), {}
+        self._encode_images(records, [name for name in needed if folded(name) in self._attach])
         try:
             lines = _encoder.encode_lines(records)
         except _UNENCODABLE:
@@ -63,6 +66,15 @@ class InputRows(InputFile):
             if empty := sum(record.get(name) is None for record in records):
                 table.findings.add(f"empty {name}", f"{name!r} has no value in {empty:,} of {len(records):,} rows")
         return table
+
+    def _encode_images(self, records: list[dict[str, Any]], columns: Sequence[str]) -> None:
+        for number, record in enumerate(records, 1):
+            for name in record.keys() & columns:
+                try:
+                    record[name] = with_image_bytes(record[name])
+                except (OSError, ValueError) as error:
+                    place = f"row {number}, column {name!r}"
+                    raise InputError(self.source, place, f"the image cannot be encoded: {error}") from None
 
     def _drop_unencodable(self, records: list[dict[str, Any]], needed: Collection[str]) -> dict[str, str]:
         reasons: dict[str, str] = {}

@@ -1,6 +1,6 @@
 """Write the rows of a finished batch to temporary output files, to install them or to compare them."""
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Container, Iterator
 from contextlib import asynccontextmanager, suppress
 from itertools import count, islice
 
@@ -20,9 +20,17 @@ from wsaios.tables.output.layout import ResultLayout
 
 @asynccontextmanager
 async def temporary_files(
-    plan: BatchPlan, host: FileHost, batch: Batch, row_ids: Iterator[RowId], listener: BatchListener
+    plan: BatchPlan,
+    host: FileHost,
+    batch: Batch,
+    row_ids: Iterator[RowId],
+    listener: BatchListener,
+    blank_rows: Container[int] = (),
 ) -> AsyncIterator[ResultFiles]:
-    """Yield the complete temporary files of a batch. Those that are not installed are deleted on exit."""
+    """Yield the complete temporary files of a batch. Those that are not installed are deleted on exit.
+
+    `blank_rows` are the numbers of the rows to mark because they had no text for their prompt.
+    """
     listener.phase("write", batch.rows)
     expected_rows = zip(walk([IdRange(*part) for part in batch.ranges]), row_ids, strict=True)
     with result_files(
@@ -34,13 +42,14 @@ async def temporary_files(
         openai_format=plan.openai_format,
         cheap_model=plan.request.cheap_model,
     ) as files:
+        files.tally = plan.tally()
         number = 0
         async for outcome, result in host.outcomes(batch):
             task, row_id = next(expected_rows)
             if outcome.id != task:
                 raise LedgerBroken(host.url, f"row {number + 1} of {encode(batch.id, 'batch')} has no outcome")
             number += 1
-            files.add(number, row_id, outcome, result)
+            files.add(number, row_id, outcome, result, blank=number in blank_rows)
             if number % CHUNK_ROWS == 0:
                 listener.advance(number)
         if next(expected_rows, None) is not None:

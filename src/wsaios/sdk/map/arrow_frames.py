@@ -2,13 +2,20 @@
 
 import sys
 from collections.abc import Callable
-from typing import Any
+from contextlib import suppress
+from typing import Any, Final
 
 import narwhals as nw
 
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
-from wsaios.sdk.map.frames import ColumnFrame, Columns
+from wsaios.kernel.value_type import ValueType
+from wsaios.sdk.map.frames import ColumnFrame, Columns, Types, Warn
+from wsaios.tables.output.column_types import Misfit, converted
 from wsaios.tables.output.table import json_text
+
+_MAX_SPARSE_FIELDS: Final = 32
+_DECLARED: Final = {"integer": nw.Int64, "number": nw.Float64, "boolean": nw.Boolean, "date": nw.Date}
 
 
 class ArrowFrame(ColumnFrame):
@@ -28,13 +35,12 @@ class ArrowFrame(ColumnFrame):
             return [None if text is None else float(text) for text in cells.fill_nan(None).cast(nw.String).to_list()]
         return list((cells.fill_nan(None) if kind == nw.Float64 else cells).to_list())
 
-    def with_columns(self, columns: Columns, rows: int) -> Any:
+    def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:
         """Return a new frame. A column whose values have no common type holds them as JSON text."""
         added = []
         for name, values in columns.items():
-            kind = _common_type(values)
-            cells = values if kind is not None else [None if each is None else json_text(each) for each in values]
-            added.append(nw.new_series(name, cells, kind or nw.String(), backend=self._frame.implementation))
+            cells, kind = _typed_cells(name, values, types.get(name), warn)
+            added.append(nw.new_series(name, cells, kind, backend=self._frame.implementation))
         return self._restore(self._frame.head(rows).with_columns(added).to_native())
 
 
@@ -62,6 +68,28 @@ def _record_batch(table: Any) -> Any:
     return sys.modules["pyarrow"].RecordBatch.from_arrays(columns, schema=table.schema)
 
 
+def _typed_cells(name: str, values: list[Any], declared: ValueType | None, warn: Warn) -> tuple[list[Any], Any]:
+    """Return a column's cells and their type: the declared one, or else the one of its values, or else JSON text."""
+    if declared is not None:
+        with suppress(Misfit):
+            left_out: set[str] = set()
+            cells = converted(values, declared, left_out)
+            if left_out:
+                warn(f"column {name!r} lacks the keys that the schema does not name ({listed(sorted(left_out))})")
+            return cells, _dtype(declared)
+    if (kind := _common_type(values)) is not None:
+        return values, kind
+    return [None if each is None else json_text(each) for each in values], nw.String()
+
+
+def _dtype(declared: ValueType) -> Any:
+    if declared.items is not None:
+        return nw.List(_dtype(declared.items))
+    if declared.fields:
+        return nw.Struct({name: _dtype(each) for name, each in declared.fields.items()})
+    return _DECLARED.get(declared.kind, nw.String)()
+
+
 def _common_type(values: list[Any]) -> Any:
     """Return the type that holds all these JSON values, or None if there is none."""
     present = [each for each in values if each is not None]
@@ -71,6 +99,9 @@ def _common_type(values: list[Any]) -> Any:
         return None if inner is None else nw.List(inner)
     if kinds == {dict}:
         names = {name: None for each in present for name in each}
+        # A struct gives each row the keys of all others, so with free keys it grows with the square of the rows.
+        if len(names) > _MAX_SPARSE_FIELDS and len(names) * len(present) > 2 * sum(map(len, present)):
+            return None
         fields = {name: _common_type([each.get(name) for each in present]) for name in names}
         return nw.Struct(fields) if fields and all(each is not None for each in fields.values()) else None
     if int in kinds:

@@ -3,12 +3,18 @@
 import sys
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
 
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.value_type import ValueType
+from wsaios.tables.output.column_types import Misfit, converted
 
 Columns = dict[str, list[Any]]
+Types = Mapping[str, ValueType]
+Warn = Callable[[str], None]
+_PANDAS_TYPES: Final = {"integer": "Int64", "number": "float64", "boolean": "boolean", "date": "object"}
 
 
 class Frame(ABC):
@@ -27,8 +33,11 @@ class Frame(ABC):
         """Return a new dict for each row, with its values in these columns."""
 
     @abstractmethod
-    def with_columns(self, columns: Columns, rows: int) -> Any:
-        """Return the first `rows` rows with these further columns, as the kind of object that the user gave."""
+    def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:
+        """Return the first `rows` rows with these further columns, as the kind of object that the user gave.
+
+        A column has its declared type in `types`, unless one of its values does not fit that.
+        """
 
 
 class ColumnFrame(Frame):
@@ -73,8 +82,8 @@ class DictRows(Frame):
             {name: value for key, value in row.items() if (name := column_name(key)) in wanted} for row in self._rows
         ]
 
-    def with_columns(self, columns: Columns, rows: int) -> list[dict[Any, Any]]:
-        """Return a new list of new dicts."""
+    def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> list[dict[Any, Any]]:  # noqa: ARG002
+        """Return a new list of new dicts, whose results stay JSON values."""
         added = zip(self._rows[:rows], zip(*columns.values(), strict=True), strict=True)
         return [row | dict(zip(columns, values, strict=True)) for row, values in added]
 
@@ -104,13 +113,13 @@ class PandasFrame(ColumnFrame):
             values = cells.tolist()
         return [None if absent else value for value, absent in zip(values, missing, strict=True)]
 
-    def with_columns(self, columns: Columns, rows: int) -> Any:
+    def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:  # noqa: ARG002
         """Return a copy with the same index. Lists and dicts stay Python objects."""
         pandas, frame = sys.modules["pandas"], self._frame.iloc[:rows].copy()
         for name, values in columns.items():
             label = (name, *[""] * (frame.columns.nlevels - 1)) if frame.columns.nlevels > 1 else name
-            # An array is assigned by position, so the index may have repeated labels.
-            frame[label] = pandas.Series(values, dtype=_pandas_type(values)).array
+            # With the frame's own index, the values are assigned by position, so it may have repeated labels.
+            frame[label] = _series(pandas, values, types.get(name)).set_axis(frame.index)
         return frame
 
 
@@ -119,6 +128,17 @@ def column_name(label: object) -> str:
     if isinstance(label, tuple):
         return ".".join(str(part) for part in label if part != "")
     return str(label)
+
+
+def _series(pandas: Any, values: list[Any], declared: ValueType | None) -> Any:
+    if declared is None:
+        return pandas.Series(values, dtype=_pandas_type(values))
+    if declared.kind == "string" or declared.kind in _PANDAS_TYPES:
+        with suppress(Misfit):
+            # The type of text depends on the version of pandas.
+            dtype = _PANDAS_TYPES.get(declared.kind) or pandas.Series([""]).dtype
+            return pandas.Series(converted(values, declared, set()), dtype=dtype)
+    return pandas.Series(values, dtype="object")
 
 
 def _pandas_type(values: list[Any]) -> str | None:

@@ -1,8 +1,10 @@
 """One call of `map`: plan the batch, run it on a scheduler, and return the rows."""
 
 import os
+import sys
+from collections import Counter
 from collections.abc import Callable, Container, Iterator, Mapping
-from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,15 +16,17 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.usage import format_usage
-from wsaios.kernel.views import BatchView, amount
+from wsaios.kernel.views import BLANK_PROMPT, BatchView, amount
 from wsaios.scheduler.api.requests import ListBatches
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.batch.changes import PAYS_AGAIN
 from wsaios.sdk.batch.driver import BatchDriver, Host
 from wsaios.sdk.batch.error_counts import one_line
+from wsaios.sdk.batch.kept_columns import typed_rows
 from wsaios.sdk.batch.plan import BatchPlan, prepare
 from wsaios.sdk.batch.prompts import Preview, preview
 from wsaios.sdk.batch.supplied import InputRows, Supplied
+from wsaios.sdk.batch.tally import label_lines, warning_lines
 from wsaios.sdk.map.frames import DictRows, Frame
 from wsaios.sdk.map.inputs import frame_of
 from wsaios.sdk.map.options import parse
@@ -77,6 +81,14 @@ class MapJob:
         """Show a message to the user."""
         self._listener.note(text)
 
+    def _warn(self, text: str) -> None:
+        """Show a message about the input or the results, also in a quiet run."""
+        if not self.call.run.quiet:
+            self._listener.note(text)
+        elif sys.stderr is not None:
+            with suppress(OSError, ValueError):
+                sys.stderr.write(f"{text}\n")
+
     def prepare(
         self,
         config: Config | None = None,
@@ -86,7 +98,7 @@ class MapJob:
         """Check every row, and plan the batch. The arguments describe the handlers that a scheduler already has."""
         call, listener = self.call, self._listener
         supplied = Supplied(
-            rows=None if self._is_path else InputRows(self._frame),
+            rows=None if self._is_path else InputRows(self._frame, call.request.attach),
             functions={**call.functions, **(stand_ins or {})},
             config=config,
             # A function's name holds the digest of its code.
@@ -97,11 +109,11 @@ class MapJob:
             self._folder,
             lambda size: listener.phase("check", size),
             listener.advance,
-            listener.note,
+            self._warn,
             supplied,
         )
         if self._is_path:
-            self._frame = DictRows(row.values for row in plan.table.verified_rows(plan.checked.rows))
+            self._frame = DictRows(typed_rows(plan.table, plan.checked.rows))
         self._check_result_column()
         return plan
 
@@ -151,10 +163,9 @@ class MapJob:
             BatchStopped: the batch has stopped by itself.
         """
         frame, driver = self._frame, self._driver
-        layout = self.plan.layout
-        names_model, into = layout.model is not None, self.call.run.into
-        columns = self._results.columns(frame.names, layout.fields, names_model=names_model, into=into)
-        rows = frame.with_columns(columns, self.plan.checked.rows)
+        self._results.warnings |= {number - 1: BLANK_PROMPT for number in self.plan.table.findings.blank_rows}
+        columns, types = self._results.columns(frame.names, self.plan.layout, self.call.run.into)
+        rows = frame.with_columns(columns, self.plan.checked.rows, types, self._warn)
         if driver is None or driver.batch is None:
             return rows
         name, done = encode(driver.batch.id, "batch"), self._results.errors.count(None)
@@ -165,11 +176,17 @@ class MapJob:
             raise BatchStopped(name, stop.reason, f"{stop}; {so_far}; {how}", rows)
         for line in self._summary(driver, name, done):
             self._listener.note(line)
+        for line in warning_lines(Counter(self._results.warnings.values())):
+            self._warn(line)
         return rows
 
     def _summary(self, driver: BatchDriver, name: str, succeeded: int) -> Iterator[str]:
         rows, results = self.plan.checked.rows, self._results
         yield f"{name}: {amount(rows, 'row')}, {succeeded:,} succeeded, {rows - succeeded:,} failed"
+        tally = self.plan.tally()
+        for value in () if tally.labels is None else results.values:
+            tally.add_label(value)
+        yield from label_lines(tally.labels)
         if driver.spent.tokens or driver.spent.nanocost:
             yield f"usage: {format_usage(driver.spent.view())}"
         if driver.cascade.view is not None:

@@ -1,33 +1,39 @@
 """Read the outcomes of a batch, and turn them into the columns that `map` adds."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from typing import Any, Final
 
 import msgspec
 
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
+from wsaios.kernel.value_type import ValueType
 from wsaios.kernel.views import RowResult
 from wsaios.scheduler.api.requests import BatchResults
 from wsaios.sdk.batch.driver import CHUNK_ROWS, BatchListener, Host
 from wsaios.sdk.map.frames import Columns
-from wsaios.tables.output.layout import error_text, free_name, free_names
+from wsaios.tables.output.column_types import declared_types
+from wsaios.tables.output.layout import ResultLayout, error_text, free_name, free_names
 from wsaios.tables.output.table import field_values
 
 _PREFIX: Final = "result_"
-_OPTIONAL: Final = ("truncated", "thinking", "model")
+_OPTIONAL: Final = ("truncated", "prompt_warning", "thinking", "model")
 _SUCCEEDED: Final = State.SUCCEEDED.word
 _decode: Final = msgspec.json.Decoder().decode
 
 
 class Results:
-    """The result and the error of each row that has been read, the positions of truncated results, and any thinking."""
+    """The result and the error of each row that has been read, the positions of truncated results, and any thinking.
+
+    `warnings` says, by position, which prompts were blank or cut.
+    """
 
     def __init__(self) -> None:
         self.values: list[Any] = []
         self.errors: list[str | None] = []
         self.truncated: set[int] = set()
         self.thinking: dict[int, str] = {}
+        self.warnings: dict[int, str] = {}
         self.models: list[str | None] = []
 
     async def read(self, host: Host, batch: Batch, listener: BatchListener) -> None:
@@ -38,37 +44,41 @@ class Results:
             self.errors += [None if row.state == _SUCCEEDED else _error(row) for row in page]
             self.truncated.update(row.row - 1 for row in page if row.truncated)
             self.thinking.update((row.row - 1, row.thinking) for row in page if row.thinking)
+            self.warnings.update((row.row - 1, row.prompt_warning) for row in page if row.prompt_warning)
             self.models += [row.model or None for row in page]
             listener.advance(len(self.values))
 
     def columns(
-        self, taken: Collection[str], fields: Sequence[str], *, names_model: bool = False, into: str | None = None
-    ) -> Columns:
-        """Return ``result``, the `fields`, ``truncated`` and ``thinking`` if any row has them, and ``error``.
+        self, taken: Collection[str], layout: ResultLayout, into: str | None = None
+    ) -> tuple[Columns, dict[str, ValueType]]:
+        """Return the columns to add, and the types that the schema declares for them.
 
-        With `names_model`, ``model`` says which of a batch's two models answered.
+        They are ``result``, the layout's fields, ``model`` if it has that, ``truncated``, ``prompt_warning`` and
+        ``thinking`` if any row has them, and ``error``.
         A name that is in `taken`, or that a field shares with one of the others, gets the prefix ``result_``.
         With `into`, that is the name of the results and the prefix of all other names, so they replace earlier ones.
         """
         if into is not None:
-            own = self.columns((), fields, names_model=names_model)
-            named = {into if name == "result" else f"{into}_{name}": values for name, values in own.items()}
+            own, types = self.columns((), layout)
+            names = {name: into if name == "result" else f"{into}_{name}" for name in own}
             # The marks of an earlier call must not stay beside the new results.
             earlier = (f"{into}_{name}" for name in _OPTIONAL if name not in own)
-            return named | {name: [None] * len(self.values) for name in earlier if name in taken}
+            cleared: Columns = {name: [None] * len(self.values) for name in earlier if name in taken}
+            return {names[name]: own[name] for name in own} | cleared, {names[name]: types[name] for name in types}
         result, truncated, error = (free_name(name, taken, _PREFIX) for name in ("result", "truncated", "error"))
         marker: Columns = (
             {truncated: [at in self.truncated for at in range(len(self.values))]} if self.truncated else {}
         )
-        if names_model:
+        if layout.model is not None:
             marker = {free_name("model", taken, _PREFIX): self.models, **marker}
-        if self.thinking:
-            thinking = [self.thinking.get(at) for at in range(len(self.values))]
-            marker = {**marker, free_name("thinking", taken, _PREFIX): thinking}
-        objects = list(map(field_values, self.values)) if fields else []
-        names = free_names(fields, {*taken, result, *marker, error}, _PREFIX)
+        for name, texts in (("prompt_warning", self.warnings), ("thinking", self.thinking)):
+            if texts:
+                marker[free_name(name, taken, _PREFIX)] = [texts.get(at) for at in range(len(self.values))]
+        objects = list(map(field_values, self.values)) if layout.fields else []
+        names = free_names(layout.fields, {*taken, result, *marker, error}, _PREFIX)
         values = {name: [each.get(field) for each in objects] for field, name in names.items()}
-        return {result: self.values, **values, **marker, error: self.errors}
+        types = declared_types(layout.answer, result, {name: field for field, name in names.items()})
+        return {result: self.values, **values, **marker, error: self.errors}, types
 
 
 def result_column(taken: Collection[str]) -> str:

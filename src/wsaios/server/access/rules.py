@@ -155,6 +155,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchEnd: Rule(Role.VIEWER, owned("batch")),
     requests.BatchResults: Rule(Role.VIEWER, owned("batch")),
     requests.BatchRowsOf: Rule(Role.VIEWER, _batch_rows),
+    requests.BatchResultType: Rule(Role.VIEWER, owned("batch")),
     requests.BatchFields: Rule(Role.VIEWER, owned("batch")),
     requests.BatchDefinitionOf: Rule(Role.SUBMITTER, owned("batch")),
     requests.ListBatches: Rule(Role.VIEWER, _batches),

@@ -32,11 +32,13 @@ class Findings:
         notes: a sentence for the user, by topic.
         adjusted: the topics that make the rows differ from a literal reading. They are part of a batch's key, so that
             results are never matched with other rows than their own. Do not rename them.
+        blank_rows: the numbers of the rows that have no text for their prompt.
     """
 
     def __init__(self) -> None:
         self.notes: dict[str, str] = {}
         self.adjusted: set[str] = set()
+        self.blank_rows: set[int] = set()
 
     def add(self, topic: str, note: str, *, adjusts: bool = False) -> None:
         """Record a note, replacing an earlier one on the same topic."""

@@ -3,7 +3,9 @@
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from math import isinf
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,6 +14,7 @@ from xlsxwriter.exceptions import FileCreateError
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.tables.originals import python_values
 from wsaios.tables.output.table import Table, json_text
 
 # Source: Microsoft, "Excel specifications and limits". A cell's length counts UTF-16 code units.
@@ -21,6 +24,9 @@ _MAX_CELL_LENGTH: Final = 32_767
 _MAX_INTEGER: Final = 10**15 - 1
 # A fixed date gives equal results equal bytes, which is how a repeated run recognises its own file.
 _CREATED: Final = datetime(2000, 1, 1, tzinfo=UTC)
+_FIRST_YEAR: Final = 1901  # Excel has no dates before 1900, and counts that year's days wrongly
+_NUMBER_FORMATS: Final = {date: "yyyy-mm-dd", datetime: "yyyy-mm-dd hh:mm:ss", time: "hh:mm:ss", timedelta: "[h]:mm:ss"}
+_DATE_COLUMN_WIDTH: Final = 19
 
 
 class _ExactFloat(float):
@@ -60,19 +66,52 @@ def write_excel(table: Table, path: Path) -> list[str]:
             reason = f"an Excel cell holds {_MAX_CELL_LENGTH:,} characters"
             warnings.append(f"{reason}, so longer text in {name!r} continues from column '{name} (part 2)'")
     check_size(0, len(header))
-    with _sheet(path) as sheet:
+    dated: set[int] = set()
+    with _sheet(path) as (sheet, formats):
         sheet.freeze_panes(1, 0)
         for column, name in enumerate(header):
             sheet.write_string(0, column, name)
-        for row, values in enumerate(table.rows(), 1):
+        for row, values in enumerate(_typed_rows(table), 1):
             for column, value in enumerate(values):
-                _write_cell(sheet, row, column, value, continues_at[column])
+                if type(value) in formats:
+                    sheet.write_datetime(row, column, value, formats[type(value)])
+                    dated.add(column)
+                else:
+                    _write_cell(sheet, row, column, value, continues_at[column])
+        for column in sorted(dated):
+            sheet.set_column(column, column, _DATE_COLUMN_WIDTH)  # in a narrower one, Excel shows only # signs
     return warnings
 
 
+def _typed_rows(table: Table) -> Iterator[list[Any]]:
+    """Yield each row's values in column order, with those of the input in their own types where Excel has them."""
+    for rows, originals in table.typed_chunks():
+        for name, column in originals.items():
+            for row, value in zip(rows, python_values(column), strict=True):
+                row[name] = _typed(value, row.get(name))
+        yield from (list(map(row.get, table.columns)) for row in rows)
+
+
+def _typed(value: Any, as_json: object) -> object:
+    """Return a value of the input if a cell holds it exactly, and otherwise its JSON form."""
+    if value is None:
+        return None
+    if isinstance(value, Decimal):
+        return float(value) if Decimal(f"{float(value):.15g}") == value else as_json
+    if isinstance(value, float) and isinf(value):
+        return str(value)
+    if type(value) not in _NUMBER_FORMATS or getattr(value, "tzinfo", None) is not None:
+        return as_json
+    microseconds = value.microseconds if isinstance(value, timedelta) else getattr(value, "microsecond", 0)
+    is_early = (
+        value < timedelta() if isinstance(value, timedelta) else getattr(value, "year", _FIRST_YEAR) < _FIRST_YEAR
+    )
+    return as_json if is_early or microseconds % 1000 else value
+
+
 @contextmanager
-def _sheet(path: Path) -> Iterator[Any]:
-    """Yield a sheet that streams its rows to disk, and save the workbook if the block succeeds."""
+def _sheet(path: Path) -> Iterator[tuple[Any, dict[type, Any]]]:
+    """Yield a sheet that streams its rows to disk, and its formats by type. Save the workbook if the block succeeds."""
     # The system's temporary folder may be in memory. The name is fixed, so the next run removes what a killed one left.
     scratch = path.with_name(f"{path.name}.d")
     scratch.mkdir(exist_ok=True)
@@ -81,7 +120,7 @@ def _sheet(path: Path) -> Iterator[Any]:
         workbook.set_properties({"created": _CREATED})
         sheet = workbook.add_worksheet()
         try:
-            yield sheet
+            yield sheet, {kind: workbook.add_format({"num_format": each}) for kind, each in _NUMBER_FORMATS.items()}
             workbook.close()
         except FileCreateError as error:
             raise error.args[0] from None  # the OSError that it wraps

@@ -7,6 +7,9 @@ from typing import IO, Final
 
 import msgspec
 
+from wsaios.kernel.value_type import ValueType
+from wsaios.tables.originals import Originals
+from wsaios.tables.output.column_types import declared_types
 from wsaios.tables.output.table import Table
 
 RESULT_COLUMNS: Final = ("id", "result")
@@ -25,6 +28,9 @@ class ResultLayout(msgspec.Struct, frozen=True):
         fields: The keys of a result that get a column each, except in JSON Lines.
         error: The column that says why a row has no result, or None if the file has no such column.
         model: The column that says which model answered, or None if the batch has no cheap model.
+        prompt_warning: The column that marks rows whose prompt was blank or cut. It exists only if there are any.
+        answer: The type that a schema gives to the results, or None if they have no schema.
+        originals: The `inputs` with the types that they have in the input, or None if its format has only JSON's.
     """
 
     own: tuple[str, ...]
@@ -34,6 +40,9 @@ class ResultLayout(msgspec.Struct, frozen=True):
     fields: tuple[str, ...]
     error: str | None
     model: str | None = None
+    prompt_warning: str = "prompt_warning"
+    answer: ValueType | None = None
+    originals: Originals | None = None
 
     @classmethod
     def of(
@@ -44,12 +53,14 @@ class ResultLayout(msgspec.Struct, frozen=True):
         *,
         keep_failed: bool = False,
         names_model: bool = False,
+        answer: ValueType | None = None,
+        originals: Originals | None = None,
     ) -> "ResultLayout":
         """Return the layout with these columns. `inputs` must differ from `own`."""
-        optional = ("truncated", "thinking", "error", "model")
-        truncated, thinking, error, model = (free_name(name, inputs, _RESULT_PREFIX) for name in optional)
+        optional = ("truncated", "thinking", "error", "model", "prompt_warning")
+        truncated, thinking, error, model, warning = (free_name(name, inputs, _RESULT_PREFIX) for name in optional)
         wanted = error if keep_failed else None, model if names_model else None
-        return cls(tuple(own), truncated, thinking, tuple(inputs), tuple(fields), *wanted)
+        return cls(tuple(own), truncated, thinking, tuple(inputs), tuple(fields), *wanted, warning, answer, originals)
 
     @property
     def width(self) -> int:
@@ -63,6 +74,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
         *,
         any_truncated: bool,
         any_thinking: bool = False,
+        any_warning: bool = False,
         as_lines: bool = False,
         skip: str | None = None,
     ) -> Table:
@@ -73,11 +85,15 @@ class ResultLayout(msgspec.Struct, frozen=True):
         marker = {self.truncated: False} if any_truncated else {}
         thinking = (self.thinking,) if any_thinking else ()
         model = () if self.model is None else (self.model,)
-        first, last = (*self.own, *model, *marker, *thinking, *self.inputs), () if self.error is None else (self.error,)
+        warning = (self.prompt_warning,) if any_warning else ()
+        first = (*self.own, *model, *marker, *warning, *thinking, *self.inputs)
+        last = () if self.error is None else (self.error,)
         if as_lines:
             return Table((*first, *last), lines, stop, skip=skip)
         fields = {column: key for key, column in free_names(self.fields, (*first, *last), _RESULT_PREFIX).items()}
-        return Table((*first, *fields, *last), lines, stop, marker, fields=fields, skip=skip)
+        types, originals = declared_types(self.answer, "result", fields), self.originals if self.inputs else None
+        columns = (*first, *fields, *last)
+        return Table(columns, lines, stop, marker, fields=fields, skip=skip, types=types, originals=originals)
 
     def narrower(self) -> Iterator["ResultLayout"]:
         """Yield each layout that lacks some of the optional columns."""

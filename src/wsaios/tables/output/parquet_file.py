@@ -1,18 +1,32 @@
-"""Write a table as Parquet, with column types inferred from all of its rows."""
+"""Write a table as Parquet, with the column types of the schema and the input, or else those of its values."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from datetime import date, datetime, time, timedelta
 from pathlib import Path
 from typing import Any, Final
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.value_type import ValueType
+from wsaios.tables.output.column_types import Misfit, converted
 from wsaios.tables.output.table import Table, json_text
 
 _ROW_GROUP_BYTES: Final = 8 << 20
 _MAX_DEPTH: Final = 16
 _MAX_INT64: Final = 2**63 - 1
 _MAX_EXACT_IN_FLOAT: Final = 2**53
+_SCALARS: Final = {
+    float: pa.float64(),
+    int: pa.int64(),
+    bool: pa.bool_(),
+    date: pa.date32(),
+    datetime: pa.timestamp("us"),
+    time: pa.time64("us"),
+    timedelta: pa.duration("us"),
+}
+_DECLARED: Final = {"number": pa.float64(), "integer": pa.int64(), "boolean": pa.bool_(), "date": pa.date32()}
 
 
 class _TypeInference:
@@ -52,8 +66,7 @@ class _TypeInference:
         if self._fields:
             fields = {name: field.arrow_type() for name, field in self._fields.items()}
             return None if any(each is None for each in fields.values()) else pa.struct(fields)
-        scalars = ((float, pa.float64()), (int, pa.int64()), (bool, pa.bool_()))
-        return next((arrow for kind, arrow in scalars if kind in self._kinds), pa.string())
+        return next((arrow for kind, arrow in _SCALARS.items() if kind in self._kinds), pa.string())
 
     def _add_objects(self, objects: Sequence[dict[str, Any]]) -> None:
         self._fields = self._fields or {name: _TypeInference(self._depth + 1) for name in objects[0]}
@@ -65,36 +78,81 @@ class _TypeInference:
             field.add([each[name] for each in objects])
 
 
+class _Column:
+    """One column. It has its type in the input, or else the declared one if all values fit that, or else theirs."""
+
+    def __init__(self, name: str, declared: ValueType | None) -> None:
+        self._name = name
+        self._declared = declared
+        self._original: Any = None
+        self._inference = _TypeInference()
+        self._left_out: set[str] = set()
+
+    def add(self, values: Any) -> None:
+        """Take a list of values, or an Arrow array of the input, into account."""
+        if not isinstance(values, list):
+            self._original = values.type
+            return
+        self._inference.add(values)
+        try:
+            if self._declared is not None:
+                converted(values, self._declared, self._left_out)
+        except Misfit:
+            self._declared = None
+
+    def arrow_type(self) -> Any:
+        """Return the column's type, once all values have been added."""
+        if self._declared is not None:
+            return _arrow_type(self._declared)
+        found = self._inference.arrow_type() if self._original is None else self._original
+        return pa.string() if found is None else found
+
+    def cells(self, values: Any) -> Any:
+        """Return values that were added as those of the column's type."""
+        if self._declared is not None:
+            return converted(values, self._declared, set())
+        is_json = self._inference.arrow_type() is None
+        return [None if each is None else json_text(each) for each in values] if is_json else values
+
+    def warnings(self) -> Iterator[str]:
+        """Yield what the user should know about the column."""
+        if self._declared is None and self._inference.arrow_type() is None:
+            yield f"no single Parquet type fits the values of column {self._name!r}, so each is stored as JSON text"
+        elif self._declared is not None and self._left_out:
+            keys = listed(sorted(self._left_out))
+            yield f"column {self._name!r} lacks the keys that the schema does not name ({keys}); .jsonl keeps them"
+
+
 def write_parquet(table: Table, path: Path) -> list[str]:
     """Write the table, and return warnings for the user. A column without a single type holds JSON text."""
-    types = _column_types(table)
-    schema = pa.schema({name: pa.string() if found is None else found for name, found in types.items()})
+    columns = {name: _Column(name, table.types.get(name)) for name in table.columns}
+    for chunk in _chunks(table):
+        for name, values in chunk.items():
+            columns[name].add(values)
+    schema = pa.schema({name: column.arrow_type() for name, column in columns.items()})
     with path.open("wb") as file, pq.ParquetWriter(file, schema) as writer:
         group, size = [], 0
-        for chunk in table.chunks():
-            columns = {name: _values(chunk, name, as_json=found is None) for name, found in types.items()}
-            group.append(pa.RecordBatch.from_pydict(columns, schema))
+        for chunk in _chunks(table):
+            group.append(pa.Table.from_pydict({name: columns[name].cells(chunk[name]) for name in chunk}, schema))
             size += group[-1].nbytes
             if size >= _ROW_GROUP_BYTES:
-                writer.write_table(pa.Table.from_batches(group))
+                writer.write_table(pa.concat_tables(group))
                 group, size = [], 0
         if group:
-            writer.write_table(pa.Table.from_batches(group))
-    return [
-        f"no single Parquet type fits the values of column {name!r}, so each is stored as JSON text"
-        for name, found in types.items()
-        if found is None
-    ]
+            writer.write_table(pa.concat_tables(group))
+    return [warning for column in columns.values() for warning in column.warnings()]
 
 
-def _column_types(table: Table) -> dict[str, Any]:
-    inferences = {name: _TypeInference() for name in table.columns}
-    for chunk in table.chunks():
-        for name, inference in inferences.items():
-            inference.add([row.get(name) for row in chunk])
-    return {name: inference.arrow_type() for name, inference in inferences.items()}
+def _chunks(table: Table) -> Iterator[dict[str, Any]]:
+    for rows, originals in table.typed_chunks():
+        yield {
+            name: originals[name] if name in originals else [row.get(name) for row in rows] for name in table.columns
+        }
 
 
-def _values(chunk: Sequence[dict[str, Any]], column: str, *, as_json: bool) -> list[Any]:
-    values = [row.get(column) for row in chunk]
-    return [None if each is None else json_text(each) for each in values] if as_json else values
+def _arrow_type(declared: ValueType) -> Any:
+    if declared.items is not None:
+        return pa.list_(_arrow_type(declared.items))
+    if declared.fields:
+        return pa.struct({name: _arrow_type(each) for name, each in declared.fields.items()})
+    return _DECLARED.get(declared.kind, pa.string())

@@ -3,12 +3,18 @@
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import CancelledError
-from typing import IO, Any, Final
+from itertools import chain
+from typing import IO, Any, Final, TypeGuard
 
 import msgspec
 
+from wsaios.kernel.value_type import ValueType
+from wsaios.tables.originals import Originals
+
 _CHUNK_BYTES: Final = 1 << 18
-_WITH_LOGPROBS: Final = frozenset({"role", "content", "logprobs"})
+_MESSAGE_KEYS: Final = [
+    {"role", "content", *more} for more in (["logprobs"], ["tool_calls"], ["logprobs", "tool_calls"])
+]
 _decode: Final = msgspec.json.Decoder(dict[str, Any]).decode
 _encode: Final = msgspec.json.Encoder().encode
 
@@ -17,7 +23,8 @@ class Table:
     """A file of JSON lines, read as a table as often as needed. Setting `stop` interrupts the reader.
 
     `defaults` are the values of columns that a row lacks. `fields` maps columns to the keys of a row's ``result`` that
-    fill them. Rows that have a value under the key `skip` are left out.
+    fill them. Rows that have a value under the key `skip` are left out. `types` are those that a schema declares,
+    by column, and `originals` has the input's columns with their own types.
     """
 
     def __init__(
@@ -29,9 +36,13 @@ class Table:
         *,
         fields: Mapping[str, str] | None = None,
         skip: str | None = None,
+        types: Mapping[str, ValueType] | None = None,
+        originals: Originals | None = None,
     ) -> None:
         self.columns = columns
         self.fields = fields or {}
+        self.types = types or {}
+        self._originals = originals
         self._lines = lines
         self._stop = stop
         self._skip = skip
@@ -54,6 +65,16 @@ class Table:
                 rows = map(self._with_fields, rows)
             yield [{**self._defaults, **row} for row in rows] if self._defaults else list(rows)
 
+    def typed_chunks(self) -> Iterator[tuple[list[dict[str, Any]], dict[str, Any]]]:
+        """Yield each chunk together with the values that its rows have in `originals`, by column."""
+        if (originals := self._originals) is None:
+            yield from ((chunk, {}) for chunk in self.chunks())
+            return
+        with originals.reader() as take:
+            # Even a table without rows has the types of the input's columns.
+            for chunk in chain([[]], self.chunks()):
+                yield chunk, take([row[originals.row_key] for row in chunk])
+
     def rows(self) -> Iterator[list[Any]]:
         """Yield each row's values in column order, with None for a missing one."""
         for chunk in self.chunks():
@@ -65,9 +86,14 @@ class Table:
         return row | {column: found.get(key) for column, key in self.fields.items()}
 
 
+def is_message(result: object) -> TypeGuard[dict[str, Any]]:
+    """Return whether a result has logprobs or tool calls, and therefore has the answer as its ``content``."""
+    return isinstance(result, dict) and result.keys() in _MESSAGE_KEYS
+
+
 def field_values(result: object) -> Mapping[str, Any]:
     """Return the object that has a schema's fields. In a result with logprobs, that is its ``content``."""
-    if isinstance(result, dict) and result.keys() == _WITH_LOGPROBS and isinstance(result["content"], dict):
+    if is_message(result) and isinstance(result["content"], dict):
         result = result["content"]
     return result if isinstance(result, dict) else {}
 

@@ -30,12 +30,12 @@ def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
 
 def test_the_typed_options_are_those_that_are_declared():
     fields = {*BatchRequest.__struct_fields__, *TableOptions.__struct_fields__, *RunOptions.__struct_fields__}
-    assert NAMES - ALIASES.keys() == fields - {"source", "out", "overwrite", "reading"} | {"prompt_file"}
+    assert NAMES - ALIASES.keys() == fields - {"source", "out", "overwrite", "reading"} | {"prompt_file", "labels_file"}
 
 
 def test_every_flag_of_batch_run_reaches_the_request_or_the_command():
     fields = {*BatchRequest.__struct_fields__, *TableOptions.__struct_fields__, *RunOptions.__struct_fields__}
-    assert set(RunFlags.__struct_fields__) - fields == {"prompt_file", "max_tokens", "as_json"}
+    assert set(RunFlags.__struct_fields__) - fields == {"prompt_file", "labels_file", "max_tokens", "as_json"}
 
 
 def test_python_values_keep_their_types():

@@ -11,6 +11,9 @@ _MAX_ANSWER_BYTES: Final = 1 << 16
 
 The answer is written again with each change of its row, and two models are unlikely to agree on such a long one.
 """
+_MAX_SPELLINGS: Final = 200
+_MAX_SPELLING_BYTES: Final = 120
+"""The limits on the spellings, which are written again with each change of their batch."""
 _decode: Final = msgspec.json.Decoder().decode
 
 
@@ -46,8 +49,35 @@ def answers_agree(cheap: str, result: bytes, *, has_schema: bool) -> bool:
     if _is_message(second) and not second.get("tool_calls"):
         second = second["content"]
     if not has_schema and isinstance(first, str) and isinstance(second, str):
-        return first.strip().casefold() == second.strip().casefold()
+        return _folded(first) == _folded(second)
     return _is_same_json(first, second)
+
+
+def note_spelling(spellings: dict[str, str], result: bytes) -> None:
+    """Add the expensive model's `result` to the spellings, unless they have that answer or are full."""
+    if len(spellings) < _MAX_SPELLINGS and (text := _short_text(result)) is not None:
+        spellings.setdefault(_folded(text), text)
+
+
+def may_learn_spelling(spellings: dict[str, str], cheap: bytes) -> bool:
+    """Return whether the spellings lack the cheap model's answer, and could still get it."""
+    text = _short_text(cheap)
+    return text is not None and len(spellings) < _MAX_SPELLINGS and _folded(text) not in spellings
+
+
+def respelled(spellings: dict[str, str], cheap: bytes) -> bytes:
+    """Return the cheap model's answer as the expensive model spells it, if that is known."""
+    text = _short_text(cheap)
+    return cheap if text is None else msgspec.json.encode(spellings.get(_folded(text), text))
+
+
+def _short_text(result: bytes) -> str | None:
+    value = _decoded(result) if len(result) <= _MAX_SPELLING_BYTES else None
+    return value if isinstance(value, str) else None
+
+
+def _folded(text: str) -> str:
+    return text.strip().casefold()
 
 
 def _is_same_json(first: Any, second: Any) -> bool:

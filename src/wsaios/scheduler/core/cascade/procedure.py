@@ -153,17 +153,29 @@ class Procedure:
         self._enter("decided")
 
     def _distribute(self) -> Steps:
-        cutoff, held, ids = self._cascade.cutoff, self._cascade.held, iter(self._all())
+        held, waiting = self._cascade.held, list[int]()
+        # A kept answer takes the expensive model's spelling. Where that is not known yet, its other rows may show it.
+        yield from self._give(self._all(), waiting)
+        if waiting:
+            yield self.is_idle
+            yield from self._give(waiting, None)
+        yield lambda: self._cascade.held != held  # a wrong count must not cause one pass after another
+
+    def _give(self, rows: Iterable[int], waiting: list[int] | None) -> Steps:
+        """Give each held row to its model. With `waiting`, those that wait for a spelling are added to it instead."""
+        cutoff, ids = self._cascade.cutoff, iter(rows)
         # With a provider's batch API, do not wait for room in the next stage's queue. That would split the rows into
         # many provider batches, which would run one after another.
         later = None if self._definition.provider_batch else next(iter(queues(self._batch.meta)), None)
 
         def give(task: Task, row: CascadeRow) -> None:
             is_confident = cutoff and row.score is not None and (-row.score, task.id) <= (-cutoff[0], cutoff[1])
-            if is_confident and task.state != State.PAUSED:
-                self._rows.keep(task, row)
-            else:
+            if not is_confident or task.state == State.PAUSED:
                 self._rows.ask_expensive(task, row, "the cheap model's answer is not kept")
+            elif waiting is not None and self._rows.awaits_spelling(task, row):
+                waiting.append(task.id)
+            else:
+                self._rows.keep(task, row)
 
         while self._cascade.held:
             if later is not None:
@@ -171,7 +183,6 @@ class Procedure:
             if not (chunk := list(islice(ids, _CHUNK_ROWS if later is None else min(_CHUNK_ROWS, later.room)))):
                 break
             yield from self._change(chunk, give)
-        yield lambda: self._cascade.held != held  # a wrong count must not cause one pass after another
 
     def _ask_cheap(self, ids: Iterable[int]) -> Steps:
         """Get the cheap model's answers for those of these rows that it has not been asked for."""

@@ -14,7 +14,14 @@ from wsaios.kernel.ports.model import UnusableAnswer
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch, Failure, NewTask, Shard, Task
 from wsaios.kernel.usage import NOTHING
-from wsaios.scheduler.core.cascade.answers import Scored, answers_agree, read_answer
+from wsaios.scheduler.core.cascade.answers import (
+    Scored,
+    answers_agree,
+    may_learn_spelling,
+    note_spelling,
+    read_answer,
+    respelled,
+)
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.stages import Stages
 
@@ -68,7 +75,7 @@ class CascadeRows:
         self._release(task, row, Place.KEPT)
         cascade.kept += 1
         cascade.kept_tokens += row.tokens
-        result, row.answer = row.answer.encode(), ""
+        result, row.answer = respelled(cascade.spellings, row.answer.encode()), ""
         table.move(task, State.READY)
         table.move(task, State.RUNNING, reason, fence=True)
         if task.body.then:
@@ -76,6 +83,11 @@ class CascadeRows:
             self._stages.pass_on(task, result)
         else:
             table.close(task, State.SUCCEEDED, reason, result=result)
+
+    def awaits_spelling(self, task: Task, row: CascadeRow) -> bool:
+        """Return whether the expensive model may still show how it spells a held row's cheap answer."""
+        batch, cascade = self._cascade(task)
+        return may_learn_spelling(cascade.spellings, row.answer.encode()) and not self._has_schema(batch)
 
     def succeeded(self, task: Task, result: bytes) -> bool:
         """Record the result of a running row.
@@ -86,8 +98,11 @@ class CascadeRows:
         assert row is not None
         if row.place == Place.CHEAP:
             found = read_answer(result)
-            self._take_back(task, row, Scored(error=found.error) if spend.truncated else found, "has answered")
+            is_partial = spend.truncated or spend.cut_prompts
+            self._take_back(task, row, Scored(error=found.error) if is_partial else found, "has answered")
             return True
+        if row.place == Place.EXPENSIVE:
+            self._note_spelling(task, result)
         if row.place == Place.EXPENSIVE and row.answer:
             batch, cascade = self._cascade(task)
             row.agrees, row.answer = answers_agree(row.answer, result, has_schema=self._has_schema(batch)), ""
@@ -126,6 +141,12 @@ class CascadeRows:
         self._count_held(task, int(task.body.cascade.place == Place.HELD))
         self.changed.add(self._table.shards[task.shard].batch)
 
+    def _note_spelling(self, task: Task, result: bytes) -> None:
+        batch, cascade = self._cascade(task)
+        if cascade.held and not self._has_schema(batch):
+            note_spelling(cascade.spellings, result)
+            self._table.touch_batch(batch)
+
     def _take_back(self, task: Task, row: CascadeRow, found: Scored, what: str) -> None:
         """Record the cheap model's answer or failure and its cost, and put the row on hold again."""
         table, body, (batch, cascade) = self._table, task.body, self._cascade(task)
@@ -136,8 +157,8 @@ class CascadeRows:
         # Discard an answer that arrives after the cutoff was chosen, because the agreement guarantee does not cover it.
         row.answer, row.score, row.error = Scored() if cascade.phase == "decided" else found
         row.place, row.asked, row.tokens, row.nanocost = Place.HELD, True, spend.tokens, spend.nanocost
-        if spend.truncated:
-            body.spend = replace(spend, truncated=0)
+        if spend.truncated or spend.cut_prompts:
+            body.spend = replace(spend, truncated=0, cut_prompts=0)
         table.stage_counts.add_incoming(before, -1)
         table.transfer(task, self._shard(task, batch.handler), State.PENDING, f"{before.handler} {what}; {WAITS}")
         self._count_held(task, 1)

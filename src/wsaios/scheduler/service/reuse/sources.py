@@ -195,4 +195,8 @@ def _within(periods: list[Period], start_us: int, end_us: int) -> bool:
 
 def _ending(spend: Spend | None) -> Spend | None:
     """Return the part of a row's usage that says how its answer ended."""
-    return None if spend is None else Spend(truncated=spend.truncated, finish_reason=spend.finish_reason)
+    return (
+        None
+        if spend is None
+        else Spend(truncated=spend.truncated, finish_reason=spend.finish_reason, cut_prompts=spend.cut_prompts)
+    )

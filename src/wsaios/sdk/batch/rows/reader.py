@@ -12,7 +12,7 @@ from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
 from wsaios.scheduler.planning.rendering import RESULT, stage_columns
-from wsaios.scheduler.planning.template import path_from, template_of, value_of
+from wsaios.scheduler.planning.template import is_blank, path_from, template_of, value_of
 from wsaios.sdk.batch.rows.prompts import Prompts, template_error
 from wsaios.sdk.batch.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
@@ -160,6 +160,7 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
         if selection.attachments is not None:
             arguments = selection.attachments.attach(row, arguments, findings)
             columns = selection.attachments.without_content(columns)
+        _note_blank(row, arguments, selection.prompts, findings)
         encode(arguments, payload)
         _check_size(payload, row, selection)
         yield InputEntry(row.number, row.line, identity, arguments, columns)
@@ -188,6 +189,16 @@ def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findi
     if not count:
         raise InputError(selection.source, "", "the file has no data rows")
     return count
+
+
+def _note_blank(row: Row, arguments: dict[str, Any], prompts: Prompts | None, findings: Findings | None) -> None:
+    """Note a row that adds no text to its prompt. One with a conversation or an attachment is never blank."""
+    if prompts is None or findings is None or (text := arguments.get("text" if prompts.embeds else "prompt")) is None:
+        return
+    if is_blank(text) if prompts.template is None else prompts.template.is_blank(row.values):
+        if not findings.blank_rows:
+            findings.add("blank", f"a row has no text for its prompt, first in {row.place}; it is sent all the same")
+        findings.blank_rows.add(row.number)
 
 
 def _check_size(payload: bytearray, row: Row, selection: RowSelection) -> None:

@@ -67,6 +67,7 @@ class Row(msgspec.Struct):
     `input_id` is its value in the id column, and is present only if the batch has one. `truncated` and
     `thinking` are as for a task, and are present only where they apply. In a batch with a cheap model, `model` says
     which of the two answered. `input` has its columns or else its arguments, if they were asked for.
+    `prompt_warning` is ``blank`` if the row had no text for the template, or ``cut`` if the server read only a part.
     """
 
     row: int
@@ -79,6 +80,7 @@ class Row(msgspec.Struct):
     thinking: str | msgspec.UnsetType = msgspec.UNSET
     model: str | msgspec.UnsetType = msgspec.UNSET
     input: msgspec.Raw | msgspec.UnsetType = msgspec.UNSET
+    prompt_warning: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class Hold(msgspec.Struct):
@@ -250,4 +252,5 @@ def _row(found: RowResult, *, has_ids: bool) -> Row:
     truncated, thinking = found.truncated or msgspec.UNSET, found.thinking or msgspec.UNSET
     failure, model = error_of(found.failure), found.model or msgspec.UNSET
     given = msgspec.Raw(found.arguments) if found.arguments else msgspec.UNSET
-    return Row(found.row, found.id, found.state, result, failure, input_id, truncated, thinking, model, given)
+    warning = found.prompt_warning or msgspec.UNSET
+    return Row(found.row, found.id, found.state, result, failure, input_id, truncated, thinking, model, given, warning)

@@ -337,6 +337,8 @@ export const CHINESE = {
   "answered": "已答复",
   "approved": "已批准",
   "calls at once (adaptive)": "并发调用（自适应）",
+  "blank prompt": "提示词为空",
+  "prompt cut": "提示词被截断",
   "cut off": "被截断",
   "finished": "已完成",
   "finishing": "收尾中",

@@ -46,6 +46,12 @@ const errorOf = (row) => row.failure && (row.failure.kind ? failure(row.failure)
 const marks = (row) => [
   badge(row.state),
   row.truncated && h("span", { class: "badge", "data-state": "waiting" }, t("cut off")),
+  row.prompt_warning &&
+    h(
+      "span",
+      { class: "badge", "data-state": "waiting" },
+      row.prompt_warning === "blank" ? t("blank prompt") : t("prompt cut"),
+    ),
 ];
 
 /** Return the names of all inputs: the id, then those in the template, then the others. */

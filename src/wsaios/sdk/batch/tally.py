@@ -1,0 +1,47 @@
+"""Count the labels and the warnings in a batch's results, for its summary."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from wsaios.kernel.message import option
+from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, amount
+from wsaios.tables.output.table import is_message
+
+_SHOWN_LABELS: Final = 20
+
+
+class Tally:
+    """The counts of one batch. `labels` has every label, in their order, or is None if the results are no labels."""
+
+    def __init__(self, labels: Mapping[str, str] | None) -> None:
+        self.labels = None if labels is None else dict.fromkeys(labels, 0)
+        self.warnings: Counter[str] = Counter()
+
+    def add_label(self, result: object) -> None:
+        """Count a row's result, which may have logprobs."""
+        label = result["content"] if is_message(result) else result
+        if self.labels is not None and isinstance(label, str) and label in self.labels:
+            self.labels[label] += 1
+
+
+def label_lines(counts: Mapping[str, int] | None) -> Iterator[str]:
+    """Yield the summary's line on labels, with the most frequent first."""
+    if counts:
+        ranked = Counter(counts).most_common()
+        parts = [f"{label} {count:,}" for label, count in ranked[:_SHOWN_LABELS]]
+        if rest := ranked[_SHOWN_LABELS:]:
+            parts.append(f"{amount(len(rest), 'other label')} {sum(count for _, count in rest):,}")
+        yield f"labels: {', '.join(parts)}"
+
+
+def warning_lines(counts: Mapping[str, int]) -> Iterator[str]:
+    """Yield the summary's lines on the rows whose prompts were blank or cut."""
+    if blank := counts.get(BLANK_PROMPT):
+        yield f"blank prompts: {amount(blank, 'row')} had no text to ask about; see the column prompt_warning"
+    if cut := counts.get(CUT_PROMPT):
+        remedy = "raise its context length, and ask again with " + option("fresh", value=True)
+        yield (
+            f"cut prompts: the server read only a part of {amount(cut, 'row')}; see the column prompt_warning; "
+            + remedy
+        )
