@@ -20,6 +20,11 @@ async def the_result_follows_the_input(frame: Frame, scheduler: wsaios.Scheduler
     assert_type(client.map("in.csv", model="chat"), list[dict[str, Any]])
 
 
+def a_dry_run_may_be_chosen_at_run_time(frame: Frame, client: wsaios.Client, *, dry_run: bool) -> None:
+    assert_type(wsaios.map(frame, model="chat", dry_run=dry_run), Any)
+    assert_type(client.map(frame, model="chat", dry_run=dry_run), Any)
+
+
 def a_wrong_option_is_found(frame: Frame) -> None:
     wsaios.map(frame, model="chat", promt="{text}")  # type: ignore[call-overload]
     wsaios.map(frame, model="chat", max_cost="1")  # type: ignore[call-overload]

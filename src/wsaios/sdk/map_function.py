@@ -32,6 +32,8 @@ def map(data: TableT, /, *, dry_run: Literal[False] = False, **options: Unpack[M
 def map(
     data: ListInput, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
 ) -> list[dict[str, Any]]: ...
+@overload
+def map(data: Table | ListInput, /, *, dry_run: bool, **options: Unpack[MapOptions]) -> Any: ...
 def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -> Any:
     """Run each row through a model or a function, and return the rows with their results.
 
@@ -49,6 +51,7 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
             an earlier call again. `attach` names one or more columns that hold images or PDFs, as paths, URLs or bytes.
             `hold`, `on_stop`, `reuse` and `store_columns` work as in `submit_many`. `into` names the column for the
             results, and is the prefix of the other new columns. They replace columns with the same names.
+            A call with ``reuse=False`` resumes only a batch that was started with it.
 
     Returns:
         The rows in the same kind of object as `data`, or in a list if `data` is a path. They keep their order and

@@ -582,11 +582,13 @@ def _model_fingerprints(selection: RowSelection, models: Models) -> dict[str, st
 def _key(
     request: BatchRequest, columns: ColumnMapping, checked: CheckedInput, fingerprints: Mapping[str, object]
 ) -> str:
+    # The batch of a run that allowed reuse holds earlier answers, so it must not be found by one that forbids it.
+    own_answers = {"reuse": False} if request.reuse is False and request.model is not None else {}
     return batch_key(
         content_digest=checked.digest,
         mapping=columns,
         id_column=request.id_column,
         handler=request.callee,
-        options={"way": request.way, **request.identity(BatchRequest), **fingerprints},
+        options={"way": request.way, **request.identity(BatchRequest), **own_answers, **fingerprints},
         limit=request.limit,
     )

@@ -536,6 +536,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
     async def map(
         self, data: ListInput, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
     ) -> list[dict[str, Any]]: ...
+    @overload
+    async def map(self, data: Table | ListInput, /, *, dry_run: bool, **options: Unpack[MapOptions]) -> Any: ...
     @on_scheduler_loop
     async def map(self, data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -> Any:
         """Run each row through a model or a function, and return the rows with their results; see `wsaios.map`.

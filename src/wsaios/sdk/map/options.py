@@ -96,6 +96,7 @@ def _convert(name: str, value: Any, functions: dict[str, Callable[..., Any]]) ->
     """Return a value with the type that the option is declared with. Add any function to `functions`."""
     value = os.fspath(value) if isinstance(value, os.PathLike) else value
     value = value.tolist() if type(value).__module__ == "numpy" else value
+    value = list(value) if isinstance(value, set | frozenset) else value
     items = list(value) if isinstance(value, list | tuple) else [value]
     if name == "schema" and not isinstance(value, str):
         value = answer_schema(value, option(name))
@@ -104,7 +105,7 @@ def _convert(name: str, value: Any, functions: dict[str, Callable[..., Any]]) ->
     elif name == "then":
         value = [_handler_name(each, functions) for each in items]
     elif name == "params":
-        value = dict(value) if isinstance(value, Mapping) else parse_params(items)
+        value = (dict(value) if isinstance(value, Mapping) else parse_params(items)) or None
     elif name == "mapping" and isinstance(value, Mapping):
         value = {argument: str(column) for argument, column in value.items()}
     elif name == "mapping":

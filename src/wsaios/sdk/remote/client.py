@@ -192,6 +192,8 @@ class AsyncClient(Operations):
     async def map(
         self, data: ListInput, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
     ) -> list[dict[str, Any]]: ...
+    @overload
+    async def map(self, data: Table | ListInput, /, *, dry_run: bool, **options: Unpack[MapOptions]) -> Any: ...
     async def map(self, data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -> Any:
         """Run each row through a model or a handler of the scheduler, and return the rows; see `wsaios.map`.
 
@@ -394,6 +396,8 @@ class Client(Blocking[AsyncClient]):
     def map(
         self, data: ListInput, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
     ) -> list[dict[str, Any]]: ...
+    @overload
+    def map(self, data: Table | ListInput, /, *, dry_run: bool, **options: Unpack[MapOptions]) -> Any: ...
     def map(self, data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -> Any:
         """Run each row through a model or a handler, and return the rows with their results.
 

@@ -12,6 +12,7 @@ from wsaios.cli.batch.flags import RunFlags
 from wsaios.config.prices import Price
 from wsaios.kernel.errors import InvalidInput
 from wsaios.sdk.batch.request import BatchRequest
+from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.options import ALIASES, NAMES, RunOptions, parse
 from wsaios.tables.options import TableOptions
 
@@ -89,3 +90,29 @@ def test_a_cost_cap_stops_a_function_that_reports_its_cost(tmp_path):
     with pytest.raises(wsaios.errors.BatchStopped, match="which reaches max_cost 1") as caught:
         wsaios.map(rows, handler=spend, max_cost=1, running=1, ledger=tmp_path / "work.db", quiet=True)
     assert sum(row["error"] is None for row in caught.value.rows) == 2
+
+
+@pytest.mark.parametrize("params", [{}, []])
+def test_empty_params_count_as_not_given(tmp_path, params):
+    rows = wsaios.map([{"text": "a"}], handler=lambda text: text, params=params, ledger=tmp_path / "work.db")
+    assert rows[0]["result"] == "a"
+
+
+def test_a_set_is_accepted_for_an_option_with_several_values():
+    options = {
+        "attach": {"photo"},
+        "map": {"prompt=text"},
+        "params": frozenset({"seed=1"}),
+        "then_prompt": {"{result}"},
+    }
+    request = parse("", {"model": "chat", **options}).request
+    assert (request.attach, request.mapping, request.params) == (("photo",), {"prompt": "text"}, {"seed": 1})
+    assert request.then_prompt == ["{result}"]
+
+
+def test_a_call_that_forbids_reuse_does_not_get_the_batch_of_a_call_that_allowed_it():
+    def key(**options):
+        asked = {"model": "openai:m", "base_url": "http://127.0.0.1:1/v1", "prompt": "{text}", "quiet": True}
+        return MapJob([{"text": "a"}], asked | options).prepare().key
+
+    assert key() == key(reuse=True) != key(reuse=False)
