@@ -26,7 +26,7 @@ def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
     command = typer.main.get_command(batch).commands["run"]
     flags = {flag[2:].replace("-", "_") for each in command.params for flag in each.opts if flag.startswith("--")}
     assert flags - NAMES == {"out", "overwrite", "json", "max_tokens"}
-    assert NAMES - flags - set(ALIASES.values()) == {"hold", "on_stop", "reuse", "store_columns"}
+    assert NAMES - flags - set(ALIASES.values()) == {"hold", "into", "on_stop", "reuse", "store_columns"}
 
 
 def test_the_typed_options_are_those_that_are_declared():
