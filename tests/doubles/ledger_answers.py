@@ -311,6 +311,7 @@ class SimReads:
         size = sum(
             len(each[row.id].data) for each in (tables.payloads, tables.results) for row in own if row.id in each
         )
+        size += sum(len(each.data) for each in tables.answers.values() if tables.batches[each.batch].tenant == tenant)
         logs = (row for (collection, _), row in tables.records.items() if collection == LOGS)
         size += sum(len(row.value) for row in logs if row.key.startswith(tenant_key(tenant)))
         durable = (row for (collection, _), row in tables.records.items() if collection in {STEPS, SIGNALS})

@@ -53,7 +53,6 @@ from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.search.background import BackgroundSamplers
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.missing_handlers import MissingHandlerLog
-from wsaios.scheduler.service.reuse.service import ReuseService
 from wsaios.scheduler.service.service import NO_IMPORTS, Importers, Service
 
 if TYPE_CHECKING:
@@ -151,8 +150,7 @@ class Wiring:
             signs_callbacks=settings.only_client or bool(callback_keys(settings)),
             importers=importers,
         )
-        self._reuse = ReuseService(self.loop, reads, read, self.clock)
-        self.loop.start_searches = self._reuse.start
+        self.loop.start_look_ups = self.service.reuse.start
         self.loop.references = References(self.service.blobs.get, settings.limits.bytes_for(MODEL))
         self.service.component_calls.components = self.components
         self.calls = CallDispatcher(self.service, self.loop, self.clock)
@@ -192,7 +190,7 @@ class Wiring:
         """Shut down gracefully. `closing` is passed to `Lifecycle.stop`."""
         self._missing_handlers.stop()
         await self.lifecycle.stop(closing)
-        self._reuse.stop()
+        self.service.reuse.stop()
         self.state_watchers.stop()
         if self._tuned:
             self._tuned = False

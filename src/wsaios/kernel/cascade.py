@@ -63,6 +63,7 @@ class Cascade(msgspec.Struct):
         cheap_unpriced: Whether the cost of a cheap call is unknown.
         usd: Whether the expensive model's cost is known to be in US dollars.
         spellings: How the expensive model spells its short answers, by their trimmed and case-folded form.
+        reused: The rows that take no part, because they have reused an answer of the expensive model.
     """
 
     seed: int
@@ -82,6 +83,7 @@ class Cascade(msgspec.Struct):
     cheap_unpriced: bool = False
     usd: bool = False
     spellings: dict[str, str] = {}
+    reused: int = 0
 
     def expensive_nanocost(self, tokens: int) -> float | None:
         """Estimate the expensive model's cost for rows that took the cheap one this many tokens; None if unknown."""

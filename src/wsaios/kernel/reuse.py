@@ -4,43 +4,60 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.cascade import CascadeRow
-from wsaios.kernel.usage import Spend
+from wsaios.kernel.answer_index import IndexEntry
+from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.task import HandlerSpec, Shard
 
 REUSED: Final = "reused"
 """The key, in a batch's metadata, of the number of rows that have reused an answer."""
-MODEL_HISTORY: Final = "model_history"
-"""The fact component that holds the `History` of each model's handler."""
-History = list[tuple[int, str]]
-"""The fingerprints that a handler has had, oldest first, each with the time (µs UTC) from which it applied."""
+AWAITED_JOBS: Final = "awaited_jobs"
+"""The key, in a batch's metadata, of the tokens of other batches' jobs for whose answers some of its rows wait."""
+PAYS_AGAIN: Final = "pays_again_for"
+"""The key, in a batch's metadata, of another batch that had requests at a provider when this one made them too."""
+LIMIT_SEPARATOR: Final = "@"
+"""In a model's fingerprint, it stands between the digest of the other settings and the token limit."""
 
 
-class Search(msgspec.Struct, frozen=True):
-    """The core's request to look for answers to a batch's rows. The rows wait until it ends.
+class LookUp(msgspec.Struct, frozen=True):
+    """The core's request to find out what ready rows of a batch will ask their model, and who has asked that before.
 
     Attributes:
-        number: Tells the searches of one owner apart.
-        fingerprints: For each of the batch's leading stages that is a model, its `HandlerSpec.fingerprints`.
-        cheap_fingerprints: Those of its cheap model, if it has one.
+        round: The result is void if the core has begun another round meanwhile.
+        expensive: With a cheap model, the spec of the other one.
+        jobs: The tokens of the tenant's open jobs at providers.
     """
 
-    batch: int
-    number: tuple[int, int]
-    fingerprints: tuple[tuple[str, ...], ...]
-    cheap_fingerprints: tuple[str, ...] = ()
+    shard: Shard
+    tasks: list[int]
+    round: int
+    definition: BatchDefinition
+    spec: HandlerSpec
+    expensive: HandlerSpec | None
+    jobs: frozenset[str]
 
 
-class FoundAnswer(msgspec.Struct, gc=False):
-    """The `result` that the first `stages` stages gave for the task `source`, which the row `task` can reuse.
+class FoundRow(msgspec.Struct, gc=False):
+    """What a look-up has found for one row.
 
-    `spend` has no tokens or cost. It only says how the answer ended. If `cheap` is set, it has the answer of a cheap
-    model instead, which the row's own cascade may or may not keep.
+    Attributes:
+        entry: The row's own entry for the index; None if no request can be made from it.
+        source: Another batch's entry with a valid answer, which is then `result`.
+        job: Without such an entry, the token of an open job that has the same request.
     """
 
     task: int
-    source: int
-    stages: int
-    result: bytes
-    spend: Spend | None
-    thinking: str
-    cheap: CascadeRow | None = None
+    entry: IndexEntry | None
+    source: IndexEntry | None = None
+    result: bytes = b""
+    thinking: str = ""
+    job: str = ""
+
+
+def waits_for_jobs(*, provider_batch: bool, out: object, other_out: object) -> bool:
+    """Return whether a batch that reuses answers waits for those that a provider still owes to another batch."""
+    return provider_batch or (bool(out) and out == other_out)
+
+
+def pays_again_note(other: object) -> str:
+    """Return the warning for a batch that sends requests which the batch `other` has at a provider."""
+    return f"some rows are already at the provider for {other}, and this run pays for them again"

@@ -64,6 +64,10 @@ class Flag:
     TRANSIENT: Final = 32
     LEFT_AT_PROVIDER: Final = 64
     """An attempt was cancelled in a provider's batch, which may have answered it nevertheless."""
+    AWAITS_JOB: Final = 1024
+    """The row is pending, because another batch has the same request in a provider's batch."""
+    REUSED: Final = 2048
+    """The row is counted among those that have reused an answer."""
 
 
 class CallOptions(msgspec.Struct, frozen=True):
@@ -155,7 +159,8 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         batched: Whether it takes a list of rows; None if only workers know.
         model: Set if it is known to be a model.
         fingerprints: For a model whose answers can be reused, the digest of its server and settings. It may be followed
-            by the one that can be derived from the metadata of a ``batch run`` of release 0.2.0.
+            by the one that can be derived from the metadata of a ``batch run`` of release 0.2.0. If the settings have a
+            token limit, the last one has that apart from the digest, after `LIMIT_SEPARATOR`.
     """
 
     name: str
@@ -279,7 +284,8 @@ class Task(msgspec.Struct, array_like=True, gc=False):
     """An unfinished task: both a row of the live table and the core's in-memory record.
 
     `key` is the sort key; smaller keys run first. `stored_fence` is the fence in the ledger, or 0 if the ledger has no
-    row for the task yet.
+    row for the task yet. `looked_up` is the round in which the core last looked it up in the index of answers. It is
+    not stored.
     """
 
     id: int
@@ -291,6 +297,7 @@ class Task(msgspec.Struct, array_like=True, gc=False):
     expires_us: int | None
     body: Body
     stored_fence: int = 0
+    looked_up: int = 0
 
 
 class Failure(msgspec.Struct, frozen=True, array_like=True):

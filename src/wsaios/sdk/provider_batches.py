@@ -1,10 +1,11 @@
-"""Give a scheduler the means to call providers' batch APIs."""
+"""Give a scheduler the means to call providers' batch APIs, and to validate the answers that it reuses."""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.invoke.handlers import Handlers
+from wsaios.inference.serving.answer_checks import still_fits
 from wsaios.kernel.blobs import RAISE_LIMIT
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.scheduler.runtime.provider_lane import JobRunner
@@ -25,3 +26,4 @@ def connect_provider_batches(wiring: Wiring, handlers: Handlers, models: "Mappin
 
     wiring.loop.provider_lane.create = create
     wiring.loop.provider_lane.grace_s = wiring.settings.grace_s
+    wiring.service.reuse.fits = still_fits

@@ -9,7 +9,8 @@ from tests.acceptance.model_service import chat, error, model_service
 from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, in_python, rows_of, until
 from wsaios import Scheduler
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.service.reuse import request_keys, service
+from wsaios.scheduler.core.tasks import reuse
+from wsaios.scheduler.service.reuse import service
 
 JUDGE = {"then": ["model/judge"], "then_prompt": "judge {result} by {rule}", "prompt": "{text}"}
 _TOPICS = count()
@@ -18,7 +19,7 @@ _TOPICS = count()
 @pytest.fixture
 async def scheduler(provider, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(request_keys, "PART_ROWS", 3)
+    monkeypatch.setattr(reuse, "LOOK_UP_ROWS", 3)
     async with Scheduler("sqlite:///work.db") as running:
         running.add_model("chat", running=2)
         running.add_model("judge")
@@ -152,9 +153,9 @@ async def test_a_large_answer_is_reused_whole(scheduler, provider):
     assert await run(scheduler, prompts("a")) == (first, 1)
 
 
-async def test_a_search_that_fails_stops_the_batch_instead_of_paying_again(scheduler, provider, monkeypatch):
+async def test_a_look_up_that_fails_stops_the_batch_instead_of_paying_again(scheduler, provider, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(service, "search_for_batch", lambda *_: 1 / 0)
+        patch.setattr(service, "find_rows", lambda *_: 1 / 0)
         batch = await scheduler.submit_many(HANDLER, prompts("a"), reuse=True, on_stop="pause")
         view = await until(in_python(scheduler), batch.id, lambda view: view.stopped)
     assert (view.stopped.reason, provider.requests) == ("reuse", [])

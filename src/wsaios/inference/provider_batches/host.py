@@ -176,5 +176,5 @@ class Failures:
             stop = Stop("outage", str(error)) if sending or definition.on_stop == "pause" else None
         if stop is not None:
             self._since_s = time.monotonic()
-            await host.act(StopSending(self._batch, self._handler, stop))
+            await host.act(StopSending(self._batch, self._handler, stop, cannot_collect=not sending))
         return float(min(LAST_POLL_S, FIRST_POLL_S * BACKOFF ** min(self.count - 1, 20)))

@@ -18,6 +18,7 @@ from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Barrier
 from wsaios.kernel.ports.job_actions import AdoptRows
 from wsaios.kernel.provider_batch import JOB_ROWS, Job
+from wsaios.kernel.reuse import AWAITED_JOBS
 from wsaios.scheduler.service.posting import post
 
 _LEAST_GRACE_S: Final = 5.0
@@ -57,9 +58,13 @@ class ProviderBatchRunner:
 
     def waits(self, batch: int) -> bool:
         """Return whether a batch has jobs, and nothing can be sent or collected until the provider has answered."""
-        core, jobs = self._host.loop.core, [each for each in self._jobs.values() if each.job.batch == batch]
+        core = self._host.loop.core
+        if core is None or self._adopting or core.reuse.is_busy(batch) or batch not in core.table.batches:
+            return False
+        awaited = core.table.batches[batch].meta.get(AWAITED_JOBS, ())
+        jobs = [each for each in self._jobs.values() if each.job.batch == batch or each.job.token in awaited]
         senders = [sender for (number, _), sender in self._senders.items() if number == batch]
-        if core is None or self._adopting or not jobs or not all(each.waits for each in (*jobs, *senders)):  # type: ignore[attr-defined]
+        if not jobs or not all(each.waits for each in (*jobs, *senders)):  # type: ignore[attr-defined]
             return False
         if not senders and core.cycle.provider_rows.has_ready(batch):
             return False

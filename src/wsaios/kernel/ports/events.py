@@ -6,6 +6,7 @@ from typing import Any, Literal
 import msgspec
 
 from wsaios.kernel.alert import Degradation
+from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
@@ -14,7 +15,7 @@ from wsaios.kernel.ports.engine import AttemptRef, Report, Resumed, Work
 from wsaios.kernel.ports.job_actions import JobAction
 from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.record import RecordChange
-from wsaios.kernel.reuse import FoundAnswer, Search
+from wsaios.kernel.reuse import FoundRow, LookUp
 from wsaios.kernel.run import NewRun, Run, StoredDefinition
 from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Outcome, Shard
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb
@@ -109,20 +110,20 @@ class SealKeyedBatch(msgspec.Struct):
     window_us: int
 
 
-class ReuseAnswers(msgspec.Struct):
-    """Give rows the answers that a search has found, unless the core has abandoned it. The reply is None."""
+class LookedUp(msgspec.Struct):
+    """End a look-up in the index of answers, which has failed if there is an `error`. The reply is None."""
 
     token: Token
-    search: Search
-    answers: list[FoundAnswer]
-
-
-class EndSearch(msgspec.Struct):
-    """End a search for answers, which has failed if there is an `error`. The reply is None."""
-
-    token: Token
-    search: Search
+    look_up: LookUp
+    rows: list[FoundRow]
     error: str = ""
+
+
+class IndexEarlier(msgspec.Struct):
+    """Add entries for the rows of an earlier release to the index. The reply is False if they have to be read again."""
+
+    token: Token
+    entries: list[IndexEntry]
 
 
 class ActOnJob(msgspec.Struct):
@@ -140,12 +141,16 @@ class AbortBatch(msgspec.Struct):
 
 
 class DefineBatch(msgspec.Struct):
-    """Change a sealed batch's definition by validated `options`. With `anew`, all others return to their defaults."""
+    """Change a sealed batch's definition by validated `options`. With `anew`, all others return to their defaults.
+
+    `meta` replaces these keys of its metadata.
+    """
 
     token: Token
     batch: int
     options: dict[str, Any]
     anew: bool = False
+    meta: dict[str, Any] = {}
 
 
 class ReleaseBatch(msgspec.Struct):
@@ -373,8 +378,8 @@ Event = (
     | FindKeyedBatch
     | SealKeyedBatch
     | DefineBatch
-    | ReuseAnswers
-    | EndSearch
+    | LookedUp
+    | IndexEarlier
     | ReleaseBatch
     | StartRun
     | Publish
@@ -443,7 +448,7 @@ class Effects(msgspec.Struct):
         alone: No other step may run before those answers arrive.
         run_traces: The ``traceparent`` of those `runs` that have one, by id.
         definitions: The definitions that render the payloads in `works`, by batch.
-        searches: The searches for answers to start.
+        look_ups: The look-ups in the index of answers to start.
     """
 
     commit: Commit
@@ -465,4 +470,4 @@ class Effects(msgspec.Struct):
     alone: bool = False
     run_traces: dict[int, str] = {}
     definitions: dict[int, BatchDefinition] = {}
-    searches: list[Search] = []
+    look_ups: list[LookUp] = []

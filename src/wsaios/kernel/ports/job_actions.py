@@ -61,12 +61,16 @@ class AdoptRows(msgspec.Struct, frozen=True):
 
 
 class StopSending(msgspec.Struct, frozen=True):
-    """Stop a batch. If the cause is that a server has no batch API and the handler is not its own, send that online."""
+    """Stop a batch. If the cause is that a server has no batch API and the handler is not its own, send that online.
+
+    If the cause is that a job cannot be collected, the batches that wait for its answers stop too.
+    """
 
     batch: int
     handler: str
     stop: Stop
     no_api: bool = False
+    cannot_collect: bool = False
 
 
 JobAction = WantRows | OpenJob | UpdateJob | ReportRows | AdoptRows | StopSending

@@ -185,6 +185,7 @@ _RULES: Final[dict[type, Rule]] = {
     requests.BatchRowsOf: owned("batch"),
     requests.ListBatches: of_tenant,
     requests.PutBlob: of_tenant,
+    requests.AnsweredRequests: of_tenant,
     requests.HandlerOf: unchanged,
     requests.RunStart: _submitted,
     requests.RunStatus: owned("run"),

@@ -21,6 +21,7 @@ from wsaios.scheduler.api.requests import (
     A,
     ActOn,
     AddGoal,
+    AnsweredRequests,
     ApplyConfig,
     ArgumentsOf,
     AwaitStep,
@@ -141,6 +142,13 @@ class Dispatcher:
             BatchRelease: lambda request: service.control.release(request.batch),
             BatchDelete: lambda request: service.batch_deletion.delete(request.batch),
             BatchFind: lambda request: service.batch_by_key(request.key),
+            AnsweredRequests: lambda request: service.reuse.answered(
+                request.tenant or DEFAULT_TENANT,
+                request.handler,
+                request.requests,
+                provider_batch=request.provider_batch,
+                out=request.out,
+            ),
             BatchLookUp: lambda request: service.batch_runs.look_up(request.key),
             BatchResume: lambda request: service.batch_runs.resume(
                 request.key, request.options, request.out, pauses_others=request.pauses_others

@@ -21,7 +21,7 @@ from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.cascade.cascades import STARTING, Cascades
 from wsaios.scheduler.core.degraded_mode import DegradedMode
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import LOOKING_UP, Cycle
 from wsaios.scheduler.core.dispatch.limits import LimitSettings
 from wsaios.scheduler.core.dispatch.provider_rows import SENDING, at_provider
 from wsaios.scheduler.core.dispatch.reorder import Reordering
@@ -47,7 +47,7 @@ from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.runs import Runs
 
 _REFILL_QUERIES: Final = (ReadyAfter, DueAfter, ExpiringAfter)
-_REFILLED: Final = frozenset({"", "fill", "key", "limit", "stopped", "cap", SENDING, STARTING})
+_REFILLED: Final = frozenset({"", "fill", "key", "limit", "stopped", "cap", SENDING, STARTING, LOOKING_UP})
 """A window that is parked for one of these reasons, or is not parked, may still load more rows from the ledger."""
 _MAX_DUE_PER_STEP: Final = 4096
 _STOPPING: Final = ("owner", "stops")
@@ -104,9 +104,9 @@ class Core:
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
         self._cascades = Cascades(table, self.cycle, rng, self._control.is_sweeping)
-        self._reuse = Reuse(table, self.cycle.stops, self.cycle.wake, self._cascades.take_answer)
-        table.cascade_rows = self._cascades.rows
-        self.cycle.awaits_answers = lambda shard: self._reuse.holds(shard) or self._cascades.holds(shard)
+        self.reuse = Reuse(table, self.cycle, self._cascades.bypass)
+        table.cascade_rows, self._reports.record_in_index = self._cascades.rows, self.reuse.answered
+        self.cycle.awaits_cascade, self.cycle.looked_up_rows = self._cascades.holds, self.reuse.rows_allowed
         self.functions = Functions(table, self._admission, self._batches, self._control)
         self.spending.obsolete = self.functions.add_usage
         self._shard_cleanup = ShardCleanup(table)
@@ -148,8 +148,8 @@ class Core:
             ev.AbortBatch: self._batches.abort,
             ev.ReleaseBatch: self._batches.release,
             ev.DefineBatch: self._batches.define,
-            ev.ReuseAnswers: self._reuse.take,
-            ev.EndSearch: self._reuse.end,
+            ev.LookedUp: self.reuse.take,
+            ev.IndexEarlier: self.reuse.index_earlier,
             ev.ActOnJob: self.provider_jobs.act,
             ev.Act: self._act,
             ev.StartRun: self.runs.start,
@@ -360,6 +360,7 @@ class Core:
         if self.table.callbacks_due:
             self._callbacks.run()
         self.cycle.run()
+        self.reuse.run()
         if self._cascades.rows.active:
             self._cascades.run()
         # The cycle may have expired tasks that have callbacks.
@@ -393,7 +394,7 @@ class Core:
                 self._batches.discard(batch)
         self._dependencies.recover(opening.releases)
         self.reordering.recover(opening.facts)
-        self._reuse.recover(opening.facts)
+        self.reuse.recover()
         self._cascades.recover()
         # The previous core may have stored a pause without recalling the prefetched attempts from the engine.
         table.effects.recalls |= bool(table.paused)
@@ -460,7 +461,7 @@ class Core:
         executor.offer(task, shard)
 
     def _act(self, event: ev.Act) -> None:
-        self._reuse.acted(event)
+        self.reuse.acted(event)
         if event.verb == "replay" and event.scope.kind == "task" and event.scope.name:
             self.functions.replay_from(event)
         else:
@@ -471,8 +472,8 @@ class Core:
         self.table.reply(event.token)
 
     def _handler_registered(self, event: ev.HandlerRegistered) -> None:
+        self.reuse.registering(event.spec)
         self.executor.handler(event.spec)
-        self._reuse.registered(event.spec)
         if self._goal_loop is not None:
             self._goal_loop.replan()
 
@@ -523,6 +524,8 @@ class Core:
         touched = executor.touched()
         room = executor.room() if touched else 0
         for window in touched:
+            if window.shard.batch:
+                self.reuse.look_ahead(window)
             wants = window.needs_refill(room) and window.parked in _REFILLED
             if wants and not self._control.empties(window):
                 window.asked = True

@@ -10,7 +10,7 @@ from wsaios.kernel.cascade import CASCADE
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.provider_batch import PACE, SHOWN
-from wsaios.kernel.reuse import REUSED
+from wsaios.kernel.reuse import AWAITED_JOBS, PAYS_AGAIN, REUSED
 from wsaios.kernel.stage import Meta, Stage
 from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
 from wsaios.scheduler.planning.cascade_options import cascade_fields
@@ -57,7 +57,8 @@ def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, s
     Raises:
         InvalidInput: an option could have no effect.
     """
-    kept = {name: value for name, value in meta.items() if name not in {DEFINITION, STOP, REUSED, SHOWN, PACE, CASCADE}}
+    own = {DEFINITION, STOP, REUSED, AWAITED_JOBS, PAYS_AGAIN, SHOWN, PACE, CASCADE}
+    kept = {name: value for name, value in meta.items() if name not in own}
     put_definition(kept, new_definition(options, template.handler, template.then, specs))
     return kept
 
@@ -75,9 +76,8 @@ def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[St
             raise InvalidInput(option(name), reason, code="conflict")
     embeds = first is not None and first.model is not None and first.model.embeds
     _check_model_options(fields, handler, first)
-    if fields.get("reuse") and handlers[1:]:
-        # Otherwise each stage would replace the row, and no later batch could tell what was asked.
-        fields["store_columns"] = True
+    if fields.get("reuse"):
+        _check_reuse(handlers, specs)
     fields |= cascade_fields(fields, handlers, specs)
     prompts = stage_prompts(fields.pop("then_prompt", ()), handlers[1:])
     definition = changed(BatchDefinition(then_prompts=prompts), fields, handlers, specs)
@@ -92,7 +92,7 @@ def _check_model_options(options: Mapping[str, Any], handler: str, spec: Handler
         raise InvalidInput(option("labels"), reason, code="conflict")
     if "labels" in options and "response_format" in options.get("params", {}):
         raise InvalidInput(option("labels"), "cannot be combined with the parameter response_format", code="conflict")
-    for name in ("prompt", "system", "schema", "labels", "params", "reuse"):
+    for name in ("prompt", "system", "schema", "labels", "params"):
         if options.get(name, False) is not False and not handler.startswith(MODEL):
             raise no_effect(name, f"applies only to a model, and {handler} is not one")
         if name in options and name in {"system", "schema", "labels"} and model is not None and model.embeds:
@@ -101,8 +101,14 @@ def _check_model_options(options: Mapping[str, Any], handler: str, spec: Handler
     for name, value in options.get("params", {}).items():
         if name in unsupported and value not in (None, unsupported[name]):
             raise no_effect("params", f"the API of {handler} has no parameter {name!r}")
-    if options.get("reuse") and spec is not None and not spec.fingerprints:
-        raise no_effect("reuse", f"the scheduler does not know the settings of {handler}; declare the model there")
+
+
+def _check_reuse(handlers: Sequence[str], specs: Specs) -> None:
+    model = next((name for name in handlers if name.startswith(MODEL)), None)
+    if model is None:
+        raise no_effect("reuse", f"applies only to a model, and {handlers[0]} is not one")
+    if (spec := specs(model)) is not None and not spec.fingerprints:
+        raise no_effect("reuse", f"the scheduler does not know the settings of {model}; declare the model there")
 
 
 def stage_prompts(templates: Sequence[str | None], stages: Sequence[str]) -> dict[str, str]:

@@ -18,7 +18,7 @@ from wsaios.kernel.ports.events import (
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Committed, Ledger, RecoveryState
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.reuse import Search
+from wsaios.kernel.reuse import LookUp
 from wsaios.kernel.task import Failure
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.call_thread import CallThread
@@ -81,7 +81,7 @@ class Loop:
         self._room: list[asyncio.Future[None]] = []
         self.core: Core | None = None
         self.waiters = Waiters()
-        self.start_searches: Callable[[list[Search]], None] = lambda _: None
+        self.start_look_ups: Callable[[list[LookUp]], None] = lambda _: None
         self.chunks = ChunkQueues()
         self.provider_lane = ProviderLane()
         self.references: References | None = None
@@ -428,7 +428,7 @@ class Loop:
         for message, fields in effects.warnings:
             self._log.warning(message, **fields)
         self._cancel_and_resume(effects)
-        self.start_searches(effects.searches)
+        self.start_look_ups(effects.look_ups)
         if effects.works:
             self.recorders.dispatching(effects.works)
             self._failpoint("driver.before_dispatch")

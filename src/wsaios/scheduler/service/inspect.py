@@ -25,7 +25,7 @@ from wsaios.kernel.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFi
 from wsaios.kernel.ports.ledger import PausedKeys, Payload, Reads, RecordsBetween, Rows, TaskView, Totals
 from wsaios.kernel.provider_batch import PACE, SHOWN, provider_batch_views
 from wsaios.kernel.retry import SUSPECT_DEATHS
-from wsaios.kernel.reuse import REUSED
+from wsaios.kernel.reuse import AWAITED_JOBS, REUSED
 from wsaios.kernel.run import RunState
 from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
@@ -434,7 +434,7 @@ class Inspector:
 def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
     """Build the public view of a batch. `paused` holds the pause keys in effect; a finished batch ignores them."""
     definition = definition_of(batch.meta)
-    internal = {THEN, DEFINITION, DIGEST, STOP, REUSED, SHOWN, PACE, CASCADE, PROMPT_START}
+    internal = {THEN, DEFINITION, DIGEST, STOP, REUSED, AWAITED_JOBS, SHOWN, PACE, CASCADE, PROMPT_START}
     meta = {name: value for name, value in batch.meta.items() if name not in internal}
     cheap, targets = definition.cheap_model, (definition.agreement, definition.confidence)
     return BatchView(

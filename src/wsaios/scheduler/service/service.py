@@ -29,6 +29,7 @@ from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.records import RecordService
 from wsaios.scheduler.service.releases.configs import ConfigService
 from wsaios.scheduler.service.releases.rollouts import RolloutService
+from wsaios.scheduler.service.reuse.service import ReuseService
 from wsaios.scheduler.service.settings import SettingsService
 from wsaios.scheduler.service.submit import Limits, SubmitService
 from wsaios.scheduler.service.triggers import TriggerService
@@ -102,6 +103,7 @@ class Service:
             loop, self.batch_by_key, self.inspector, self.waits, self.control, self.records
         )
         self.batch_deletion = BatchDeletion(pruning, self.inspector, self.records)
+        self.reuse = ReuseService(loop, reads, read, specs)
         self.configs = ConfigService(self.records)
         self.rollouts = RolloutService(self.workflows, self.records, clock)
         self.goals = GoalService(loop, self.records)

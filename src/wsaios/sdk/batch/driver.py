@@ -17,7 +17,7 @@ from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.kernel.ports.ledger import Ledger
-from wsaios.kernel.reuse import REUSED
+from wsaios.kernel.reuse import PAYS_AGAIN, REUSED, pays_again_note
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.kernel.usage import NOTHING, Usage, format_cost
@@ -144,7 +144,7 @@ class BatchDriver:
         self._host = host
         self._listener = listener
         self._handler_wait_s = handler_wait_s
-        self._held = False
+        self._held = self._pays_again = False
         self.provider = ProviderProgress(listener.note, no_wait=plan.request.no_wait)
         self.cascade = CascadeProgress(listener.note)
         self.batch: Batch | None = None
@@ -221,7 +221,7 @@ class BatchDriver:
         self._listener.phase("accept", plan.checked.rows)
         rows = self._counted(checked.rows())
         options = {"then": plan.request.way, **checked.definition(), **plan.request.changeable()}
-        options |= {"reuse": True} if plan.reuses else {}
+        options |= {"reuse": True} if plan.reuses or plan.reuses_after_function else {}
         try:
             await self._store_attachments()
             accepted = await self._host.submit(plan.request.callee, rows, options, plan.key, plan.meta())
@@ -305,6 +305,9 @@ class BatchDriver:
         self.batch = replace(batch, ended=ended, meta=batch.meta | {REUSED: view.reused})
         self.provider.report(progress)
         self.cascade.report(view)
+        if PAYS_AGAIN in view.meta and PAYS_AGAIN not in batch.meta and not self._pays_again:
+            self._pays_again = True
+            self._plan.warn(pays_again_note(view.meta[PAYS_AGAIN]))
         if self.spent.tokens or self.spent.nanocost:
             self._listener.used(self.spent.view())
         self._listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))

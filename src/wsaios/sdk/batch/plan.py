@@ -112,6 +112,14 @@ class BatchPlan(msgspec.Struct, frozen=True):
         return by_default if request.reuse is None else request.reuse
 
     @property
+    def reuses_after_function(self) -> bool:
+        """Whether the first handler is a function, and a later model's rows take earlier answers."""
+        request = self.request
+        model = next((spec for spec in self.specs if spec.name.startswith(MODEL)), None)
+        is_wanted = request.model is None and request.reuse is None and not request.fresh
+        return is_wanted and model is not None and bool(model.fingerprints)
+
+    @property
     def openai_format(self) -> bool:
         """Whether the input, and therefore the output, is in the OpenAI Batch format."""
         return self.intake.prompts is not None and self.intake.prompts.lines is not None

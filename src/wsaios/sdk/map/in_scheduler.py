@@ -12,7 +12,7 @@ from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.scheduler.api.call_rules import batch_key_of
-from wsaios.scheduler.api.requests import A, BatchLookUp, BatchResume, PutBlob, Request
+from wsaios.scheduler.api.requests import A, AnsweredRequests, BatchLookUp, BatchResume, PutBlob, Request
 from wsaios.scheduler.service.submit import SubmitService
 from wsaios.sdk.batch.driver import BatchListener
 from wsaios.sdk.batch.plan import BatchPlan, handler_options
@@ -68,7 +68,7 @@ class LocalScheduler(SharedScheduler):
         own: Any = request
         if self._tenant and isinstance(request, BatchLookUp | BatchResume):
             own = replace(own, key=batch_key_of(self._tenant, own.key))
-        elif self._tenant and isinstance(request, PutBlob):
+        elif self._tenant and isinstance(request, PutBlob | AnsweredRequests):
             own = replace(own, tenant=self._tenant)
         answer: A = await super().ask(own)
         return answer

@@ -146,6 +146,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchFind: Rule(Role.VIEWER, tasks.find_batch),
     requests.BatchLookUp: Rule(Role.SUBMITTER, tasks.look_up_batch),
     requests.BatchResume: Rule(Role.SUBMITTER, tasks.resume_batch),
+    requests.AnsweredRequests: Rule(Role.SUBMITTER, tasks.answered_requests),
     requests.PutBlob: Rule(Role.SUBMITTER, tasks.put_blob),
     requests.BatchProgressOf: Rule(Role.VIEWER, owned("batch")),
     requests.HandlerOf: Rule(Role.SUBMITTER, tasks.describe_handler),

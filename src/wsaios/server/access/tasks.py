@@ -156,6 +156,13 @@ async def put_blob(caller: Caller, request: requests.PutBlob) -> bool:
     return await caller.quotas.charge(tenant, 0, len(request.data), caller.forward, replace(request, tenant=tenant))
 
 
+async def answered_requests(caller: Caller, request: requests.AnsweredRequests) -> list[int]:
+    """Look for answers among those of the caller's tenant."""
+    return await caller.forward(
+        replace(request, tenant=run_options(caller, {"tenant": request.tenant or None})["tenant"])
+    )
+
+
 async def describe_handler(caller: Caller, request: requests.HandlerOf) -> HandlerInfo:
     """Describe a handler that may be named over the network."""
     if not caller.offers(request.name):

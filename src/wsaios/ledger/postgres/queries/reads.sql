@@ -178,6 +178,8 @@ END), 0) + (
 ) + (
     SELECT coalesce(sum(octet_length(content)), 0) FROM definition WHERE substr(name, 1, length(:tenant::text) + 1) = :tenant::text || ':'
 ) + (
+    SELECT coalesce(sum(octet_length(data)), 0) FROM answer_entry WHERE batch IN (SELECT id FROM batch WHERE tenant = :tenant::text)
+) + (
     SELECT coalesce(sum(octet_length(value)), 0) FROM record WHERE collection = 'task_logs'::bytea
     AND key > convert_to(:tenant::text || chr(31), 'UTF8') AND key < convert_to(:tenant::text || chr(32), 'UTF8')
 ))::bigint FROM (

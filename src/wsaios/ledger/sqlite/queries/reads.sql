@@ -242,6 +242,8 @@ END), 0) + (
 ) + (
     SELECT coalesce(sum(octet_length(content)), 0) FROM definition WHERE substr(name, 1, length(:tenant) + 1) = :tenant || ':'
 ) + (
+    SELECT coalesce(sum(length(data)), 0) FROM answer_entry WHERE batch IN (SELECT id FROM batch WHERE tenant = :tenant)
+) + (
     SELECT coalesce(sum(length(value)), 0) FROM record
     WHERE collection = 'task_logs' AND key > :tenant || char(31) AND key < :tenant || char(32)
 ) FROM (

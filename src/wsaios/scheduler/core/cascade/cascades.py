@@ -10,8 +10,7 @@ from wsaios.kernel.batch_definition import DEFINITION
 from wsaios.kernel.cascade import CASCADE, Cascade, CascadeRow, cascade_of
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.ports.ledger import Answer, ById
-from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Failure, Shard, Task
+from wsaios.kernel.task import Batch, Failure, Shard
 from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
 from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.dispatch.cycle import Cycle
@@ -70,15 +69,10 @@ class Cascades:
         self.rows.active.add(batch.id)
         return True
 
-    def take_answer(self, batch: Batch, task: Task, row: CascadeRow) -> None:
-        """Give a row the answer that the cheap model gave in another batch, and put the row on hold.
-
-        This does nothing once the pilot phase has begun.
-        """
-        cascade = self._cascade_of(batch)
-        if cascade.phase == "starting" and task.state == State.READY:
-            cascade.asked += 1
-            self.rows.hold(task, row)
+    def bypass(self, batch: Batch) -> None:
+        """Count a row that has reused an answer of the expensive model, if its batch has a cheap one."""
+        if batch.meta.get(DEFINITION, {}).get("cheap_model"):
+            self._cascade_of(batch).reused += 1
 
     def run(self) -> None:
         """Advance each active cascade until it has to wait, and forget those that are complete."""
@@ -127,11 +121,11 @@ class Cascades:
         return run
 
     def _hold_rows(self, batch: Batch) -> None:
-        """Hold the ready rows that are in memory. Their windows then load the next ones."""
+        """Hold the ready rows in memory that have no answer to reuse. Their windows then load the next ones."""
         table = self._table
         for window in map(table.executor.windows.get, sorted(self._starting.get(batch.id, ()))):
             if window is not None and window.parked not in {"handler", "lane"}:
-                while tasks := window.take(1, table.now_us):
+                while self._cycle.looked_up_rows(window) and (tasks := window.take(1, table.now_us)):
                     self.rows.hold(tasks[0], CascadeRow())
                 window.parked = STARTING
                 table.executor.touch(window)

@@ -13,7 +13,6 @@ from wsaios.kernel.batch_definition import Stop, definition_of
 from wsaios.kernel.cascade import Cascade, CascadeRow, Phase, Place
 from wsaios.kernel.ids import IdRange, walk
 from wsaios.kernel.ports.ledger import Answer, ById
-from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.stage import queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure, Task
@@ -139,7 +138,7 @@ class Procedure:
         # A sampled row without an expensive answer counts as a disagreement, which can only lower the savings.
         agrees = {rank: bool(known[number].agrees) for rank, (_, number, _) in enumerate(ranked) if number in known}
         # Rows without a cheap answer do not count towards the allowed errors, because they may never get an answer.
-        errors = allowed_errors(len(ranked) + self._batch.meta.get(REUSED, 0), definition.agreement)
+        errors = allowed_errors(len(ranked) + self._cascade.reused, definition.agreement)
         search = count_to_keep(order, agrees, errors, definition.confidence)
         while True:
             try:

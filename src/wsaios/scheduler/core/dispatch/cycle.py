@@ -23,8 +23,8 @@ from wsaios.scheduler.core.state.stage_counts import Key
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _STARTED: Final = Flag.STARTED
-SEARCHING: Final = "reuse"
-"""The reason with which a window is parked while other batches are searched for answers that its rows can reuse."""
+LOOKING_UP: Final = "reuse"
+"""The reason with which a window is parked while its first rows are looked up in the index of answers."""
 GAVE_WAY: Final = "gave its slot to work of a higher class"
 """History reason of a preempted task. Preemptions are counted by it: do not reword."""
 MAX_PREEMPTIONS: Final = 3
@@ -43,8 +43,8 @@ class Cycle:
     and limits are checked before rows are chosen. `Slots.leave` releases whatever is reserved here.
 
     Attributes:
-        awaits_answers: A function that returns whether a shard's rows must wait, either for a search for answers to
-            reuse or for their cascade to begin.
+        awaits_cascade: A function that returns whether a shard's rows must wait for their cascade to begin.
+        looked_up_rows: A function that returns how many of a window's first rows need no further look-up for answers.
         bulk_held: Why degraded mode holds tasks of the bulk class; empty if it does not.
         first: The quarantined task that all other tasks wait for, or 0.
         promised: By concurrency key, the attempts that are being preempted, and the id of the shard that may use the
@@ -74,7 +74,8 @@ class Cycle:
         self.caps = Caps(table, self.stops)
         self.provider_rows = ProviderRows(table, self.stops)
         self.caps.reserved = self.provider_rows.reserved
-        self.awaits_answers: Callable[[Shard], bool] = lambda _: False
+        self.awaits_cascade: Callable[[Shard], bool] = lambda _: False
+        self.looked_up_rows: Callable[[ShardWindow], int] = lambda _: MANY
         self._halted = self._waits = False
         self._inheritance = PriorityInheritance(table)
         self._limiters, self._arbiter = self._executor.slots.limiters, self._executor.arbiter
@@ -433,9 +434,9 @@ class Cycle:
             window.parked = "only"
         elif self.bulk_held and not shard.grade:
             window.parked = "degraded"
-        elif shard.batch and self.awaits_answers(shard):
-            window.parked = SEARCHING
-        elif shard.batch and self._goes_to_provider(window):
+        elif shard.batch and (self.awaits_cascade(shard) or not (rows := self.looked_up_rows(window))):
+            window.parked = LOOKING_UP
+        elif shard.batch and self._goes_to_provider(window, rows):
             pass
         elif not self._stage_room:
             window.parked = "queue"
@@ -460,12 +461,13 @@ class Cycle:
             self._arbiter.left(shard.id)
         return True
 
-    def _goes_to_provider(self, window: ShardWindow) -> bool:
+    def _goes_to_provider(self, window: ShardWindow, most: int) -> bool:
         """Return whether the window's rows go to a provider's batch API, so that none of them starts in a slot.
 
-        Also lower `_stage_room` to the number of rows that may be sent as ordinary calls.
+        Also lower `_stage_room` to the number of rows that may be sent as ordinary calls. No more than `most` rows
+        are sent in either way.
         """
-        rows = self.provider_rows.online_rows(window)
+        rows = min(most, self.provider_rows.online_rows(window, most))
         self._stage_room = min(self._stage_room, rows)
         return not rows
 

@@ -108,8 +108,11 @@ class ProviderRows:
             return False
         return handler == batch.handler or not why_no_batch_api(handler, self._table.executor.handlers.get(handler))
 
-    def online_rows(self, window: ShardWindow) -> int:
-        """Return how many rows of a batch's window may start online. If none may, dispatch them and park the window."""
+    def online_rows(self, window: ShardWindow, limit: int) -> int:
+        """Return how many rows of a batch's window may start online. If none may, dispatch them and park the window.
+
+        At most `limit` rows are dispatched.
+        """
         shard, table = window.shard, self._table
         batch = table.batches.get(shard.batch)
         most = _CHECKED_ROWS if batch is not None and SHOWN in batch.meta else MANY
@@ -120,10 +123,7 @@ class ProviderRows:
         reason = why_no_batch_api(shard.handler, table.executor.handlers[shard.handler])
         if window.lane in table.executor.remote:
             reason = f"the lane {window.lane!r} is on workers"
-        self.used = True
-        if batch.id not in self._watched:
-            self._watched.add(batch.id)
-            self._check_time(batch)
+        self.watch(batch)
         if reason:
             self._stops.stop(batch, Stop("provider_batch", reason))
         elif self.is_late(batch.id):
@@ -131,8 +131,15 @@ class ProviderRows:
         elif probes := self._probes(batch, shard):
             return probes
         else:
-            self._dispatch(window, most)
+            self._dispatch(window, min(most, limit))
         return self._park(window)
+
+    def watch(self, batch: Batch) -> None:
+        """Check from now on whether a batch that depends on a provider's batch API is short of time."""
+        self.used = True
+        if batch.id not in self._watched:
+            self._watched.add(batch.id)
+            self._check_time(batch)
 
     def want(self, wanted: WantRows) -> bool:
         """Record how many more rows the provider lane wants for a batch's handler, and return whether any are ready."""

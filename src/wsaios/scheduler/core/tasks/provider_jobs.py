@@ -7,6 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.kernel import provider_batch as pb
+from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, Report, Returned, Verdict
@@ -24,6 +25,7 @@ from wsaios.kernel.ports.job_actions import (
 from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.prices import BATCH_TIER
 from wsaios.kernel.record import RecordChange
+from wsaios.kernel.reuse import AWAITED_JOBS
 from wsaios.kernel.task import Shard
 from wsaios.kernel.usage import Charge, Spend
 from wsaios.scheduler.core.dispatch.cycle import Cycle
@@ -32,6 +34,7 @@ from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.kept_answers import KeptAnswers
 from wsaios.scheduler.core.tasks.reports import Reports
+from wsaios.scheduler.core.tasks.reuse import answered_entry
 from wsaios.scheduler.planning.provider_batch_options import NEEDS_ANSWER_LIMIT
 
 _MAX_SHOWN: Final = 50
@@ -110,7 +113,10 @@ class ProviderJobs:
             reserved_nanocost=nanocost,
         )
         self._update(UpdateJob(job))
-        self._rows.job_tasks[job.token] = {rows[at].ref[0] for at in live[:count]}
+        tasks = self._rows.job_tasks[job.token] = {rows[at].ref[0] for at in live[:count]}
+        self._table.commit.entries += [
+            IndexEntry(job.batch, task, job.handler, job=job.token) for task in sorted(tasks)
+        ]
         return Admission(job, live[:count], live[count:])
 
     def _update(self, update: UpdateJob) -> None:
@@ -133,6 +139,7 @@ class ProviderJobs:
                 spend = report.spend and self._reports.spending.record_obsolete(_shard_of(job), report, report.spend)
                 if report.verdict == Verdict.SUCCEEDED:
                     self._kept.keep(job.handler, report, spend)
+                    self._table.commit.entries.append(answered_entry(job.batch, job.handler, report, is_result=False))
         self._reports.take([each for each in reports if self._rows.is_live((each.task, each.fence))])  # type: ignore[union-attr]
 
     def _show(self, job: pb.Job, *, hide: bool) -> None:
@@ -151,6 +158,10 @@ class ProviderJobs:
 
     def _stop(self, action: StopSending) -> None:
         table, batch = self._table, self._table.batches.get(action.batch)
+        tokens = {job.token for job in self._rows.jobs.values() if job.batch == action.batch}
+        for other in list(table.batches.values()) if action.cannot_collect else ():
+            if not tokens.isdisjoint(other.meta.get(AWAITED_JOBS, ())):
+                self._cycle.stops.stop(other, action.stop)
         if batch is None:
             return
         if not action.no_api or action.handler == batch.handler:

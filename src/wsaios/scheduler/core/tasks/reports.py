@@ -3,7 +3,7 @@
 Reports with a stale fence are counted and ignored.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -98,7 +98,10 @@ class Reports:
     """Applies engine reports to tasks and slots.
 
     `sizes` holds the micro-batch sizes of attempts whose reservations a previous core freed in a commit that failed.
+    `record_in_index` gets each successful attempt of a row that has been looked up in the index of answers.
     """
+
+    record_in_index: Callable[[Task, Ended], None]
 
     def __init__(self, table: TaskTable, rng: Rng, breakers: Breakers, first_rows: FirstRows, caps: Caps) -> None:
         self._table = table
@@ -110,7 +113,7 @@ class Reports:
         self._jitter = SharedJitter(rng)
         self.sizes: dict[AttemptRef, int] = {}
 
-    def take(self, reports: Sequence[Report]) -> None:  # noqa: C901  # a success takes no further call
+    def take(self, reports: Sequence[Report]) -> None:  # noqa: C901, PLR0912  # a success takes no further call
         """Apply reports. A slot is freed exactly once, and an outcome counts only under the task's current fence."""
         table, breakers = self._table, self._breakers
         for report in reports:
@@ -130,6 +133,8 @@ class Reports:
                     continue
                 if breakers.active:
                     breakers.answered(task, succeeded=True)
+                if task.looked_up:
+                    self.record_in_index(task, report)
                 if task.body.cascade is not None and table.cascade_rows.succeeded(task, report.result):
                     continue
                 if task.body.then:

@@ -1,148 +1,219 @@
-"""Let the rows of a batch reuse answers from other batches. The batch waits until the search for them has ended."""
+"""Look up each row of a batch in the index of answers before it calls a model, and record the answer that it gets."""
 
-from collections.abc import Callable, Iterable
-from functools import partial
-from itertools import takewhile
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Final
 
-from wsaios.kernel.batch_definition import Stop, definition_of, handlers_of
-from wsaios.kernel.cascade import CascadeRow
+from msgspec.structs import replace
+
+from wsaios.kernel.answer_index import Completion, IndexEntry
+from wsaios.kernel.batch_definition import DEFINITION, Stop, definition_of
+from wsaios.kernel.cascade import Place
+from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.events import Act, EndSearch, ReuseAnswers
-from wsaios.kernel.ports.ledger import Answer, ById
-from wsaios.kernel.reuse import MODEL_HISTORY, REUSED, FoundAnswer, History, Search
-from wsaios.kernel.stage import queues
+from wsaios.kernel.limit import MANY
+from wsaios.kernel.ports.engine import Ended
+from wsaios.kernel.ports.events import Act, IndexEarlier, LookedUp
+from wsaios.kernel.provider_batch import SHOWN
+from wsaios.kernel.reuse import REUSED, FoundRow, LookUp
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, HandlerSpec, Shard, Task
-from wsaios.scheduler.core.dispatch.cycle import SEARCHING
-from wsaios.scheduler.core.dispatch.stops import Stops
+from wsaios.kernel.usage import NOTHING, Spend
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.dispatch.cycle import LOOKING_UP, Cycle
+from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.awaited_jobs import AwaitedJobs
 from wsaios.scheduler.core.tasks.stages import Stages
 
-_MAX_HISTORY: Final = 1000
+LOOK_UP_ROWS: Final = 500
+_FRONT_ROWS: Final = 16
+"""How many rows at the front of a window are checked at a time for whether they have been looked up."""
+_ROUND_BITS: Final = 32
 
 
 class Reuse:
-    """Requests a search for each batch that has the `reuse` option, and gives the answers to its rows.
+    """Lets the rows of a model start only after a look-up, which gives each its entry and may give it an answer.
 
-    It also keeps a history of each handler's model fingerprint, which shows the model that gave an earlier answer.
-
-    The ledger does not record that a search has been done, so each new core searches again for the remaining rows.
+    A look-up holds for one round. A new round begins with each core, when a model changes, and when work is resumed,
+    since other batches may have its answers by then. A batch has one look-up at a time, so that equal rows get
+    different occurrence numbers.
     """
 
-    def __init__(
-        self,
-        table: TaskTable,
-        stops: Stops,
-        wake: Callable[[str], None],
-        take_cheap: Callable[[Batch, Task, CascadeRow], None],
-    ) -> None:
+    def __init__(self, table: TaskTable, cycle: Cycle, bypass_cascade: Callable[[Batch], None]) -> None:
+        self._bypass_cascade = bypass_cascade
         self._table = table
-        self._stops = stops
-        self._wake = wake
-        self._take_cheap = take_cheap
+        self._cycle = cycle
         self._stages = Stages(table)
-        self._history: dict[str, History] = {}
-        self._searches: dict[int, Search] = {}
-        self._started = 0
-        self._cleared: set[int] = set()
+        self._first_round = (table.epoch << _ROUND_BITS) + 1
+        self._round = self._first_round + 1
+        self._model_rounds: dict[str, int] = {}
+        self._asked: dict[int, LookUp] = {}
+        self._waiting: dict[int, set[int]] = {}
+        self._full: set[int] = set()
+        self.awaited = AwaitedJobs(table, cycle)
 
-    def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
-        """Load the handlers' histories of model fingerprints, and add the current fingerprints."""
-        self._history = {key: list(value) for component, key, value in facts if component == MODEL_HISTORY}
-        for spec in self._table.executor.handlers.values():
-            self.registered(spec)
+    def recover(self) -> None:
+        """Record the answers of the attempts that outlived the previous core, and go on waiting for jobs."""
+        for task in self._table.tasks.values():
+            if task.state == State.RUNNING and self._table.shards[task.shard].batch:
+                task.looked_up = self._first_round
+        self.awaited.recover()
 
-    def registered(self, spec: HandlerSpec) -> None:
-        """Record a handler's model, if that has changed. Searches in progress then start again."""
-        history, fingerprint = self._history.get(spec.name, []), next(iter(spec.fingerprints), "")
-        if fingerprint == (history[-1][1] if history else ""):
-            return
-        history = self._history[spec.name] = [*history, (self._table.now_us, fingerprint)][-_MAX_HISTORY:]
-        self._table.commit.facts.append((MODEL_HISTORY, spec.name, history))
-        if self._searches:
-            self._searches.clear()
-            self._wake(SEARCHING)
+    def registering(self, spec: HandlerSpec) -> None:
+        """Note a handler's next spec. If it has another model, the calls in progress may get an answer of either."""
+        before = self._table.executor.handlers.get(spec.name)
+        if before is not None and before.fingerprints != spec.fingerprints:
+            self._round = self._model_rounds[spec.name] = self._round + 1
 
     def acted(self, event: Act) -> None:
-        """Search again for a batch that is resumed or replayed, since other batches may have its answers by now."""
-        if event.scope.kind == "batch" and event.verb in {"resume", "replay"}:
-            self._cleared.discard(event.scope.number)
+        """Begin a new round if work is resumed or replayed."""
+        self._round += event.verb in {"resume", "replay"}
 
-    def holds(self, shard: Shard) -> bool:
-        """Return whether the rows of a batch's shard have to wait for a search, and request it if necessary."""
-        if shard.batch in self._cleared:
-            return False
-        table, batch = self._table, self._table.batches.get(shard.batch)
-        if batch is None or batch.id in self._searches:
-            return batch is not None
-        specs = map(table.executor.handlers.get, handlers_of(batch)) if definition_of(batch.meta).reuse else ()
-        fingerprints = tuple(takewhile(bool, (() if spec is None else spec.fingerprints for spec in specs)))
-        if not fingerprints:
-            self._clear(batch.id)
-            return False
-        self._started += 1
-        cheap = table.executor.handlers.get(definition_of(batch.meta).cheap_handler or "")
-        search = Search(batch.id, (table.epoch, self._started), fingerprints, cheap.fingerprints if cheap else ())
-        self._searches[batch.id] = search
-        table.effects.searches.append(search)
-        return True
+    def rows_allowed(self, window: ShardWindow) -> int:
+        """Return how many rows at the front of a batch's window may start, and request a look-up for the next ones."""
+        shard, table = window.shard, self._table
+        spec, batch = table.executor.handlers.get(shard.handler), table.batches.get(shard.batch)
+        if spec is None or not spec.fingerprints or batch is None:
+            return MANY
+        in_bulk = batch.meta.get(DEFINITION, {}).get("provider_batch")
+        front = window.front(max(spec.batch_size, LOOK_UP_ROWS if in_bulk else _FRONT_ROWS))
+        for count, task in enumerate(front):
+            if task.looked_up != self._round and self._needs_look_up(batch, task):
+                self._ask(window, batch, spec)
+                return count if count >= spec.batch_size else 0
+        return max(len(front), spec.batch_size)
 
-    def take(self, event: ReuseAnswers) -> None:
-        """Load the rows for which answers were found, and give those to them."""
-        self._table.ask(ById(tuple(each.task for each in event.answers)), partial(self._loaded, event))
+    def look_ahead(self, window: ShardWindow) -> None:
+        """Request a look-up for a window that has changed, even if its lane has no free slot."""
+        cycle = self._cycle
+        if window.parked not in {"seal", "stopped"} and not cycle.held and cycle.allows(window.shard, window.lane):
+            self.rows_allowed(window)
 
-    def end(self, event: EndSearch) -> None:
-        """End a search, and let the rows for which it found no answer start.
+    def is_busy(self, batch: int) -> bool:
+        """Return whether rows of a batch are being looked up, or are about to be."""
+        return batch in self._asked or self.awaited.is_waking(batch)
 
-        If the search failed, stop the batch instead, so that it does not pay for answers that may already exist.
-        """
-        table, number = self._table, event.search.batch
-        if self._searches.get(number) == event.search:
-            del self._searches[number]
-            if not event.error:
-                self._clear(number)
-            elif number in table.batches:
-                self._stops.stop(table.batches[number], Stop("reuse", event.error))
-            self._wake(SEARCHING)
+    def run(self) -> None:
+        """Let the rows go on that have waited for a job, or for room in the queue of their next stage."""
+        if self.awaited.batches:
+            self.awaited.run()
+        for number in sorted(self._full):
+            if number not in self._table.shards or self._has_room(self._table.shards[number]):
+                self._full.discard(number)
+                self._wake(number)
+
+    def take(self, event: LookedUp) -> None:
+        """Apply a look-up. If it has failed, stop the batch, so that it does not pay for answers that may exist."""
+        table, look_up = self._table, event.look_up
+        shard, batch = look_up.shard, table.batches.get(look_up.shard.batch)
         table.reply(event.token)
+        if self._asked.get(shard.batch) is not look_up:
+            return
+        del self._asked[shard.batch]
+        if batch is not None and event.error:
+            self._cycle.stops.stop(batch, Stop("reuse", event.error))
+        elif batch is not None and look_up.round == self._round:
+            for row in event.rows:
+                task = table.tasks.get(row.task)
+                if task is not None and task.state == State.READY and task.shard == shard.id:
+                    self._apply(batch, look_up, task, row)
+        for number in sorted(self._waiting.pop(shard.batch, ())):
+            self._wake(number)
 
-    def _clear(self, number: int) -> None:
-        self._cleared = {each for each in self._cleared if each in self._table.batches} | {number}
+    def index_earlier(self, event: IndexEarlier) -> None:
+        """Store the entries of an earlier release's rows, unless one has left its provider since it was read."""
+        tasks = (self._table.tasks.get(each.task) for each in event.entries if each.job)
+        is_current = all(task is not None and at_provider(task) for task in tasks)
+        if is_current:
+            self._table.commit.entries += event.entries
+        self._table.reply(event.token, is_current)
 
-    def _loaded(self, event: ReuseAnswers, loaded: Answer) -> None:
-        table, batch = self._table, self._table.batches.get(event.search.batch)
-        if batch is not None and self._searches.get(batch.id) == event.search:
-            found, later_stages = {each.task: each for each in event.answers}, len(queues(batch.meta))
-            for task in table.adopt(loaded.tasks):
-                is_free = task.state not in {State.RUNNING, State.PAUSED} and task.body.cascade is None
-                if not is_free or len(task.body.then) != later_stages:
-                    continue
-                if (cheap := found[task.id].cheap) is not None:
-                    self._take_cheap(batch, task, cheap)
-                else:
-                    self._give(batch, task, found[task.id])
-        table.reply(event.token)
+    def answered(self, task: Task, report: Ended) -> None:
+        """Add the answer of a running row to its entry, if it is certain which model gave it."""
+        shard = self._table.shards[task.shard]
+        if task.looked_up >= self._model_rounds.get(shard.handler, 0) or at_provider(task):
+            entry = answered_entry(shard.batch, shard.handler, report, is_result=_gives_result(task))
+            self._table.commit.entries.append(entry)
 
-    def _give(self, batch: Batch, task: Task, found: FoundAnswer) -> None:
-        """Give a row a reused answer, which completes its first `found.stages` stages.
+    def _needs_look_up(self, batch: Batch, task: Task) -> bool:
+        # A row that was taken out of a provider's batch keeps its entry, until its own answer has been looked for.
+        return task.looked_up != self._round and not (task.body.flags & Flag.LEFT_AT_PROVIDER and SHOWN in batch.meta)
 
-        The row's history shows this as an attempt that took no time.
-        """
-        table, body, reason = self._table, task.body, f"reused the answer of {encode(found.source)}"
-        if task.state != State.READY:
-            table.move(task, State.READY)
-            task.due_us = None
-        table.move(task, State.RUNNING, reason, fence=True)
-        body.flags |= Flag.STARTED
-        body.thinking = found.thinking
-        if found.spend is not None:
-            body.spend = found.spend if body.spend is None else body.spend + found.spend
-        batch.meta[REUSED] = batch.meta.get(REUSED, 0) + 1
-        if body.then:
-            table.stage_counts.add_incoming(table.shards[task.shard], 1)
-            body.then = body.then[found.stages - 1 :]
-        if body.then:
-            self._stages.pass_on(task, found.result)
+    def _ask(self, window: ShardWindow, batch: Batch, spec: HandlerSpec) -> None:
+        table, shard = self._table, window.shard
+        if shard.id in self._full:
+            return
+        self._waiting.setdefault(batch.id, set()).add(shard.id)
+        if batch.id in self._asked or self._cycle.stops.stopped(batch):
+            return
+        front = window.front(max(spec.batch_size, LOOK_UP_ROWS))
+        tasks, definition = [task.id for task in front if self._needs_look_up(batch, task)], definition_of(batch.meta)
+        expensive = table.executor.handlers.get(definition.expensive_handler)
+        look_up = LookUp(shard, tasks, self._round, definition, spec, expensive, self.awaited.open_jobs(batch))
+        self._asked[batch.id] = look_up
+        table.effects.look_ups.append(look_up)
+
+    def _wake(self, shard: int) -> None:
+        executor = self._table.executor
+        if (window := executor.windows.get(shard)) is not None:
+            executor.touch(window)
+            if window.parked == LOOKING_UP:
+                executor.unpark(window)
+
+    def _has_room(self, shard: Shard) -> bool:
+        """Return whether a reused answer can go on. Many at once would overflow a queue that rejects or drops rows."""
+        queue = self._table.stage_counts.after(shard)
+        return queue is None or queue.overflow == "wait" or queue.taken < queue.buffer
+
+    def _apply(self, batch: Batch, look_up: LookUp, task: Task, row: FoundRow) -> None:
+        task.body.flags &= ~Flag.AWAITS_JOB
+        if row.entry is not None:
+            self._table.commit.entries.append(row.entry)
+        if row.source is None:
+            if not (row.job and self.awaited.holds(batch, look_up.definition, task, row.job)):
+                task.looked_up = self._round
+        elif task.body.then and not self._has_room(look_up.shard):
+            self._full.add(task.shard)
         else:
-            table.close(task, State.SUCCEEDED, reason, result=found.result)
+            self._give(batch, look_up.shard, task, row)
+
+    def _give(self, batch: Batch, shard: Shard, task: Task, row: FoundRow) -> None:
+        """Complete a row's stage with a reused answer. Its history shows this as an attempt that took no time."""
+        table, body, entry, source = self._table, task.body, row.entry, row.source
+        assert entry is not None and source is not None and source.completion is not None  # noqa: PT018
+        ended, reason = source.completion, f"reused the answer of {encode(source.task)}"
+        is_result, cascade = _gives_result(task), body.cascade
+        entry.token_limit, entry.data = source.token_limit, b"" if is_result else row.result
+        entry.completion = replace(ended, thinking="" if is_result else row.thinking)
+        table.move(task, State.RUNNING, reason, fence=True)
+        body.thinking = row.thinking or body.thinking
+        body.spend = (body.spend or NOTHING) + Spend(truncated=int(ended.truncated), finish_reason=ended.finish_reason)
+        body.flags |= Flag.STARTED
+        table.stage_counts.add_incoming(shard, 1)
+        if cascade is not None and table.cascade_rows.succeeded(task, row.result):
+            # The estimate of what a cheap model has saved is in proportion to its tokens.
+            cascade.tokens = ended.tokens
+            return
+        if not body.flags & Flag.REUSED:
+            body.flags |= Flag.REUSED
+            batch.meta[REUSED] = batch.meta.get(REUSED, 0) + 1
+        if cascade is None and shard.handler == batch.handler:
+            self._bypass_cascade(batch)
+        if body.then:
+            self._stages.pass_on(task, row.result)
+        else:
+            table.close(task, State.SUCCEEDED, reason, result=row.result)
+
+
+def answered_entry(batch: int, handler: str, report: Ended, *, is_result: bool) -> IndexEntry:
+    """Return the change that adds an attempt's answer to its row's entry."""
+    spend, thinking = report.spend or NOTHING, "" if is_result else storable(report.thinking)
+    output_tokens = 0 if spend.estimated else spend.output_tokens
+    ended = Completion(spend.finish_reason, spend.truncated > 0, output_tokens, spend.tokens, thinking)
+    return IndexEntry(batch, report.task, handler, completion=ended, data=b"" if is_result else report.result)
+
+
+def _gives_result(task: Task) -> bool:
+    """Return whether the answer of a row's current model becomes the row's result."""
+    cascade = task.body.cascade
+    return not task.body.then and (cascade is None or cascade.place != Place.CHEAP)

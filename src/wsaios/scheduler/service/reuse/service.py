@@ -1,63 +1,83 @@
-"""Carry out the searches that the core requests, and send it what they find."""
+"""Carry out the look-ups that the core requests, and send it what they find."""
 
 import asyncio
-from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
-from msgspec.structs import replace
+import msgspec
 
-from wsaios.kernel.blobs import STORED_RESULT
-from wsaios.kernel.clock import Clock
+from wsaios.kernel.blobs import MODEL_BYTES, STORED_RESULT
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning, Unacknowledged, WsaiosError
-from wsaios.kernel.ports.events import EndSearch, Event, ReuseAnswers, Token, WriteRecords
+from wsaios.kernel.ports.events import IndexEarlier, LookedUp, WriteRecords
 from wsaios.kernel.ports.ledger import Reads
-from wsaios.kernel.reuse import FoundAnswer, Search
+from wsaios.kernel.reuse import FoundRow, LookUp
+from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.posting import post
-from wsaios.scheduler.service.reuse.search import search_for_batch
+from wsaios.scheduler.service.reuse.digests import ModelScope
+from wsaios.scheduler.service.reuse.earlier_releases import EarlierAnswers
+from wsaios.scheduler.service.reuse.forecast import Forecast, NumberedRequest
+from wsaios.scheduler.service.reuse.index import Schema, find_rows, number_entries
 
-_EVENTS_IN_FLIGHT: Final = 3
 _RETRY_S: Final = 0.5
 
 
 class ReuseService:
-    """Runs each search on the thread that reads the ledger, a step at a time, so that other queries get their turn."""
+    """Reads the index of answers on the thread that reads the ledger.
 
-    def __init__(self, loop: Loop, reads: Reads, read: Read, clock: Clock) -> None:
+    Attributes:
+        fits: Returns whether a value fits a schema. A process that runs models sets it to the check of new answers.
+    """
+
+    fits: Callable[[object, Schema], Awaitable[bool]]
+
+    def __init__(self, loop: Loop, reads: Reads, read: Read, specs: Mapping[str, HandlerSpec]) -> None:
         self._loop = loop
         self._reads = reads
         self._read = read
-        self._clock = clock
+        self._specs = specs
         self._blobs = BlobReader(reads, read)
-        self._running: dict[int, asyncio.Task[None]] = {}
+        self._running: set[asyncio.Task[None]] = set()
+        self._indexed: set[tuple[str, str]] = set()
+        self._indexing = defaultdict[tuple[str, str], asyncio.Lock](asyncio.Lock)
 
-    def start(self, searches: list[Search]) -> None:
-        """Start each search, in place of an earlier one for the same batch."""
-        for search in searches:
-            if search.batch in self._running:
-                self._running[search.batch].cancel()
-            task = self._running[search.batch] = asyncio.get_running_loop().create_task(self._run(search))
-            task.add_done_callback(partial(self._forget, search.batch))
+    def start(self, look_ups: list[LookUp]) -> None:
+        """Start each look-up."""
+        for look_up in look_ups:
+            task = asyncio.get_running_loop().create_task(self._run(look_up))
+            self._running.add(task)
+            task.add_done_callback(self._running.discard)
 
     def stop(self) -> None:
-        """Abandon all searches. The next owner of the ledger starts them again."""
-        for task in self._running.values():
+        """Abandon all look-ups. The next owner of the ledger starts them again."""
+        for task in self._running:
             task.cancel()
+        self._indexing.clear()
 
-    def _forget(self, batch: int, task: "asyncio.Task[None]") -> None:
-        if self._running.get(batch) is task:
-            del self._running[batch]
+    async def answered(
+        self, tenant: str, handler: str, requests: Sequence[NumberedRequest], *, provider_batch: bool, out: str
+    ) -> list[int]:
+        """Return the positions of the requests that a new batch would not pay for; none if the model is not known."""
+        core = self._loop.core
+        spec = (self._specs if core is None else core.executor.handlers).get(handler)
+        if spec is None or not spec.fingerprints:
+            return []
+        scope = ModelScope(tenant, spec.fingerprints)
+        if self._loop.running():
+            await self._index_earlier(scope)
+        forecast = await self._read(partial(Forecast, self._reads, scope, provider_batch=provider_batch, out=out))
+        return list(await self._read(forecast.answered, requests))
 
-    async def _run(self, search: Search) -> None:
-        error = ""
+    async def _run(self, look_up: LookUp) -> None:
+        rows, error = list[FoundRow](), ""
         while self._loop.running():
             try:
-                await self._search(search)
+                rows = await self._find(look_up)
                 break
             except (LedgerUnavailable, Unacknowledged, NotRunning):
                 await asyncio.sleep(_RETRY_S)
@@ -66,34 +86,41 @@ class ReuseService:
                 break
         # If this is lost, so is the core that asked, and the next one asks again.
         with suppress(WsaiosError):
-            await post(self._loop, lambda token: EndSearch(token, search, error))
+            await post(self._loop, lambda token: LookedUp(token, look_up, rows, error))
 
-    async def _search(self, search: Search) -> None:
-        steps = search_for_batch(self._reads, search, self._clock.now_us())
-        sent: deque[asyncio.Future[Any]] = deque()
-        while (step := await self._read(next, steps, None)) is not None:
-            if step.records:
-                await self._send(sent, partial(WriteRecords, changes=step.records))
-            async for answers in self._with_content(step.answers):
-                await self._send(sent, partial(ReuseAnswers, search=search, answers=answers))
-        for each in sent:
-            await each
+    async def _find(self, look_up: LookUp) -> list[FoundRow]:
+        """Return the rows with their validated answers. If those are large, return only the first rows."""
+        await self._index_earlier(ModelScope(look_up.shard.tenant, look_up.spec.fingerprints))
+        rows, size_bytes = [], 0
+        for row, schema in await self._read(find_rows, self._reads, look_up):
+            if row.result.startswith(STORED_RESULT):
+                row.result = await self._blobs.result(row.result)
+            if row.source is not None and schema is not None and not await self._is_valid(row.result, schema):
+                row.source, row.result = None, b""
+            rows.append(row)
+            if (size_bytes := size_bytes + len(row.result)) > MODEL_BYTES:
+                break
+        return rows
 
-    async def _with_content(self, answers: list[FoundAnswer]) -> AsyncIterator[list[FoundAnswer]]:
-        """Yield the answers in lists, with their results read from blobs where necessary.
+    async def _is_valid(self, result: bytes, schema: Schema) -> bool:
+        value = msgspec.json.decode(result)
+        if isinstance(value, dict) and value.get("role") == "assistant" and value.keys() & {"tool_calls", "logprobs"}:
+            return bool(value.get("tool_calls")) or await self.fits(value.get("content"), schema)
+        return await self.fits(value, schema)
 
-        The small answers come in one list. Each answer that was read from a blob comes in a list of its own.
-        """
-        if small := [each for each in answers if not each.result.startswith(STORED_RESULT)]:
-            yield small
-        for each in answers:
-            if each.result.startswith(STORED_RESULT):
-                yield [replace(each, result=await self._blobs.result(each.result))]
-
-    async def _send(self, sent: "deque[asyncio.Future[Any]]", make: Callable[[Token], Event]) -> None:
-        """Post an event without awaiting its commit, so that the search goes on in the meantime."""
-        while len(sent) >= _EVENTS_IN_FLIGHT:
-            await sent.popleft()
-        sent.append(post(self._loop, make))
-        # Mark the exception as retrieved: a search that is abandoned awaits none of them.
-        sent[-1].add_done_callback(lambda done: done.cancelled() or done.exception())
+    async def _index_earlier(self, scope: ModelScope) -> None:
+        """Add the answers that earlier releases have from this model to the index, unless that has been done."""
+        key = scope.tenant, scope.fingerprints[0]
+        async with self._indexing[key]:
+            if key in self._indexed:
+                return
+            earlier = await self._read(EarlierAnswers, self._reads, scope, self._specs)
+            parts = earlier.parts()
+            while (part := await self._read(next, parts, None)) is not None:
+                while entries := await self._read(earlier.entries, part):
+                    await self._read(number_entries, self._reads, entries)
+                    if await post(self._loop, partial(IndexEarlier, entries=entries)):
+                        break
+            if earlier.done is not None:
+                await post(self._loop, partial(WriteRecords, changes=[earlier.done]))
+            self._indexed.add(key)

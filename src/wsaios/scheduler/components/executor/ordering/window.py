@@ -189,6 +189,15 @@ class ShardWindow:
             count += task.state == _READY
         return count
 
+    def front(self, most: int) -> list[Task]:
+        """Return the first ready tasks in memory, up to `most`, without removing them."""
+        found: list[Task] = []
+        for at in range(self._at, len(self._rows), most):
+            found += [task for _, _, task in self._rows[at : at + most] if task.state == _READY]
+            if len(found) >= most:
+                break
+        return found[:most]
+
     def __iter__(self) -> Iterator[tuple[int, int]]:
         """Iterate over the positions of the ready tasks in memory, in order."""
         return ((key, number) for key, number, task in islice(self._rows, self._at, None) if task.state == _READY)

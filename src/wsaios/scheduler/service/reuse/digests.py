@@ -1,0 +1,72 @@
+"""The digest by which the index of answers knows a request, and the rule for its token limit.
+
+Ledgers store these digests. If one changes, its answer is paid for again.
+"""
+
+from collections.abc import Mapping, Sequence
+from hashlib import sha256
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.answer_index import IndexEntry
+from wsaios.kernel.reuse import LIMIT_SEPARATOR
+from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS
+
+_LIMITS: Final = frozenset({*TOKEN_LIMITS, "max_output_tokens"})
+_MAX_LIMIT: Final = 1 << 62
+_DIGITS: Final = 32
+_encode: Final = msgspec.json.Encoder().encode
+Request = tuple[str, int]
+"""The digest of a request without its token limit, and that limit, which is 0 if there is none."""
+
+
+def request_of(arguments: object) -> Request:
+    """Return the request that a model gets with these arguments, whichever way they spell it.
+
+    The order within a schema counts, since it is the order in which a model writes the fields. An attachment counts by
+    its content, because its reference is the hash of that.
+    """
+    found, limit = dict(arguments) if isinstance(arguments, Mapping) else {"prompt": arguments}, 0
+    for name in ("prompt", "text"):
+        if name in found and "messages" not in found:
+            found["messages"] = [{"role": "user", "content": found.pop(name)}]
+    for name in ("params", "body"):
+        if isinstance(found.get(name), dict):
+            values: dict[str, Any] = dict(found.pop(name))
+            names = [*_LIMITS.intersection(values)]
+            if len(names) == 1 and type(values[names[0]]) is int and 0 < values[names[0]] < _MAX_LIMIT:
+                limit = values.pop(names[0])
+            if values:
+                found[name] = sorted(values.items())
+    return sha256(_encode(sorted(found.items()))).hexdigest()[:_DIGITS], limit
+
+
+class ModelScope:
+    """One tenant's requests to one model. `fingerprints` are those of the model's `HandlerSpec`."""
+
+    def __init__(self, tenant: str, fingerprints: Sequence[str]) -> None:
+        own = next((each for each in fingerprints if LIMIT_SEPARATOR in each), fingerprints[0])
+        model, _, limit = own.partition(LIMIT_SEPARATOR)
+        self.tenant = tenant
+        self.fingerprints = fingerprints
+        self._prefix = f"{tenant}\0{model}\0"
+        self._limit = int(limit or 0)
+
+    def entry(self, batch: int, task: int, handler: str, request: Request) -> IndexEntry:
+        """Return the entry of a row's request, with the occurrence number 0."""
+        digest = sha256((self._prefix + request[0]).encode()).hexdigest()[:_DIGITS]
+        return IndexEntry(batch, task, handler, digest, 0, request[1] or self._limit)
+
+
+def is_valid_under(entry: IndexEntry, token_limit: int) -> bool:
+    """Return whether an entry's answer, or the one that it may still get, also answers its request under this limit.
+
+    An answer that ended by itself is valid under a higher limit, and under a lower one that it does not exceed.
+    """
+    if entry.token_limit == token_limit:
+        return True
+    is_higher, ended = not token_limit or 0 < entry.token_limit < token_limit, entry.completion
+    if ended is None:
+        return is_higher
+    return not ended.truncated and (is_higher or 0 < ended.output_tokens <= token_limit)

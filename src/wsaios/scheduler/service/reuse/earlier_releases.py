@@ -1,0 +1,168 @@
+"""Make entries for the answers that releases up to 0.3.0 have stored, which had no index.
+
+Those releases recorded only when each handler changed its model, so the model of an answer follows from its time. An
+answer whose model is not certain gets no entry. This is done once for each tenant and model, when the model is first
+used, because only its present settings show which of the old fingerprints are its own.
+"""
+
+from collections.abc import Iterator, Mapping
+from itertools import islice, pairwise
+from typing import Final, NamedTuple
+
+import msgspec
+
+from wsaios.kernel.answer_index import Completion, IndexEntry
+from wsaios.kernel.batch_definition import RESULT_SEPARATOR, definition_of, handlers_of
+from wsaios.kernel.cascade import is_kept
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ids import IdRange, walk
+from wsaios.kernel.ports.filters import ID_MAX, BatchFilter
+from wsaios.kernel.ports.ledger import ById, EntriesOfRows, FactOf, FactsOf, Payload, Reads, RecordsByKey
+from wsaios.kernel.provider_batch import AT_PROVIDER, JOB_ROWS, JOBS, SHOWN, Job
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.states import State
+from wsaios.kernel.task import MODEL, Batch, BatchState, Body, Codec, HandlerSpec
+from wsaios.kernel.usage import NOTHING
+from wsaios.scheduler.planning.rendering import render_payload
+from wsaios.scheduler.service.reuse.digests import ModelScope, request_of
+from wsaios.scheduler.service.reuse.index import arguments_in
+
+_COLLECTION: Final = "answers.earlier"
+"""Has the time of the migration under `_UNTIL`, and a record for each tenant and model that has been indexed."""
+_UNTIL: Final = "until_us"
+_HISTORY: Final = "model_history"
+"""The fact component with each handler's fingerprints, oldest first, each with the time from which it applied."""
+_PAGE: Final = 500
+_EMPTY: Final = frozenset({b'""', b"null"})
+_COMPLETE: Final = frozenset({None, "stop", "length"})
+
+
+class Part(NamedTuple):
+    """Some rows of a batch, and the periods (µs UTC, without their ends) in which one of its handlers had the model."""
+
+    batch: Batch
+    handler: str
+    periods: list[tuple[int, int]]
+    ids: tuple[int, ...]
+    jobs: Mapping[int, str]
+
+
+class EarlierAnswers:
+    """Reads the answers of one tenant and model that have no entries yet. Its methods block.
+
+    Attributes:
+        done: The record to store after the last entries; None if there is nothing to index.
+    """
+
+    def __init__(self, reads: Reads, scope: ModelScope, specs: Mapping[str, HandlerSpec]) -> None:
+        self._reads = reads
+        self._scope = scope
+        self._specs = specs
+        key = f"{scope.tenant}/{scope.fingerprints[0]:.500}"
+        stored = {each.key: each.value for each in reads.asked(RecordsByKey(_COLLECTION, (_UNTIL, key), 0)).records}
+        unindexed = not stored and reads.asked(EntriesOfRows(0, "", ())).unindexed
+        self._until_us = ID_MAX - 1 if unindexed else int(stored.get(_UNTIL, 0))
+        self.done = RecordChange(_COLLECTION, key, b"") if self._until_us and key not in stored else None
+
+    def parts(self) -> Iterator[Part]:
+        """Yield the rows that the model may have answered."""
+        where = BatchFilter(tenant=self._scope.tenant, states=(int(BatchState.SEALED),))
+        while self.done is not None and (page := self._reads.batch_list(_PAGE, where)):
+            for batch in (each for each in page if each.created_us <= self._until_us):
+                for handler in filter(None, (*handlers_of(batch), definition_of(batch.meta).cheap_handler)):
+                    if periods := self._periods(batch, handler):
+                        ids, jobs = iter(walk([IdRange(*each) for each in batch.ranges])), self._jobs(batch, handler)
+                        while some := tuple(islice(ids, _PAGE)):
+                            yield Part(batch, handler, periods, some, jobs)
+            where = msgspec.structs.replace(where, before=page[-1].id)
+
+    def entries(self, part: Part) -> list[IndexEntry]:
+        """Return the missing entries of some rows, without occurrence numbers."""
+        reads, batch = self._reads, part.batch
+        # A row that finishes between these two reads is in both.
+        rows: dict[int, tuple[Body, bytes]] = {each.id: (each.body, b"") for each in reads.asked(ById(part.ids)).tasks}
+        rows |= {each.id: (each.body, result) for each, result, _ in reads.ends(part.ids)[0]}
+        for entry in reads.asked(EntriesOfRows(batch.id, part.handler, part.ids)).entries:
+            rows.pop(entry.task, None)
+        payloads = reads.payloads(list(rows))
+        found = (self._entry(part, payloads[number], *rows[number]) for number in sorted(payloads))
+        return [each for each in found if each is not None]
+
+    def _periods(self, batch: Batch, handler: str) -> list[tuple[int, int]]:
+        if not handler.startswith(MODEL):
+            return []
+        revisions = batch.meta.get("revisions")
+        # Release 0.2.0 had no histories, but its ``batch run`` stored the model with the batch.
+        first = f"{batch.meta.get('models')}/{revisions.get(batch.handler)}" if isinstance(revisions, dict) else ""
+        history = next(iter(self._reads.asked(FactOf(_HISTORY, handler)).facts), [])
+        changes = [(0, first if handler == batch.handler else ""), *history, (self._until_us + 1, "")]
+        own = ((start, end) for (start, each), (end, _) in pairwise(changes) if each in self._scope.fingerprints)
+        return [(start, end) for start, end in own if end > batch.created_us]
+
+    def _jobs(self, batch: Batch, handler: str) -> dict[int, str]:
+        """Return, by row, the token of the open job that has it."""
+        jobs = msgspec.convert(self._reads.asked(FactsOf(JOBS)).facts, list[Job])
+        tokens = tuple(job.token for job in jobs if (job.batch, job.handler) == (batch.id, handler))
+        records = self._reads.asked(RecordsByKey(JOB_ROWS, tokens, 0)).records
+        return {ref[0]: each.key for each in records for ref, *_ in msgspec.msgpack.decode(each.value)["rows"]}
+
+    def _entry(self, part: Part, payload: Payload, body: Body, result: bytes) -> IndexEntry | None:
+        handlers, definition = handlers_of(part.batch), definition_of(part.batch.meta)
+        stage = handlers.index(part.handler) if part.handler in handlers else 0
+        at, (row, *passed) = len(handlers) - 1 - len(body.then), payload.data.split(RESULT_SEPARATOR)
+        # A row that reused an answer has no results for the stages before that one.
+        results = dict(enumerate(passed[:at])) if len(passed) >= at else {at - 1: passed[-1]} if passed else {}
+        if stage > at or (stage and stage - 1 not in results) or (at and payload.codec != Codec.RAW):
+            return None
+        try:
+            stored = row + RESULT_SEPARATOR + results[stage - 1] if stage else row
+            if payload.codec == Codec.RAW:
+                stored = render_payload(definition, stored, part.handler, None, self._specs.get(handlers[0]))
+            entry = self._scope.entry(part.batch.id, payload.id, part.handler, request_of(arguments_in(stored)))
+        except (InvalidInput, msgspec.DecodeError):
+            return None
+        answer = result if stage == at else results.get(stage, b"")
+        if stage == at and body.reason == AT_PROVIDER and payload.id in part.jobs:
+            entry.job = part.jobs[payload.id]
+        elif part.handler not in handlers:
+            entry.completion, entry.data = _cheap_answer(body, answer)
+        elif answer and (stage or not is_kept(body.cascade)):
+            later_models = any(name.startswith(MODEL) for name in handlers[stage + 1 : at + 1])
+            entry.completion, entry.data = _completion(body, is_last=not later_models), b"" if stage == at else answer
+        period = self._period_of(part, body)
+        # Release 0.2.0 let rows succeed with answers that were empty, filtered or broken off.
+        is_doubtful = answer in _EMPTY or (body.spend or NOTHING).finish_reason not in _COMPLETE
+        is_known = period is not None and not (period[0] == 0 and is_doubtful)
+        return entry if is_known and (entry.job or entry.completion) else None
+
+    def _period_of(self, part: Part, body: Body) -> tuple[int, int] | None:
+        """Return the period in which all attempts ran that can have given the answer, if there is one."""
+        starts = [at_us for state, at_us, *_ in body.history if state == State.RUNNING and at_us <= self._until_us]
+        if body.cascade is None and len(handlers_of(part.batch)) == 1:
+            first_us = last_us = max(at_us for state, at_us, *_ in body.history if state != State.SUCCEEDED)
+        elif body.spilled or not (starts or body.cascade):
+            return None
+        else:
+            first_us, last_us = (starts[0], starts[-1]) if starts else (body.accepted_us, body.accepted_us)
+        if SHOWN not in part.batch.meta:
+            # A provider's batch keeps its model, but an online call may have met the next one.
+            last_us = max(last_us, min(body.history[-1][1], self._until_us))
+        return next((each for each in part.periods if each[0] <= first_us and last_us < each[1]), None)
+
+
+def _completion(body: Body, *, is_last: bool) -> Completion | None:
+    """Return how an answer ended. A row's usage is a sum, which does not say which of several models was cut off."""
+    spend = body.spend or NOTHING
+    if not is_last:
+        return None if spend.truncated else Completion()
+    return Completion(spend.finish_reason, spend.truncated > 0, 0 if spend.estimated else spend.output_tokens)
+
+
+def _cheap_answer(body: Body, result: bytes) -> tuple[Completion | None, bytes]:
+    """Return a cheap answer that was kept as `result`, or that the expensive model has not replaced yet."""
+    row = body.cascade
+    answer = b"" if row is None else row.answer.encode() or (result if is_kept(row) else b"")
+    if row is None or row.score is None or not answer:
+        return None, b""
+    message = {"role": "assistant", "content": msgspec.Raw(answer), "logprobs": {"token_logprobs": [row.score]}}
+    return Completion(tokens=row.tokens, score_only=True), msgspec.json.encode(message)

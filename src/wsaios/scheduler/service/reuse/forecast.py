@@ -1,0 +1,60 @@
+"""Find out, before a batch is submitted, which of its rows would reuse an answer."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.answer_index import IndexEntry
+from wsaios.kernel.ports.ledger import FactsOf, Reads
+from wsaios.kernel.provider_batch import JOBS, Job
+from wsaios.kernel.reuse import waits_for_jobs
+from wsaios.scheduler.service.reuse.digests import ModelScope, request_of
+from wsaios.scheduler.service.reuse.earlier_releases import EarlierAnswers
+from wsaios.scheduler.service.reuse.index import offers_for
+
+PART_ROWS: Final = 5000
+NumberedRequest = tuple[str, int, int]
+"""The digest and the token limit of a request, and how many earlier rows have the same digest."""
+
+
+def numbered_requests(rows: Iterable[Mapping[str, object]]) -> Iterator[list[NumberedRequest]]:
+    """Yield the requests of a model's arguments, in lists of `PART_ROWS`."""
+    seen, requests = Counter[str](), map(request_of, rows)
+    while part := list(islice(requests, PART_ROWS)):
+        numbered = []
+        for digest, limit in part:
+            numbered.append((digest, limit, seen[digest]))
+            seen[digest] += 1
+        yield numbered
+
+
+class Forecast:
+    """Reads which requests to a model have an answer, or would wait for one that a provider owes. Its methods block."""
+
+    def __init__(self, reads: Reads, scope: ModelScope, *, provider_batch: bool, out: str) -> None:
+        self._reads = reads
+        self._scope = scope
+        self._jobs = set[str]()
+        for job in msgspec.convert(reads.asked(FactsOf(JOBS)).facts, list[Job]):
+            other = reads.batch(job.batch) if job.tenant == scope.tenant and job.settled < job.rows else None
+            if other and waits_for_jobs(provider_batch=provider_batch, out=out, other_out=other.meta.get("out")):
+                self._jobs.add(job.token)
+        self._earlier: dict[str, list[IndexEntry]] = {}
+        earlier, seen = EarlierAnswers(reads, scope, {}), Counter[tuple[int, str]]()
+        for part in earlier.parts():
+            for entry in earlier.entries(part):
+                entry.occurrence, entry.data = seen[entry.batch, entry.digest], b""
+                seen[entry.batch, entry.digest] += 1
+                self._earlier.setdefault(entry.digest, []).append(entry)
+
+    def answered(self, requests: Sequence[NumberedRequest]) -> list[int]:
+        """Return the positions of the requests that would not be paid for."""
+        entries = [self._scope.entry(0, 0, "", (digest, limit)) for digest, limit, _ in requests]
+        for entry, (_, _, occurrence) in zip(entries, requests, strict=True):
+            entry.occurrence = occurrence
+        unstored = [each for digest in {entry.digest for entry in entries} for each in self._earlier.get(digest, ())]
+        offers = offers_for(self._reads, entries, self._jobs, unstored=unstored)
+        return [at for at, offered in enumerate(offers) if offered]

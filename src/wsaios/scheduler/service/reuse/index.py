@@ -1,0 +1,122 @@
+"""Read the index of answers. All functions block while they read."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any
+
+import msgspec
+
+from wsaios.kernel.answer_index import IndexEntry
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.ledger import EntriesOfRequests, EntriesOfRows, LastOccurrences, Payload, Reads
+from wsaios.kernel.reuse import FoundRow, LookUp
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Codec
+from wsaios.scheduler.planning.rendering import render_payload
+from wsaios.scheduler.service.reuse.digests import ModelScope, is_valid_under, request_of
+
+Schema = dict[str, Any] | None
+
+
+def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
+    """Return what the index has for each row of a look-up, with the schema that the row's answer has to fit."""
+    shard, spec = look_up.shard, look_up.spec
+    scope, payloads = ModelScope(shard.tenant, spec.fingerprints), reads.payloads(look_up.tasks)
+    default = None if spec.model is None else spec.model.schema
+    found: list[tuple[FoundRow, Schema]] = []
+    for task in look_up.tasks:
+        arguments = _arguments(look_up, payloads.get(task))
+        entry = None if arguments is None else scope.entry(shard.batch, task, shard.handler, request_of(arguments))
+        own = arguments if isinstance(arguments, dict) else {}
+        found.append((FoundRow(task, entry), None if "body" in own else own.get("schema", default)))
+    rows = [(row, row.entry) for row, _ in found if row.entry is not None]
+    number_entries(reads, [entry for _, entry in rows])
+    if look_up.definition.reuse or look_up.jobs:
+        is_cheap = shard.handler == look_up.definition.cheap_handler
+        offers = offers_for(reads, [entry for _, entry in rows], look_up.jobs, is_cheap=is_cheap)
+        for (row, _), offered in zip(rows, offers, strict=True):
+            row.job = next((each.job for each in offered if each.completion is None), "")
+        if look_up.definition.reuse:
+            _take_answers(reads, [(row, each) for (row, _), each in zip(rows, offers, strict=True) if each])
+    return found
+
+
+def arguments_in(payload: bytes) -> object:
+    """Return what a model gets from the JSON payload of its task. A later stage has it as the only item of a list."""
+    arguments = msgspec.json.decode(payload)
+    return arguments[0] if isinstance(arguments, list) and len(arguments) == 1 else arguments
+
+
+def number_entries(reads: Reads, entries: Sequence[IndexEntry]) -> None:
+    """Set the occurrence numbers of new entries of one batch and handler.
+
+    A row that has made the same request before keeps its number. The entries of the batch's previous call must have
+    been committed.
+    """
+    if not entries:
+        return
+    batch, handler = entries[0].batch, entries[0].handler
+    stored = reads.asked(EntriesOfRows(batch, handler, tuple(each.task for each in entries))).entries
+    numbers = {(each.task, each.digest): each.occurrence for each in stored}
+    last = reads.asked(LastOccurrences(batch, tuple({each.digest for each in entries}))).occurrences
+    for entry in entries:
+        if (number := numbers.get((entry.task, entry.digest))) is None:
+            number = last[entry.digest] = last.get(entry.digest, -1) + 1
+        entry.occurrence = number
+
+
+def offers_for(
+    reads: Reads,
+    entries: Sequence[IndexEntry],
+    jobs: Collection[str],
+    *,
+    is_cheap: bool = False,
+    unstored: Iterable[IndexEntry] = (),
+) -> list[list[IndexEntry]]:
+    """Return, for each entry, those of other batches that have a valid answer or are in one of `jobs`, newest first."""
+    stored = reads.asked(EntriesOfRequests(tuple((each.digest, each.occurrence) for each in entries))).entries
+    by_request = defaultdict[tuple[str, int], list[IndexEntry]](list)
+    for each in sorted((*stored, *unstored), key=lambda each: -each.batch):
+        if each.completion is None:
+            is_usable = each.job in jobs
+        else:
+            # A server that gave the cheap model no logprobs stops the batch, and may have been repaired since.
+            is_usable = b'"logprobs"' in each.data if is_cheap else not each.completion.score_only
+        if is_usable:
+            by_request[each.digest, each.occurrence].append(each)
+    return [
+        [
+            each
+            for each in by_request.get((own.digest, own.occurrence), ())
+            if each.batch != own.batch and is_valid_under(each, own.token_limit)
+        ]
+        for own in entries
+    ]
+
+
+def _take_answers(reads: Reads, offers: list[tuple[FoundRow, list[IndexEntry]]]) -> None:
+    """Give each row the first of its offers whose answer has not been pruned."""
+    offers = [(row, [each for each in offered if each.completion is not None]) for row, offered in offers]
+    while offers := [(row, offered) for row, offered in offers if offered and row.source is None]:
+        ended, _ = reads.ends([offered[0].task for _, offered in offers if not offered[0].data])
+        results = {each.id: (result, each.body.thinking) for each, result, _ in ended if each.state == State.SUCCEEDED}
+        for row, offered in offers:
+            entry = offered.pop(0)
+            assert entry.completion is not None
+            if found := (entry.data, entry.completion.thinking) if entry.data else results.get(entry.task):
+                row.source, (row.result, row.thinking) = entry, found
+
+
+def _arguments(look_up: LookUp, payload: Payload | None) -> object:
+    """Return a row's arguments, or None if it has none. Such a row fails when it starts."""
+    if payload is None:
+        return None
+    try:
+        if payload.codec == Codec.RAW:
+            handler = look_up.shard.handler
+            return arguments_in(
+                render_payload(look_up.definition, payload.data, handler, look_up.spec, look_up.expensive)
+            )
+        return arguments_in(payload.data)
+    except (InvalidInput, msgspec.DecodeError):
+        return None
