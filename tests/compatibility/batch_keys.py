@@ -13,6 +13,7 @@ import tempfile
 from contextlib import chdir, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from unittest import mock
 from unittest.mock import patch
 
 import apsw
@@ -23,6 +24,7 @@ import wsaios
 from tests.compatibility import batch_cases as cases
 from tests.compatibility.provider import provider
 from wsaios.cli.root import app
+from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.server.app import Server
 
 RECORDED = Path(__file__).with_suffix(".json")
@@ -103,15 +105,20 @@ def command(ledger, name):
 
 def requests(ledger, name):
     """Return the digests under which answers are reused and cached, and the fingerprints of the models."""
-    run(ledger, f"{cases.REQUESTS[name]} --cache")
-    # The digests of a batch's rows are stored once another batch looks for answers.
-    run(ledger, f"{cases.REQUESTS[name]} --cache --max-attempts 2")
-    records = "FROM record WHERE collection = '{}' ORDER BY key"
-    histories = select(ledger, "SELECT key, value FROM fact WHERE component = 'model_history' ORDER BY key")
+    models = {}
+
+    def note(model, folder):
+        found = fingerprints_of(model, folder)
+        models[f"model/{model.name}"] = [found[0]]
+        return found
+
+    with mock.patch("wsaios.sdk.registry.fingerprints_of", note):
+        run(ledger, f"{cases.REQUESTS[name]} --cache")
+    cached = select(ledger, "SELECT key FROM record WHERE collection = 'model_cache' ORDER BY key")
     found = {
-        "reuse": select(ledger, "SELECT lower(hex(value)) " + records.format("request_keys"))[0][0],
-        "cache": [key for (key,) in select(ledger, "SELECT key " + records.format("model_cache"))],
-        "models": {handler: [each for _, each in json.loads(history)] for handler, history in histories},
+        "reuse": [digest for (digest,) in select(ledger, "SELECT DISTINCT digest FROM answer_entry ORDER BY digest")],
+        "cache": [key for (key,) in cached],
+        "models": models,
     }
     assert all(found.values()), found
     return found

@@ -141,16 +141,12 @@ class AbortBatch(msgspec.Struct):
 
 
 class DefineBatch(msgspec.Struct):
-    """Change a sealed batch's definition by validated `options`. With `anew`, all others return to their defaults.
-
-    `meta` replaces these keys of its metadata.
-    """
+    """Change a sealed batch's definition by validated `options`. With `anew`, all others return to their defaults."""
 
     token: Token
     batch: int
     options: dict[str, Any]
     anew: bool = False
-    meta: dict[str, Any] = {}
 
 
 class ReleaseBatch(msgspec.Struct):

@@ -78,6 +78,9 @@ def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[St
     _check_model_options(fields, handler, first)
     if fields.get("reuse"):
         _check_reuse(handlers, specs)
+        if handlers[1:] and handler.startswith(MODEL):
+            # Otherwise each stage would replace the row, and the results could not show its columns.
+            fields["store_columns"] = True
     fields |= cascade_fields(fields, handlers, specs)
     prompts = stage_prompts(fields.pop("then_prompt", ()), handlers[1:])
     definition = changed(BatchDefinition(then_prompts=prompts), fields, handlers, specs)

@@ -59,18 +59,14 @@ class ControlService:
             return RunState(answer).word
         return State(answer).word if scope.kind == "task" else answer + in_intake
 
-    async def define(
-        self, batch: int, options: Mapping[str, Any], *, anew: bool = False, meta: Mapping[str, Any] | None = None
-    ) -> None:
+    async def define(self, batch: int, options: Mapping[str, Any], *, anew: bool = False) -> None:
         """Change options of a batch as a whole. With `anew`, those that are not given return to their defaults.
-
-        `meta` replaces these keys of its metadata.
 
         Raises:
             InvalidInput, UnknownBatch: nothing changed.
         """
         own = changes_of(options)
-        await self._post(lambda token: DefineBatch(token, batch, own, anew, dict(meta or {})))
+        await self._post(lambda token: DefineBatch(token, batch, own, anew))
 
     async def release(self, batch: int) -> None:
         """Let a batch that was submitted with `keep` be pruned. Raises `UnknownBatch`."""

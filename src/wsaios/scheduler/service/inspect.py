@@ -25,7 +25,7 @@ from wsaios.kernel.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFi
 from wsaios.kernel.ports.ledger import PausedKeys, Payload, Reads, RecordsBetween, Rows, TaskView, Totals
 from wsaios.kernel.provider_batch import PACE, SHOWN, provider_batch_views
 from wsaios.kernel.retry import SUSPECT_DEATHS
-from wsaios.kernel.reuse import AWAITED_JOBS, REUSED
+from wsaios.kernel.reuse import AWAITED_JOBS, AWAITS_PROVIDER, REUSED
 from wsaios.kernel.run import RunState
 from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
@@ -353,7 +353,9 @@ class Inspector:
             return Blocker("time", f"{what} at {moment(task.due_us):%Y-%m-%d %H:%M:%S} UTC{after}")
         if await self._staged(view):
             return Blocker("seal", "its batch is still being uploaded")
-        return Blocker("order", WAITS) if is_held(body.cascade) else self._why_queued(view, task)
+        awaits_job = state == State.PENDING and body.flags & Flag.AWAITS_JOB
+        held = WAITS if is_held(body.cascade) else AWAITS_PROVIDER if awaits_job else ""
+        return Blocker("order", held) if held else self._why_queued(view, task)
 
     def _runs(self, attempt: int) -> Blocker:
         if self._core() is None:

@@ -8,7 +8,7 @@ from typing import Final
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.ids import IdRange, encode, walk
 from wsaios.kernel.ports.ledger import Answer, ById
-from wsaios.kernel.reuse import AWAITED_JOBS, PAYS_AGAIN, pays_again_note, waits_for_jobs
+from wsaios.kernel.reuse import AWAITED_JOBS, AWAITS_PROVIDER, PAYS_AGAIN, pays_again_note, waits_for_jobs
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, Task
 from wsaios.scheduler.core.dispatch.cycle import Cycle
@@ -69,7 +69,7 @@ class AwaitedJobs:
             table.touch_batch(batch)
             self._watch(batch)
         task.body.flags |= Flag.AWAITS_JOB
-        table.move(task, State.PENDING, f"waiting for the provider's answer to {encode(job.batch, 'batch')}")
+        table.move(task, State.PENDING, AWAITS_PROVIDER)
         return True
 
     def run(self) -> None:

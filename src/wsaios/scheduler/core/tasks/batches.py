@@ -115,7 +115,6 @@ class Batches:
             put_definition(
                 batch.meta, changed(before, event.options, handlers_of(batch), self._table.executor.handlers.get)
             )
-            batch.meta |= event.meta
 
         self._change(event.token, event.batch, change)
 

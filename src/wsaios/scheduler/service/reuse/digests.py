@@ -27,7 +27,8 @@ def request_of(arguments: object) -> Request:
     The order within a schema counts, since it is the order in which a model writes the fields. An attachment counts by
     its content, because its reference is the hash of that.
     """
-    found, limit = dict(arguments) if isinstance(arguments, Mapping) else {"prompt": arguments}, 0
+    found: dict[str, Any] = dict(arguments) if isinstance(arguments, Mapping) else {"prompt": arguments}
+    limit = 0
     for name in ("prompt", "text"):
         if name in found and "messages" not in found:
             found["messages"] = [{"role": "user", "content": found.pop(name)}]

@@ -94,7 +94,7 @@ class EarlierAnswers:
         revisions = batch.meta.get("revisions")
         # Release 0.2.0 had no histories, but its ``batch run`` stored the model with the batch.
         first = f"{batch.meta.get('models')}/{revisions.get(batch.handler)}" if isinstance(revisions, dict) else ""
-        history = next(iter(self._reads.asked(FactOf(_HISTORY, handler)).facts), [])
+        history: list[tuple[int, str]] = next(iter(self._reads.asked(FactOf(_HISTORY, handler)).facts), [])
         changes = [(0, first if handler == batch.handler else ""), *history, (self._until_us + 1, "")]
         own = ((start, end) for (start, each), (end, _) in pairwise(changes) if each in self._scope.fingerprints)
         return [(start, end) for start, end in own if end > batch.created_us]
