@@ -25,6 +25,7 @@ class BatchProgress(msgspec.Struct, frozen=True):
         retry: If asked for, why the row that is retried next has failed; None if no row waits for a retry.
         waiting: If asked for, the id of a waiting row while none is running; otherwise 0.
         waits_for_provider: Whether nothing can happen until a provider's batch has ended.
+        awaits_others: Whether rows wait for the answers that a provider owes to other batches.
     """
 
     view: BatchView
@@ -33,6 +34,7 @@ class BatchProgress(msgspec.Struct, frozen=True):
     retry: str | None = None
     waiting: int = 0
     waits_for_provider: bool = False
+    awaits_others: bool = False
 
 
 class HandlerInfo(msgspec.Struct, frozen=True):

@@ -115,7 +115,8 @@ class BatchRunService:
         fault = core.cycle.breakers.holding(number)
         outage = str(fault.failure) if fault is not None and fault.cause == Cause.OUTAGE else None
         if not explain:
-            return BatchProgress(view, spent, outage, waits_for_provider=self._loop.provider_lane.waits(number))
+            waits, awaits_others = self._loop.provider_lane.waits(number), number in core.reuse.awaited.batches
+            return BatchProgress(view, spent, outage, waits_for_provider=waits, awaits_others=awaits_others)
         shards = core.table.shards
         rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == number]
         # When many rows await a retry, only those that are due soonest are in memory.

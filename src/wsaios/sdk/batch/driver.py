@@ -305,7 +305,7 @@ class BatchDriver:
         self.batch = replace(batch, ended=ended, meta=batch.meta | {REUSED: view.reused})
         self.provider.report(progress)
         self.cascade.report(view)
-        if PAYS_AGAIN in view.meta and PAYS_AGAIN not in batch.meta and not self._pays_again:
+        if PAYS_AGAIN in view.meta and not self._pays_again:
             self._pays_again = True
             self._plan.warn(pays_again_note(view.meta[PAYS_AGAIN]))
         if self.spent.tokens or self.spent.nanocost:

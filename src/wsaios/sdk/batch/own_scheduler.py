@@ -79,12 +79,6 @@ class OwnScheduler(FileHost):
         """Return the number of the plan's rows for which the ledger has an answer."""
         return len(await asyncio.to_thread(answered_rows, plan, self.url))
 
-    def has_rows_at_provider(self, batch: int) -> bool:
-        """Return whether a provider's batch API has rows of this batch whose outcomes have not been collected."""
-        core = self.wiring.loop.core
-        jobs = () if core is None else core.cycle.provider_rows.jobs.values()
-        return any(job.batch == batch and job.settled < job.rows for job in jobs)
-
     async def checked(self, plan: BatchPlan, listener: BatchListener, wait_s: float | None) -> BatchPlan:
         """If only workers can import the handler, wait for one, and check the rows against its arguments.
 

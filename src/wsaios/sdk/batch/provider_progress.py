@@ -21,10 +21,16 @@ class ProviderProgress:
         self._no_wait = no_wait
         self._seen: dict[str, tuple[str, int]] = {}
         self._ticks = 0
+        self._awaits_others = False
         self.batches: Sequence[ProviderBatchView] = ()
 
     def report(self, progress: BatchProgress) -> None:
         """Note what has changed."""
+        if progress.awaits_others and not self._awaits_others:
+            self._awaits_others = True
+            self._note(
+                "some rows are already at the provider; waiting for their answers, so that none is paid for twice"
+            )
         self.batches = [each for each in progress.view.provider_batches if each.id]
         for each in self.batches:
             state = each.state, 10 * each.done // each.rows

@@ -21,14 +21,12 @@ from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import locate
 from wsaios.scheduler.api.requests import BatchStatusOf, ListBatches
 from wsaios.scheduler.service.batch_runs import MAX_BATCHES
-from wsaios.sdk.batch.changes import ROW_CONTENT, differences
 from wsaios.sdk.batch.committed import read_committed, read_spend
 from wsaios.sdk.batch.conflicts import OutputGuard, refuse_ledger, refuse_unknown
 from wsaios.sdk.batch.driver import BatchDriver, BatchListener, FileHost, is_finished
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.batch.replaced_batches import collect_answers, replaced_at_provider
 from wsaios.sdk.batch.summary import Summary, summary_of
 from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.batch.writing import temporary_files, wrote_files
@@ -121,8 +119,6 @@ class BatchRun:
             await guard.load()
             found = await self._find(guard)
             await guard.check_start(None if found is None else found.batch)
-            if not await self._collect_from_provider(batches):
-                return
             of_my_input = (each for each in batches if each.meta.get("input") == str(plan.file.path))
             await driver.announce(found, guard.earlier or (None if found else next(of_my_input, None)))
             batch = await driver.start(found)
@@ -160,15 +156,6 @@ class BatchRun:
         if runs_rows and changes(batch.meta.get("revisions", {}), self._plan.revisions):
             await self._records.mark_mixed(batch.id)
         return found
-
-    async def _collect_from_provider(self, batches: list[BatchView]) -> bool:
-        """Wait for the answers that a provider has for the same requests. Return whether the run continues."""
-        plan, host = self._plan, self._scheduler
-        if isinstance(host, OwnScheduler):
-            for each in replaced_at_provider(plan, host, batches):
-                if self._driver.stopped is None and (ROW_CONTENT | {"limit"}).issuperset(differences(plan, each.meta)):
-                    self._driver.stopped = await collect_answers(plan, host, each, self._listener.note)
-        return self._driver.stopped is None
 
     async def _say_how_to_export(self, earlier: BatchView) -> None:
         state = ", paused" if (await self._scheduler.ask(BatchStatusOf(decode(earlier.id, "batch")))).paused else ""
