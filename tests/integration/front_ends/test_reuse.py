@@ -1,16 +1,20 @@
 """With `reuse`, a batch pays only for the requests that no other batch has an answer to."""
 
 import asyncio
+from contextlib import closing
 from itertools import count
 
+import apsw
 import pytest
 
 from tests.acceptance.model_service import chat, error, model_service
 from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, in_python, rows_of, until
-from wsaios import Scheduler
+from wsaios import AsyncClient, Scheduler
 from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.api.requests import AnsweredRequests
 from wsaios.scheduler.core.tasks import reuse
 from wsaios.scheduler.service.reuse import service
+from wsaios.scheduler.service.reuse.forecast import numbered_requests
 
 JUDGE = {"then": ["model/judge"], "then_prompt": "judge {result} by {rule}", "prompt": "{text}"}
 _TOPICS = count()
@@ -145,6 +149,62 @@ async def test_a_function_after_the_model_runs_again_even_with_a_small_buffer(sc
     await run(scheduler, prompts(*"abcde"), then=then)
     assert await run(scheduler, prompts(*"abcdef"), then=then) == (list("abcdef"), 5)
     assert (len(seen), len(provider.requests)) == (11, 6)
+
+
+async def test_a_model_after_a_function_reuses_what_it_was_asked_before(scheduler, provider):
+    @scheduler.handler(name="clean")
+    async def clean(text):
+        return text.strip()
+
+    await run(scheduler, [{"text": "a "}], handler="clean", then=["model/judge"])
+    assert await run(scheduler, [{"text": " a"}, {"text": "b"}], handler="clean", then=["model/judge"]) == (
+        ["A", "B"],
+        1,
+    )
+    assert await run(scheduler, prompts("b"), then=["clean", "model/judge"]) == (["B"], 0)
+    assert await run(scheduler, prompts("b"), then=["clean", "model/judge"]) == (["B"], 1)
+    assert provider.prompts == ["a", "b", "b", "B"]
+
+
+async def test_reused_answers_do_not_overflow_a_queue_that_rejects_rows(scheduler, provider):
+    scheduler.add_handler("lower", lambda answer: answer.lower())
+    await run(scheduler, prompts(*"abcdefg"))
+    then = [{"handler": "lower", "buffer": 1, "overflow": "reject"}]
+    assert await run(scheduler, prompts(*"abcdefg"), then=then) == (list("abcdefg"), 7)
+
+
+@pytest.mark.parametrize("where", ["batch", "settings"])
+async def test_a_whole_answer_holds_under_any_limit_that_it_fits(provider, tmp_path, where):
+    async def asked_under(limit):
+        provider.reset()
+        provider.script = lambda request: chat("half", "length") if "long" in str(request.body) else chat("whole")
+        params = {"params": {"max_tokens": limit}}
+        async with Scheduler(f"sqlite:///{tmp_path}/work.db") as scheduler:
+            scheduler.add_model("chat", **params if where == "settings" else {})
+            await run(scheduler, prompts("long", "short"), **params if where == "batch" else {})
+        return sorted(provider.prompts)
+
+    both = ["long", "short"]
+    assert [await asked_under(limit) for limit in (20, 200, 20, 10, 1)] == [both, ["long"], [], ["long"], both]
+
+
+async def test_an_answer_that_no_longer_fits_its_schema_is_asked_again(scheduler, provider, tmp_path):
+    schema = {"type": "object", "properties": {"label": {"type": "string"}}, "required": ["label"]}
+    provider.script = lambda _: chat('{"label": "tea"}')
+    scheduler.add_handler("same", lambda answer: answer)
+    await run(scheduler, prompts("a", "b"), schema=schema, then=["same"])
+    with closing(apsw.Connection(str(tmp_path / "work.db"))) as ledger:
+        ledger.set_busy_timeout(10_000)
+        ledger.execute("UPDATE answer_entry SET data = CAST('{}' AS BLOB) WHERE rowid = 1")
+    assert await run(scheduler, prompts("a", "b"), schema=schema) == ([{"label": "tea"}] * 2, 1)
+
+
+async def test_a_scheduler_says_which_requests_have_answers(scheduler, provider):
+    await run(scheduler, prompts(*"aab"))
+    (requests,) = numbered_requests(prompts(*"axaab"))
+    async with AsyncClient("sqlite:///work.db") as client:
+        for tenant, answered in (("", [0, 2, 4]), ("b", [])):
+            assert await client._ask(AnsweredRequests(HANDLER, requests, tenant=tenant)) == answered
 
 
 async def test_a_large_answer_is_reused_whole(scheduler, provider):
