@@ -43,10 +43,12 @@ def measure(job: Job) -> Values:
 
 def run_client(job: Job, url: str, n: int) -> tuple[float, resource.struct_rusage]:
     """Write `n` rows, send them, and check the answers. Return the client's seconds and what it used."""
-    folder = Path(job.folder)
+    folder, first = Path(job.folder), int(job.size.get("first", 0))
     with (folder / "reviews.csv").open("w", encoding="utf-8") as file:
         file.write("id,review\n")
-        file.writelines(f"r{number},The tea in order {number} was great and arrived early\n" for number in range(n))
+        file.writelines(
+            f"r{number},The tea in order {number} was great and arrived early\n" for number in range(first, first + n)
+        )
     with (folder / "output.txt").open("wb") as output:
         command = _command(job, url)
         environment = os.environ | _ENVIRONMENT | {"HOME": job.folder, "CURATOR_CACHE_DIR": job.folder}
@@ -66,7 +68,16 @@ def run_client(job: Job, url: str, n: int) -> tuple[float, resource.struct_rusag
 def _command(job: Job, url: str) -> list[str]:
     client, running = job.string("client"), job.string("running")
     if client == "wsaios":
-        command = [sys.executable, "-m", "wsaios", "batch", "run", "reviews.csv", "--model", "gpt-4o-mini"]
+        command = [
+            str(job.size.get("python", sys.executable)),
+            "-m",
+            "wsaios",
+            "batch",
+            "run",
+            "reviews.csv",
+            "--model",
+            "gpt-4o-mini",
+        ]
         command += ["--base-url", url, "--prompt", "Sentiment of: {review}", "--id", "id", "--out", "answers.jsonl"]
         return [*command, "--running", running, "--ledger", job.ledger(), "--quiet"]
     python = sys.executable

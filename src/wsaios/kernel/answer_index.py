@@ -12,6 +12,7 @@ class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):
         tokens: The input and output tokens of the call that gave it.
         thinking: What the model wrote before it. Empty if the answer is the row's result, whose outcome has that.
         score_only: Whether it is a cheap model's answer of which only the sum of the logprobs is left.
+        cut_prompt: Whether the server may have read only a part of the prompt.
     """
 
     finish_reason: str | None = None
@@ -20,6 +21,7 @@ class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     tokens: int = 0
     thinking: str = ""
     score_only: bool = False
+    cut_prompt: bool = False
 
 
 class IndexEntry(msgspec.Struct, array_like=True, gc=False):

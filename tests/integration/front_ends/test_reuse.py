@@ -204,7 +204,7 @@ async def test_a_scheduler_says_which_requests_have_answers(scheduler, provider)
     (requests,) = numbered_requests(prompts(*"axaab"))
     async with AsyncClient("sqlite:///work.db") as client:
         for tenant, answered in (("", [0, 2, 4]), ("b", [])):
-            assert await client._ask(AnsweredRequests(HANDLER, requests, tenant=tenant)) == answered
+            assert await client.asked(AnsweredRequests(HANDLER, requests, tenant=tenant)) == answered
 
 
 async def test_a_large_answer_is_reused_whole(scheduler, provider):

@@ -69,10 +69,12 @@ class Cascades:
         self.rows.active.add(batch.id)
         return True
 
-    def bypass(self, batch: Batch) -> None:
+    def bypass(self, batch: Batch, result: bytes) -> None:
         """Count a row that has reused an answer of the expensive model, if its batch has a cheap one."""
         if batch.meta.get(DEFINITION, {}).get("cheap_model"):
-            self._cascade_of(batch).reused += 1
+            cascade = self._cascade_of(batch)
+            cascade.reused += 1
+            self.rows.note_spelling(batch, cascade, result)
 
     def run(self) -> None:
         """Advance each active cascade until it has to wait, and forget those that are complete."""

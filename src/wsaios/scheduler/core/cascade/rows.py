@@ -102,7 +102,7 @@ class CascadeRows:
             self._take_back(task, row, Scored(error=found.error) if is_partial else found, "has answered")
             return True
         if row.place == Place.EXPENSIVE:
-            self._note_spelling(task, result)
+            self.note_spelling(*self._cascade(task), result)
         if row.place == Place.EXPENSIVE and row.answer:
             batch, cascade = self._cascade(task)
             row.agrees, row.answer = answers_agree(row.answer, result, has_schema=self._has_schema(batch)), ""
@@ -141,9 +141,9 @@ class CascadeRows:
         self._count_held(task, int(task.body.cascade.place == Place.HELD))
         self.changed.add(self._table.shards[task.shard].batch)
 
-    def _note_spelling(self, task: Task, result: bytes) -> None:
-        batch, cascade = self._cascade(task)
-        if cascade.held and not self._has_schema(batch):
+    def note_spelling(self, batch: Batch, cascade: Cascade, result: bytes) -> None:
+        """Note how the expensive model spells an answer, as long as a cheap one may still be kept."""
+        if (cascade.held or cascade.phase == "starting") and not self._has_schema(batch):
             note_spelling(cascade.spellings, result)
             self._table.touch_batch(batch)
 

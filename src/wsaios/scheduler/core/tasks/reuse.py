@@ -39,7 +39,7 @@ class Reuse:
     different occurrence numbers.
     """
 
-    def __init__(self, table: TaskTable, cycle: Cycle, bypass_cascade: Callable[[Batch], None]) -> None:
+    def __init__(self, table: TaskTable, cycle: Cycle, bypass_cascade: Callable[[Batch, bytes], None]) -> None:
         self._bypass_cascade = bypass_cascade
         self._table = table
         self._cycle = cycle
@@ -187,7 +187,9 @@ class Reuse:
         entry.completion = replace(ended, thinking="" if is_result else row.thinking)
         table.move(task, State.RUNNING, reason, fence=True)
         body.thinking = row.thinking or body.thinking
-        body.spend = (body.spend or NOTHING) + Spend(truncated=int(ended.truncated), finish_reason=ended.finish_reason)
+        body.spend = (body.spend or NOTHING) + Spend(
+            truncated=int(ended.truncated), finish_reason=ended.finish_reason, cut_prompts=int(ended.cut_prompt)
+        )
         body.flags |= Flag.STARTED
         table.stage_counts.add_incoming(shard, 1)
         if cascade is not None and table.cascade_rows.succeeded(task, row.result):
@@ -198,7 +200,7 @@ class Reuse:
             body.flags |= Flag.REUSED
             batch.meta[REUSED] = batch.meta.get(REUSED, 0) + 1
         if cascade is None and shard.handler == batch.handler:
-            self._bypass_cascade(batch)
+            self._bypass_cascade(batch, row.result)
         if body.then:
             self._stages.pass_on(task, row.result)
         else:
@@ -209,7 +211,14 @@ def answered_entry(batch: int, handler: str, report: Ended, *, is_result: bool) 
     """Return the change that adds an attempt's answer to its row's entry."""
     spend, thinking = report.spend or NOTHING, "" if is_result else storable(report.thinking)
     output_tokens = 0 if spend.estimated else spend.output_tokens
-    ended = Completion(spend.finish_reason, spend.truncated > 0, output_tokens, spend.tokens, thinking)
+    ended = Completion(
+        spend.finish_reason,
+        spend.truncated > 0,
+        output_tokens,
+        spend.tokens,
+        thinking,
+        cut_prompt=spend.cut_prompts > 0,
+    )
     return IndexEntry(batch, report.task, handler, completion=ended, data=b"" if is_result else report.result)
 
 
