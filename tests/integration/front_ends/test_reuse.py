@@ -163,7 +163,7 @@ async def test_a_model_after_a_function_reuses_what_it_was_asked_before(schedule
     )
     assert await run(scheduler, prompts("b"), then=["clean", "model/judge"]) == (["B"], 0)
     assert await run(scheduler, prompts("b"), then=["clean", "model/judge"]) == (["B"], 1)
-    assert provider.prompts == ["a", "b", "b", "B"]
+    assert provider.prompts == ["B", "a", "b", "b"]
 
 
 async def test_reused_answers_do_not_overflow_a_queue_that_rejects_rows(scheduler, provider):
