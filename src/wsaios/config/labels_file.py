@@ -13,6 +13,7 @@ from wsaios.scheduler.planning.labels import check_labels
 _SEPARATOR: Final = re.compile(r"\t|:(?:\s|$)|\uff1a")
 _QUOTED: Final = re.compile(r'"((?:[^"]|"")*)"\s*(?:[\t:]\s*(.*))?')
 _LABEL_HEADINGS: Final = frozenset({"label", "labels"})
+_HEADER_LINES: Final = 10
 _OTHER_SEPARATORS: Final = re.compile(r"[,;|]|\s[-=\u2013\u2014]\s")
 
 
@@ -28,11 +29,9 @@ def read_labels(name: str, folder: Path) -> dict[str, str]:
         lines = read_document(folder / name, name).removeprefix("\ufeff").splitlines()
     except OSError as error:
         raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
-    lines = [line.strip() for line in lines if line.strip(" \t,;\xa0")]
+    lines = [line.strip() for line in lines if line.strip(" \t,;\xa0") and not line.startswith(("# ", "```"))]
     try:
-        pairs = _columns(lines) if name.lower().endswith(".csv") else _lines(lines)
-        if pairs and pairs[0][0].lower() in _LABEL_HEADINGS and pairs[0][1].lower() in {"", "description"}:
-            del pairs[0]
+        pairs = _pairs(_csv_rows(lines) if name.lower().endswith(".csv") else _text_rows(lines))
         check_labels(name, [label for label, _ in pairs])  # a dict would hide a label that is given twice
         return check_labels(name, dict(pairs))
     except InvalidInput as error:
@@ -41,10 +40,23 @@ def read_labels(name: str, folder: Path) -> dict[str, str]:
         raise InputError(name, "", f"this is not valid CSV: {error}") from None
 
 
-def _lines(lines: list[str]) -> list[tuple[str, str]]:
+def _pairs(rows: list[list[str]]) -> list[tuple[str, str]]:
+    """Return the label and the description of each row. A header, if there is one, says which columns they are."""
+    for at, row in enumerate(rows[:_HEADER_LINES]):
+        names = [cell.lower() for cell in row]
+        label = next((column for column, name in enumerate(names) if name in _LABEL_HEADINGS), None)
+        is_only_label = at == 0 and label == 0 and not any(names[1:])
+        if is_only_label or "description" in (names[1:] if label is None else names):
+            description = names.index("description") if "description" in names else len(names)
+            cells = [dict(enumerate(each)) for each in rows[at + 1 :]]
+            return [(each.get(label or 0, ""), each.get(description, "")) for each in cells]
+    return [(label, ", ".join(filter(None, rest))) for label, *rest in rows]
+
+
+def _text_rows(lines: list[str]) -> list[list[str]]:
     if lines and (lines[0] in {"[", "{"} or lines[0].startswith(('["', '{"'))):
         raise InvalidInput("", "this looks like JSON; write one label on each line")
-    pairs = []
+    rows = []
     for line in lines:
         if quoted := _QUOTED.fullmatch(line):
             label, description = quoted[1].replace('""', '"'), quoted[2] or ""
@@ -53,8 +65,8 @@ def _lines(lines: list[str]) -> list[tuple[str, str]]:
             if len(lines) == 1 or line.startswith('"') or (not description and _has_other_separator(line, lines)):
                 how = "write one label on each line, with a colon before its description"
                 raise InvalidInput("", f"{line!r:.80} may be more than a label; {how}, or put the label in quotes")
-        pairs.append((label.strip(), description.strip()))
-    return pairs
+        rows.append([label.strip(), description.strip()])
+    return rows
 
 
 def _has_other_separator(line: str, lines: list[str]) -> bool:
@@ -63,11 +75,11 @@ def _has_other_separator(line: str, lines: list[str]) -> bool:
     return found is not None and 2 * sum(found[0] in each for each in lines) > len(lines)
 
 
-def _columns(lines: list[str]) -> list[tuple[str, str]]:
+def _csv_rows(lines: list[str]) -> list[list[str]]:
     if lines and lines[0].lower().startswith("sep="):
         lines = lines[1:]
     # The separator is the one that most often comes first in a line, outside quotes.
     first = [found[0] for line in lines if (found := re.search(r"[,;\t]", re.sub(r'"[^"]*"', "", line)))]
     delimiter = max(",;\t", key=first.count)
     rows = csv.reader((line + "\n" for line in lines), delimiter=delimiter, skipinitialspace=True, strict=True)
-    return [(label.strip(), f"{delimiter} ".join(filter(None, rest)).strip()) for label, *rest in rows]
+    return [[cell.strip() for cell in row] for row in rows]

@@ -46,7 +46,8 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
         dry_run: True to run nothing, and return the first prompts and an estimate.
         **options: the options of ``wsaios batch run``, with underscores for dashes, such as `model`, `base_url`,
             `prompt`, `running`, `max_cost`, `token_budget`, `ledger`, `fresh` and `quiet`. `handler` and `then` also
-            accept functions. `schema` also accepts a pydantic class, a dataclass or a dict. `params` and `map` are
+            accept functions. `schema` also accepts a pydantic class, a dataclass or a dict. `labels` is a list, a dict
+            of descriptions, a `Literal` or an `Enum`. `params` and `map` are
             dicts, and `price` is a pair of the input price and the output price. `retry_failed` runs the failed rows of
             an earlier call again. `attach` names one or more columns that hold images or PDFs, as paths, URLs or bytes.
             `hold`, `on_stop`, `reuse` and `store_columns` work as in `submit_many`. `into` names the column for the

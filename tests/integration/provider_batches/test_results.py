@@ -79,6 +79,16 @@ async def test_answer_that_does_not_fit_the_schema_is_corrected_in_another_batch
     assert (usage.calls, openai.online) == (len(openai.batched), [])
 
 
+async def test_labels_are_recognized_and_asked_again_in_the_batch_api(openai):
+    def script(asked):
+        messages = asked.body["messages"]
+        return chat('{"label": "no"}' if len(messages) > 1 else messages[0]["content"].partition("\n")[0])
+
+    openai.script = script
+    _, _, results = await run([{"prompt": each} for each in ("YES.", "not yes")], labels=["Yes", "No"])
+    assert ([each.result for each in results], len(openai.batched), openai.online) == (["Yes", "No"], 3, [])
+
+
 async def test_refused_response_format_is_replaced_by_a_simpler_one(openai):
     refusal = error(400, "response_format json_schema is not supported")
     openai.script = lambda asked: (

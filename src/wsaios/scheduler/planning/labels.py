@@ -24,6 +24,7 @@ _MIN_LABELS: Final = 2
 _MAX_BYTES: Final = 1 << 18
 _QUOTES: Final = " \"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb\u300c\u300d"
 _FULL_STOPS: Final = ".\u3002\uff0e"
+_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 _FENCED: Final = re.compile(r"```\w*\n(.*)```", re.DOTALL)
 
 
@@ -40,7 +41,11 @@ def check_labels(field: str, value: object) -> dict[str, str]:
             found = description if isinstance(given, str) else given
             raise InvalidInput(field, f"each label and description must be text, not {found!r:.80}")
         label, description = str(given).strip(), " ".join((description or "").split())  # noqa: PLW2901
-        if len(label.splitlines()) != 1 or storable(label + description) != label + description:
+        if (
+            len(label.splitlines()) != 1
+            or _CONTROL.search(label)
+            or storable(label + description) != label + description
+        ):
             raise InvalidInput(field, f"each label must be one line of valid text, not {given!r:.80}")
         if (key := _folded(label)) in seen:
             reason = "is given twice" if seen[key] == label else f"cannot be told from {seen[key]!r:.80} in an answer"

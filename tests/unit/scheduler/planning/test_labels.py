@@ -86,6 +86,7 @@ def test_only_the_tokens_that_decide_the_label_keep_their_logprobs(tokens, label
         ("l.txt", "good\tPraise, or thanks: both \r\n 16:9\t\r\n", "utf-16"),
         ("l.txt", '"good": Praise, or thanks: both\n"16:9"', "utf-8-sig"),
         ("l.csv", 'label,description\ngood,"Praise, or thanks: both"\n16:9,\n', "utf-8-sig"),
+        ("l.csv", 'Title\ndescription,Label,notes\n"Praise, or thanks: both",good,x\n,16:9,y\n', "utf-8"),
         ("l.csv", "good;Praise, or thanks: both\n;\n16:9;\n", "utf-8"),
     ],
 )
