@@ -130,7 +130,7 @@ class AnthropicService(ModelService):
 
     def message(self, body: dict[str, Any]) -> dict[str, Any]:
         """Return the answer to a request, and bill it."""
-        content = [*([THINKING] if "thinking" in body else []), *_content(body)]
+        content = self.content(body)
         thinking = 3 * ("thinking" in body)
         with self._lock:
             used = self._read(body) | {"output": thinking + 2}
@@ -142,6 +142,10 @@ class AnthropicService(ModelService):
         message["usage"] = usage | {"output_tokens_details": {"thinking_tokens": thinking}}
         _types()["message"].validate_python(message)
         return message
+
+    def content(self, body: dict[str, Any]) -> list[dict[str, Any]]:
+        """Return the blocks of the answer."""
+        return [*([THINKING] if "thinking" in body else []), *_content(body)]
 
     def _read(self, body: dict[str, Any]) -> dict[str, int]:
         """Read the longest cached prefix that ends with a block, and write the rest up to the last marker."""
@@ -186,23 +190,23 @@ def _content(body: dict[str, Any]) -> list[dict[str, Any]]:
         return [{"type": "text", "text": " and ".join(results)}]
     if "tools" in body:
         return [
-            {"type": "tool_use", "id": f"toolu_{at}", "name": each["name"], "input": _filled(each["input_schema"])}
+            {"type": "tool_use", "id": f"toolu_{at}", "name": each["name"], "input": filled(each["input_schema"])}
             for at, each in enumerate(body["tools"])
         ]
     if wanted := body.get("output_config", {}).get("format"):
-        return [{"type": "text", "text": json.dumps(_filled(wanted["schema"]))}]
+        return [{"type": "text", "text": json.dumps(filled(wanted["schema"]))}]
     return [{"type": "text", "text": " ".join(each.get("text", "") for each in last).split()[-1].upper()}]
 
 
-def _filled(schema: dict[str, Any]) -> dict[str, str]:
+def filled(schema: dict[str, Any]) -> dict[str, str]:
     return dict.fromkeys(schema.get("required", ()), "Lima")
 
 
 @contextmanager
-def anthropic_service() -> Iterator[AnthropicService]:
+def anthropic_service(kind: type[AnthropicService] = AnthropicService) -> Iterator[AnthropicService]:
     """Run a service until the block ends."""
     _types()
-    with AnthropicService(0, None) as service:
+    with kind(0, None) as service:
         thread = Thread(target=service.serve_forever, args=(0.01,))
         thread.start()
         try:

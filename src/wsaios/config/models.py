@@ -30,7 +30,7 @@ _CLASS: Final = re.compile(r"[\w.]+:[\w.]+")
 _OWN_CLASS: Final = "MODULE:CLASS"
 _ONLY_FOR: Final = {
     **dict.fromkeys(("base_url", "api_key_env", "endpoints", "timeout_s", "health"), ON_SERVER),
-    **dict.fromkeys(("api_key_header", "headers_env"), ON_SERVER),
+    **dict.fromkeys(("api_key_file", "api_key_header", "headers_env"), ON_SERVER),
     "responses_api": (OPENAI,),
     "model": (*ON_SERVER, TRANSFORMERS),
     "batch_tokens": (OPENAI, TRANSFORMERS),
@@ -51,6 +51,7 @@ class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
         weight: Its share of the calls, relative to the other servers. With 0 it is used only when they fail.
         model: The name that this server knows the model by. By default the model's.
         api_key_env: The environment variable with this server's key. By default the model's.
+        api_key_file: The file with this server's key, in place of `api_key_env`. By default the model's.
         api_key_header: The header that carries the key. By default the model's.
         headers_env: Extra headers, each with the environment variable that holds its value. By default the model's.
     """
@@ -61,6 +62,7 @@ class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
     api_key_env: str | None = None
     api_key_header: str | None = None
     headers_env: dict[str, str] | None = None
+    api_key_file: _Name | None = None
 
 
 class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -100,6 +102,10 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         api_key_header: The header that carries the key.
         headers_env: Extra headers, each with the environment variable that holds its value.
         responses_api: Whether its servers have the Responses API; by default each is tried.
+        api_key_file: A file with a key that expires, in place of `api_key_env`. It is read again every 30 seconds, and
+            after status 401. Only a node's own configuration file can set it.
+        conversation_memory_s: How long signed thinking and translated responses stay in memory after their last use, so
+            that clients can continue a conversation. With 0, nothing is kept.
     """
 
     backend: str = OPENAI
@@ -133,6 +139,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     api_key_header: str | None = None
     headers_env: dict[str, str] | None = None
     responses_api: bool | None = None
+    api_key_file: _Name | None = None
+    conversation_memory_s: Annotated[float, msgspec.Meta(ge=0, le=30 * 86_400)] = 3600.0
 
 
 class PoolConfig(msgspec.Struct, frozen=True):
@@ -171,6 +179,19 @@ def model_config(path: str, table: object) -> ModelConfig:
     except (TypeError, ValueError) as error:
         raise InvalidInput(key_path(path, "params"), f"must hold only JSON values: {error}") from None
     return config
+
+
+def check_key_files(models: Mapping[str, ModelConfig], own: Mapping[str, Any]) -> None:
+    """Raise `InvalidInput` if a model names a key file that it does not have in `own`, the tables of the node's file.
+
+    Otherwise whoever can change the configuration over the network could have any file sent to a server.
+    """
+    for name, model in models.items():
+        table = own.get(name, {})
+        allowed = {None, *(each.get("api_key_file") for each in (table, *table.get("endpoints", ())))}
+        if not {model.api_key_file, *(each.api_key_file for each in model.endpoints)} <= allowed:
+            reason = "cannot be set over the network; put it into each node's own configuration file"
+            raise InvalidInput(key_path(key_path("models", name), "api_key_file"), reason)
 
 
 def name_on_server(name: str, backend: str) -> str:
@@ -212,6 +233,8 @@ def _check_server(path: str, config: ModelConfig | EndpointConfig) -> None:
     if config.base_url is not None:
         check_base_url(key_path(path, "base_url"), config.base_url)
     check_variable(key_path(path, "api_key_env"), config.api_key_env, "the key")
+    if config.api_key_env and config.api_key_file:
+        raise InvalidInput(key_path(path, "api_key_file"), "give either api_key_env or api_key_file")
     if config.api_key_header is not None:
         _check_header(key_path(path, "api_key_header"), config.api_key_header)
     for header, variable in (config.headers_env or {}).items():

@@ -13,6 +13,8 @@ BATCH_SIZE: Final = 32
 
 OnAllowance = Callable[[Mapping[str, float]], None]
 """Receives the allowance per minute, by unit."""
+KeyFunction = Callable[[], str | Awaitable[str]]
+"""Returns the current key of a model."""
 OnChunk = Callable[[dict[str, Any]], None]
 Relay = Callable[[ModelInput, OnChunk], Awaitable[ModelOutput | Exception]]
 Revision = tuple[str, Sequence[object]]
@@ -56,6 +58,7 @@ class Backend(ABC):
         names: The names by which its servers or the Hub know the model.
         running: The default number of concurrent calls; None for one per instance.
         batch_size: The default number of rows per call.
+        key_function: Returns the key for its servers, if the user gave such a function.
         on_allowance: Receives the rate limits that responses announce. Set it before an instance loads.
     """
 
@@ -69,6 +72,7 @@ class Backend(ABC):
     names: Sequence[str] = ()
     running: int | None = None
     batch_size = 1
+    key_function: KeyFunction | None = None
     on_allowance: OnAllowance
 
     @property
@@ -98,6 +102,10 @@ class Backend(ABC):
     def health(self) -> list[str]:
         """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""
         return []
+
+    def stores_responses(self) -> bool:
+        """Return whether a server of the model is known to have the Responses API."""
+        return False
 
     def unsupported_params(self) -> dict[str, Any]:
         """Return the parameters that the model's API lacks, each with the value that asks for nothing."""

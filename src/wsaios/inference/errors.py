@@ -20,6 +20,14 @@ class InvalidField(ErrorResponse):
         self.body = {"message": str(error), "param": error.field, "code": code}
 
 
+def response_not_found(response_id: object) -> InvalidField:
+    """Return OpenAI's error for a ``previous_response_id`` that is unknown or has expired."""
+    message = f"Previous response with id {response_id!r:.100} not found."
+    error = InvalidField(InvalidInput("previous_response_id", message), "previous_response_not_found")
+    error.body["message"] = message
+    return error
+
+
 class ModelError(Exception):
     """A model raised an exception in its worker process."""
 

@@ -172,7 +172,6 @@ def test_a_models_defaults_apply_under_the_names_of_each_api(client, provider):
         ({"previous_response_id": "resp_1"}, "previous_response_id"),
         ({"conversation": "conv_1"}, "conversation"),
         ({"background": True}, "background"),
-        ({"store": True}, "store"),
         ({"truncation": "auto"}, "truncation"),
         ({"tools": [TOOL, {"type": "web_search"}]}, "tools[1].type"),
         ({"input": [{"type": "computer_call"}]}, "input[0].type"),
@@ -221,19 +220,24 @@ def test_no_part_of_an_answer_is_completed(client, stream):
 
     for reason, detail in (("model_length", "max_output_tokens"), ("content_filter", "content_filter"), ("new", None)):
         response = respond(client, "chat", f"end {reason}", stream=stream)
-        assert (response.status, response.incomplete_details.reason) == ("incomplete", detail)
+        assert (response.status, response.incomplete_details and response.incomplete_details.reason) == (
+            "incomplete",
+            detail,
+        )
     with pytest.raises(openai.APIError, match="broken off"):
         respond(client, "chat", "end abort", stream=stream)
 
 
 @pytest.mark.parametrize("model", ["chat", "native"])
-def test_a_stream_that_breaks_ends_with_an_error_event(server, key, model):
-    from openai.types.responses import ResponseErrorEvent  # noqa: PLC0415  # slow to import
+def test_a_stream_that_breaks_ends_with_an_error_event_and_a_failed_response(server, key, model):
+    from openai.types.responses import ResponseErrorEvent, ResponseFailedEvent  # noqa: PLC0415  # slow to import
 
     text = server.client(key).post(f"{server.url}{URL}", json={"model": model, "input": "break", "stream": True}).text
-    *earlier, last = text.strip().split("\n\n")
+    *earlier, last, failed = text.strip().split("\n\n")
     event = ResponseErrorEvent.model_validate_json(last.removeprefix("event: error\ndata: "))
     assert (event.sequence_number, "ended before" in event.message) == (len(earlier), True)
+    response = ResponseFailedEvent.model_validate_json(failed.removeprefix("event: response.failed\ndata: ")).response
+    assert (response.status, response.error.message) == ("failed", event.message)
 
 
 def test_the_providers_key_does_not_leave_in_events(client):

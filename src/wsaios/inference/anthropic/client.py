@@ -1,5 +1,6 @@
 """Send chat requests to a server that speaks Anthropic's Messages API."""
 
+import re
 import time
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Mapping
@@ -7,18 +8,23 @@ from contextlib import aclosing
 from typing import Any, Final
 
 import aiohttp
+from msgspec.structs import replace
 
 from wsaios.inference.anthropic.allowance import Allowance
 from wsaios.inference.anthropic.prompt_cache import PromptCache
-from wsaios.inference.anthropic.requests import messages_request
+from wsaios.inference.anthropic.requests import Translation, translate
 from wsaios.inference.anthropic.responses import ChatChunks, chat_response
 from wsaios.inference.backend import OnAllowance
+from wsaios.inference.conversation_memory import current_caller
 from wsaios.inference.errors import InvalidRequest
+from wsaios.inference.openai.answers import summary_of
 from wsaios.inference.openai.client import HttpClient
 from wsaios.inference.openai.server import Server
+from wsaios.kernel.ports.model import UnusableAnswer
 
 _CHAT: Final = "/chat/completions"
 _MESSAGES: Final = "/messages"
+_FENCED: Final = re.compile(r"```(?:json)?\n(.*)```", re.DOTALL)
 
 
 class MessagesClient(HttpClient):
@@ -31,34 +37,66 @@ class MessagesClient(HttpClient):
 
     async def post(self, server: Server, path: str, body: Mapping[str, Any]) -> Any:
         """Send a request and return the translated response."""
-        request, cache = _translated(path, body), self._caches[server.base_url, server.model]
-        async with cache.written(cache.mark(request)):
-            response = chat_response(await super().post(server, _MESSAGES, request), int(time.time()))
-        self._allowance.count(response.get("usage"))
+        translation, prefix = self._prepared(server, path, body)
+        async with self._caches[server.base_url, server.model].written(prefix):
+            message = await super().post(server, _MESSAGES, translation.request)
+        if translation.demands.answer is not None:
+            _remove_code_fences(message)
+        response = chat_response(message, int(time.time()), translation.demands.instruction)
+        await self._finish(server, translation, message["content"], response)
         return response
 
     async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
         """Send a request and yield the translated chunks, then None if the answer has ended."""
-        request, chunks = _translated(path, body) | {"stream": True}, ChatChunks(int(time.time()))
-        self._caches[server.base_url, server.model].mark(request)
+        translation, _ = self._prepared(server, path, body)
+        request, instruction = translation.request | {"stream": True}, translation.demands.instruction
+        chunks = ChatChunks(int(time.time()), instruction, with_tools="tools" in request)
         async with aclosing(super().events(server, _MESSAGES, request)) as events:
             async for event in events:
                 if event is None:
                     continue
                 # A server that does not stream answers with the whole message.
                 whole = event.get("type") == "message"
-                if chunk := chat_response(event, int(time.time())) if whole else chunks.chunk_of(event):
-                    self._allowance.count(chunk.get("usage") if whole or chunks.stopped else None)
+                if chunk := chat_response(event, int(time.time()), instruction) if whole else chunks.chunk_of(event):
+                    if whole or chunks.stopped:
+                        await self._finish(server, translation, event["content"] if whole else chunks.content(), chunk)
                     yield chunk
                 if whole or (chunks.stopped and event.get("type") == "message_stop"):
                     yield None
+
+    def _prepared(self, server: Server, path: str, body: Mapping[str, Any]) -> tuple[Translation, int | None]:
+        """Return the translation with our cache markers, and the prefix that `PromptCache.mark` returns."""
+        if path != _CHAT:
+            raise InvalidRequest(f"a model of the anthropic backend answers chat requests, but not /v1{path}")
+        caller, cache = current_caller.get(), self._caches[server.base_url, server.model]
+        translation = translate(body, server.model, caller.recall)
+        return translation, cache.mark(translation.request, may_divide=not (caller.online or translation.conversation))
+
+    async def _finish(
+        self, server: Server, translation: Translation, content: list[dict[str, Any]], last: dict[str, Any]
+    ) -> None:
+        """Count, check and remember an answer. `last` is its chat response, or its last chunk.
+
+        Raises:
+            UnusableAnswer: it does not do what the request demanded.
+        """
+        self._allowance.count(last.get("usage"))
+        caller, (choice,) = current_caller.get(), last["choices"]
+        if choice["finish_reason"] in {"stop", "tool_calls"} and (
+            problem := await translation.demands.problem_of(content, caller)
+        ):
+            raise UnusableAnswer(server.key.redact(problem), replace(summary_of(last), value=""))
+        if blocks := (choice.get("message") or choice["delta"]).get("thinking_blocks"):
+            for key in translation.keys_of([each for each in content if each["type"] == "tool_use"]):
+                caller.remember(key, blocks)
 
     def _read_limits(self, response: aiohttp.ClientResponse) -> None:
         super()._read_limits(response)
         self._allowance.read(response.headers)
 
 
-def _translated(path: str, body: Mapping[str, Any]) -> dict[str, Any]:
-    if path != _CHAT:
-        raise InvalidRequest(f"a model of the anthropic backend answers chat requests, but not /v1{path}")
-    return messages_request(body)
+def _remove_code_fences(message: dict[str, Any]) -> None:
+    """Leave only the JSON of an answer that was asked for in words."""
+    for block in message["content"] if isinstance(message.get("content"), list) else ():
+        if isinstance(block, dict) and (found := _FENCED.fullmatch(str(block.get("text")).strip())):
+            block["text"] = found[1].strip()

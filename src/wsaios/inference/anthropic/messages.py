@@ -8,10 +8,11 @@ import msgspec
 from wsaios.inference.errors import InvalidRequest
 
 Block = dict[str, Any]
+THINKING: Final = ("thinking", "redacted_thinking")
 _IMAGE_TYPES: Final = ("image/jpeg", "image/png", "image/gif", "image/webp")
 _PDF: Final = "application/pdf"
 _WEB: Final = ("http://", "https://")
-_OWN_BLOCKS: Final = ("image", "document", "search_result", "tool_use", "tool_result", "thinking", "redacted_thinking")
+_OWN_BLOCKS: Final = ("image", "document", "search_result", "tool_use", "tool_result", *THINKING)
 _NOT_IN_IDS: Final = re.compile(r"[^A-Za-z0-9_-]")
 
 
@@ -19,6 +20,7 @@ def conversation_of(messages: list[dict[str, Any]]) -> tuple[list[Block], list[d
     """Return the system blocks and the turns. All blocks are new objects, which the caller may change.
 
     Neighbours with the same role become one turn, because the results of parallel tool calls must arrive together.
+    Only the system messages at the start become the system text, so that a later one changes nothing before it.
 
     Raises:
         InvalidRequest: a message has no translation.
@@ -26,54 +28,79 @@ def conversation_of(messages: list[dict[str, Any]]) -> tuple[list[Block], list[d
     system: list[Block] = []
     turns: list[dict[str, Any]] = []
     for at, message in enumerate(messages):
-        try:
-            role, blocks = _turn(message)
-        except InvalidRequest as error:
-            raise InvalidRequest(f"messages[{at}]: {error}") from None
-        except (KeyError, TypeError, AttributeError) as error:
-            cause = f"{error} is missing" if isinstance(error, KeyError) else "a field has the wrong type"
-            raise InvalidRequest(f"messages[{at}] is not in the OpenAI chat format: {cause}") from None
+        role, blocks = _checked_turn(at, message, first=not turns)
         if role == "system":
             system += blocks
         elif turns and turns[-1]["role"] == role:
             turns[-1]["content"] += blocks
         elif blocks:
             turns.append({"role": role, "content": blocks})
-        elif role == "user":
+        elif message["role"] == "user":
             raise InvalidRequest(f"messages[{at}]: the prompt is empty")
+        # A blank part is left out, but its marker is not.
+        marked = any("cache_control" in each for each in blocks)
+        parts = message["content"] if isinstance(message.get("content"), list) and not marked else ()
+        for owner in (*parts, message):
+            add_marker(turns[-1]["content"] if turns else system, owner)
     if not turns:
         raise InvalidRequest("Anthropic needs at least one message that is not a system message")
+    for turn in turns:
+        # The API wants the results first, even if another message came between them.
+        turn["content"].sort(key=lambda block: block["type"] != "tool_result")
     return system, turns
 
 
-def _turn(message: dict[str, Any]) -> tuple[str, list[Block]]:
+def add_marker(blocks: list[Block], owner: dict[str, Any]) -> None:
+    """Put the cache marker of a message, a part or a tool, if it has one, on the last of the blocks."""
+    if owner.get("cache_control") and blocks and blocks[-1].get("type") not in THINKING:
+        blocks[-1]["cache_control"] = owner["cache_control"]
+
+
+def _checked_turn(at: int, message: dict[str, Any], *, first: bool) -> tuple[str, list[Block]]:
+    try:
+        return _turn(message, first=first)
+    except InvalidRequest as error:
+        raise InvalidRequest(f"messages[{at}]: {error}") from None
+    except (KeyError, TypeError, AttributeError) as error:
+        cause = f"{error} is missing" if isinstance(error, KeyError) else "a field has the wrong type"
+        raise InvalidRequest(f"messages[{at}] is not in the OpenAI chat format: {cause}") from None
+
+
+def _turn(message: dict[str, Any], *, first: bool) -> tuple[str, list[Block]]:
     role, blocks = message["role"], _blocks(message.get("content"))
     match role:
         case "system" | "developer":
             if any(each["type"] != "text" for each in blocks):
                 raise InvalidRequest("a system message can hold only text")
-            return "system", blocks
+            if first:
+                return "system", blocks
+            return "user", [each | {"text": f"<system>\n{each['text']}\n</system>"} for each in blocks]
         case "user":
             return role, blocks
         case "tool":
-            result = {"type": "tool_result", "tool_use_id": _tool_id(message["tool_call_id"])}
-            return "user", [result | {"content": blocks} if blocks else result]
+            return "user", [_tool_result(message, blocks)]
         case "assistant":
             if message.get("function_call"):
                 raise InvalidRequest("Anthropic has no function_call; use tool_calls")
-            thinking = [{**each} for each in message.get("thinking_blocks") or ()]
-            calls = [_tool_use(each) for each in message.get("tool_calls") or ()]
-            return role, [*thinking, *(blocks or _blocks(message.get("refusal"))), *calls]
+            thinking = [{"type": each["type"], **each} for each in message.get("thinking_blocks") or ()]
+            blocks = [*thinking, *(blocks or _blocks(message.get("refusal")))]
+            for call in message.get("tool_calls") or ():
+                blocks.append(_tool_use(call))
+                add_marker(blocks, call)
+            return role, blocks
     raise InvalidRequest(f"Anthropic has no role {role!r:.40}")
 
 
 def _blocks(content: Any) -> list[Block]:
     parts = [{"type": "text", "text": content}] if isinstance(content, str) else [] if content is None else content
-    blocks = [
-        _block(part) | ({"cache_control": part["cache_control"]} if "cache_control" in part else {}) for part in parts
-    ]
-    # The API refuses a text that is empty or only white space.
-    return [each for each in blocks if each["type"] != "text" or each["text"].strip()]
+    blocks: list[Block] = []
+    for part in parts:
+        block = _block(part)
+        # The API refuses a text that is empty or only white space.
+        if block["type"] != "text" or block["text"].strip():
+            blocks.append(block)
+        add_marker(blocks, part)
+    return blocks
 
 
 def _block(part: dict[str, Any]) -> Block:
@@ -87,7 +114,7 @@ def _block(part: dict[str, Any]) -> Block:
         case "file":
             return _file(part["file"])
     if kind in _OWN_BLOCKS:
-        return part
+        return {**part}
     raise InvalidRequest(f"Anthropic takes text, images and PDFs, but not content of the type {kind!r:.40}")
 
 
@@ -120,6 +147,15 @@ def _inline(url: str) -> Block:
 
 def _is_on_web(url: str) -> bool:
     return url[:8].lower().startswith(_WEB)
+
+
+def _tool_result(message: dict[str, Any], blocks: list[Block]) -> Block:
+    result: Block = {"type": "tool_result", "tool_use_id": _tool_id(message["tool_call_id"])}
+    # The API takes a marker on the result, but not inside it.
+    for each in blocks:
+        add_marker([result], each)
+        each.pop("cache_control", None)
+    return result | {"content": blocks} if blocks else result
 
 
 def _tool_use(call: dict[str, Any]) -> Block:

@@ -5,12 +5,14 @@ from typing import TYPE_CHECKING, Any
 
 from wsaios.config.convert import key_path
 from wsaios.config.models import Api, ModelConfig
-from wsaios.inference.anthropic.requests import messages_request, unsupported_params
+from wsaios.inference.anthropic.requests import translate, unsupported_params
+from wsaios.inference.backend import KeyFunction
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.failover import CauseOf, Warn
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.responses import ResponsesApi
 from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.planning.model_inputs import merge_params
 
 if TYPE_CHECKING:
     from wsaios.inference.openai.client import HttpClient
@@ -21,9 +23,12 @@ class AnthropicModel(OpenAiModel):
 
     limits_answers = True
 
-    def __init__(self, name: str, config: ModelConfig, warn: Warn, cause_of: CauseOf) -> None:
-        super().__init__(name, config, warn, cause_of)
-        self._responses = ResponsesApi(configured=False)
+    def __init__(
+        self, name: str, config: ModelConfig, warn: Warn, cause_of: CauseOf, key_function: KeyFunction | None = None
+    ) -> None:
+        super().__init__(name, config, warn, cause_of, key_function)
+        self._responses = ResponsesApi(configured=False, for_claude=True)
+        self._params = config.params
         self.check_params(key_path(key_path("models", name), "params"), config.params)
 
     @property
@@ -32,13 +37,17 @@ class AnthropicModel(OpenAiModel):
         return "chat"
 
     def unsupported_params(self) -> dict[str, Any]:
-        """Return the parameters that the Messages API lacks."""
-        return unsupported_params()
+        """Return the parameters that the Messages API or the model lacks."""
+        return {name: neutral for model in self.names for name, neutral in unsupported_params(model).items()}
 
     def check_params(self, field: str, params: Mapping[str, Any]) -> None:
         """Raise `InvalidInput` for parameters with which every request would be refused."""
+        body = merge_params(self._params, params) | {"messages": [{"role": "user", "content": "Hello"}]}
+        if "tools" not in body:
+            body.pop("tool_choice", None)  # each row may bring its own tools
         try:
-            messages_request({**params, "messages": [{"role": "user", "content": "Hello"}]})
+            for model in self.names:
+                translate(body, model)
         except InvalidRequest as error:
             raise InvalidInput(field, str(error)) from None
 

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from wsaios.inference.anthropic.messages import Block
+from wsaios.inference.anthropic.messages import THINKING, Block
 
 _START_CHARS: Final = 400
 """Texts are compared only if this much of their start is equal. A shorter start is too short to be cached."""
@@ -26,7 +26,6 @@ _UNSHARED_SYSTEMS: Final = 3
 _WORTH_WAITING_CHARS: Final = 2000
 _WAIT_S: Final = 5.0
 _REMEMBERED_WRITES: Final = 1000
-_UNMARKABLE: Final = ("thinking", "redacted_thinking")
 
 
 class _Shared(NamedTuple):
@@ -54,19 +53,20 @@ class PromptCache:
         self._new_systems = 0
         self._writes = OrderedDict[int, asyncio.Event]()
 
-    def mark(self, request: dict[str, Any]) -> int | None:
+    def mark(self, request: dict[str, Any], *, may_divide: bool) -> int | None:
         """Add markers to a request, unless it has its own or its ``cache_control`` is false.
 
-        Returns a hash of the marked prefix, if that is long enough to be cached.
+        Where a text is divided depends on other requests, so `may_divide` must be false for a conversation that may be
+        continued. Returns a hash of the marked prefix, if that is long enough to be cached.
         """
         if request.get("cache_control") is False:
             del request["cache_control"]
             return None
         places = list(_places(request))
         owners = (request, *request.get("tools", ()), *(blocks[at] for _, blocks, at in places))
-        if any("cache_control" in each for each in owners):
+        if any(map(_has_marker, owners)):
             return None
-        markers = self._markers(request, places)
+        markers = self._markers(request, places, may_divide=may_divide)
         for marker in reversed(markers):
             block = marker.blocks[marker.at]
             if marker.chars is not None:
@@ -95,7 +95,9 @@ class PromptCache:
             finally:
                 done.set()
 
-    def _markers(self, request: dict[str, Any], places: list[tuple[str, list[Block], int]]) -> list[_Marker]:
+    def _markers(
+        self, request: dict[str, Any], places: list[tuple[str, list[Block], int]], *, may_divide: bool
+    ) -> list[_Marker]:
         """Remember the request's blocks. Return the end of its system text and of its shared part, where they apply."""
         tools = msgspec.json.encode(request.get("tools"))
         prefix, chars, matching = hash(tools), len(tools), True
@@ -109,10 +111,10 @@ class PromptCache:
             expected = shared is None and in_system and self._new_systems <= _UNSHARED_SYSTEMS
             whole = expected or (shared is not None and shared.whole)
             # A request that equals an earlier one to its end is probably a retry.
-            if matching and whole and number < len(places) - 1 and block["type"] not in _UNMARKABLE:
+            if matching and whole and number < len(places) - 1 and block["type"] not in THINKING:
                 size = len(text) if block["type"] in {"text", "tool_use", "tool_result"} else _WORTH_WAITING_CHARS
                 markers[in_system] = _Marker(blocks, at, None, hash((prefix, role, text)), chars + size)
-            elif matching and shared is not None and not whole and (cut := _cut(shared.text, text)):
+            elif may_divide and matching and shared is not None and not whole and (cut := _cut(shared.text, text)):
                 markers[in_system] = _Marker(blocks, at, cut, hash((prefix, role, text[:cut])), chars + cut)
             prefix, chars, matching = hash((prefix, role, text)), chars + len(text), matching and whole
         return list(markers.values())
@@ -132,6 +134,14 @@ class PromptCache:
         while self._chars > _REMEMBERED_CHARS:
             self._chars -= len(self._seen.popitem(last=False)[1].text) + _ENTRY_CHARS
         return None if before is None else shared
+
+
+def _has_marker(owner: object) -> bool:
+    """Return whether a block, or one inside it, has a marker."""
+    if not isinstance(owner, dict):
+        return False
+    inner = owner.get("content")
+    return bool(owner.get("cache_control")) or (isinstance(inner, list) and any(map(_has_marker, inner)))
 
 
 def _places(request: dict[str, Any]) -> Iterator[tuple[str, list[Block], int]]:

@@ -2,10 +2,14 @@
 
 import json
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from wsaios.inference.anthropic.messages import conversation_of
-from wsaios.inference.anthropic.schemas import enforceable
+from wsaios.inference.anthropic.demands import Demands
+from wsaios.inference.anthropic.messages import add_marker, conversation_of
+from wsaios.inference.anthropic.parameters import NEUTRAL_SAMPLING, fit_sampling, fit_thinking, thinks
+from wsaios.inference.anthropic.rules import Rules, rules_of
+from wsaios.inference.anthropic.schemas import StrictSchemas, enforceable
+from wsaios.inference.anthropic.signed_turns import Recall, keys_of, restore_turns
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.neutral_params import effective_params, neutral_value
 
@@ -21,73 +25,119 @@ _UNSUPPORTED: Final = frozenset(
 _TOOL_CHOICES: Final = {"auto": "auto", "required": "any", "none": "none"}
 
 
-def unsupported_params() -> dict[str, Any]:
-    """Return the parameters that the Messages API lacks, each with the value that asks for nothing."""
-    return {name: neutral_value(name) for name in sorted(_UNSUPPORTED)}
+class Translation(NamedTuple):
+    """A request for the Messages API.
+
+    Attributes:
+        demands: What the answer must be checked for.
+        conversation: A digest of the conversation; empty if no tools take part in it.
+        binds_thinking: As in the model's `Rules`.
+    """
+
+    request: dict[str, Any]
+    demands: Demands
+    conversation: bytes
+    binds_thinking: bool
+
+    def keys_of(self, calls: list[dict[str, Any]]) -> list[str]:
+        """Return the keys under which the next request looks for the thinking that came with these calls."""
+        return keys_of(self.conversation, calls, binds=self.binds_thinking)
 
 
-def messages_request(body: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the request for a chat request's body. Parameters that OpenAI does not have are passed on unchanged.
+def unsupported_params(model: str) -> dict[str, Any]:
+    """Return the parameters that a model lacks, each with the value that asks for nothing."""
+    rules = rules_of(model)
+    sampling = NEUTRAL_SAMPLING if rules is not None and rules.sampling == "none" else {}
+    return {name: neutral_value(name) for name in sorted(_UNSUPPORTED)} | sampling
+
+
+def translate(body: Mapping[str, Any], model: str, recall: Recall = lambda _: None) -> Translation:
+    """Translate the body of a chat request. Parameters that OpenAI does not have are passed on unchanged.
 
     Raises:
-        InvalidRequest: it asks for something that the Messages API cannot do.
+        InvalidRequest: it asks for something that the Messages API or this model cannot do.
     """
-    request = effective_params(body)
+    request, rules, demands = effective_params(body), rules_of(model), Demands()
     if unsupported := _UNSUPPORTED & request.keys():
         raise InvalidRequest(f"Anthropic's API has no parameter {min(unsupported)!r}")
     if "system" in request:
         raise InvalidRequest("'system' cannot be a parameter; give it as the system text or as a message")
-    system, request["messages"] = conversation_of(request["messages"])
+    system, turns = conversation_of(request["messages"])
+    request["messages"], schemas, binds = turns, StrictSchemas(rules), rules is not None and rules.binds_thinking
     try:
-        instruction = _translate_output(request)
-        _translate_tools(request)
-        _translate_limits(request)
+        _translate_limits(request, body.get("reasoning_effort"), model, rules)
+        if instruction := _translate_format(request, schemas, demands):
+            system.append({"type": "text", "text": instruction})
+        if "tools" in request:
+            request["tools"] = [_tool(each, schemas, demands) for each in request["tools"]]
+        _translate_tool_choice(request, rules, demands)
+        request |= {"system": system} if system else {}
+        with_tools = "tools" in request or any(each.get("tool_calls") for each in body["messages"])
+        conversation = restore_turns(request, recall, binds=binds) if with_tools else b""
     except (KeyError, TypeError, AttributeError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else "a field has the wrong type"
         raise InvalidRequest(f"the parameters are not in the OpenAI chat format: {cause}") from None
-    if instruction:
-        system.append({"type": "text", "text": instruction})
-    return request | _account_fields(body) | ({"system": system} if system else {})
+    if turns[-1]["role"] == "assistant" and rules is not None and (not rules.prefill or thinks(request, rules)):
+        when = " while it thinks" if rules.prefill else ""
+        raise InvalidRequest(f"{model} cannot continue an assistant's message{when}; end 'messages' with a user's")
+    if demands.instruction:
+        turns[-1]["content"].append({"type": "text", "text": demands.instruction})
+    return Translation(request | _account_fields(body), demands, conversation, binds)
 
 
-def _translate_limits(request: dict[str, Any]) -> None:
-    budget = request.get("thinking", {}).get("budget_tokens", 0)
-    request["max_tokens"] = request.pop("max_completion_tokens", request.get("max_tokens", MAX_TOKENS + budget))
+def _translate_limits(request: dict[str, Any], effort: str | None, model: str, rules: Rules | None) -> None:
+    """Translate the parameters that limit the answer and the thinking, and those of sampling."""
+    request.pop("reasoning_effort", None)
+    if "max_completion_tokens" in request:
+        request["max_tokens"] = request.pop("max_completion_tokens")
+    given_budget = request.get("thinking", {}).get("budget_tokens", 0)
+    config = {**request.pop("output_config", {})}
+    effort = config.pop("effort", None) or effort
+    if rules is None and effort and effort != "none":
+        config["effort"] = "low" if effort == "minimal" else effort
+    request |= {"output_config": config} if config else {}
+    if rules is not None:
+        fit_thinking(request, effort, model, rules)
+        fit_sampling(request, model, rules)
+    request.setdefault("max_tokens", MAX_TOKENS + request.get("thinking", {}).get("budget_tokens", given_budget))
     if (stop := request.pop("stop", None)) is not None:
         request["stop_sequences"] = [stop] if isinstance(stop, str) else stop
 
 
-def _translate_output(request: dict[str, Any]) -> str:
-    """Fill ``output_config``. Returns the instruction for a format that the API cannot enforce, or nothing."""
-    config, instruction = {}, ""
-    if effort := request.pop("reasoning_effort", None):
-        config["effort"] = "low" if effort == "minimal" else effort
-    if wanted := request.pop("response_format", None):
-        if wanted["type"] not in {"json_schema", "json_object"}:
-            raise InvalidRequest(f"Anthropic's API has no response_format of the type {wanted['type']!r:.40}")
-        schema = wanted["json_schema"].get("schema") if wanted["type"] == "json_schema" else None
-        if reduced := enforceable(schema):
-            config["format"] = {"type": "json_schema", "schema": reduced}
-        else:
-            shape = f" It must match this schema: {json.dumps(schema, ensure_ascii=False)}" if schema else ""
-            instruction = f"Answer only with JSON, without a code fence.{shape}"
-    if config:
+def _translate_format(request: dict[str, Any], schemas: StrictSchemas, demands: Demands) -> str:
+    """Set ``output_config.format``. Returns the instruction for a format that the model cannot enforce, or nothing."""
+    if not (wanted := request.pop("response_format", None)):
+        return ""
+    if wanted["type"] not in {"json_schema", "json_object"}:
+        raise InvalidRequest(f"Anthropic's API has no response_format of the type {wanted['type']!r:.40}")
+    described = wanted["json_schema"] if wanted["type"] == "json_schema" else {}
+    schema = described.get("schema")
+    if (reduced := enforceable(schema)) and schemas.admit(reduced, is_tool=False):
+        config = {"format": {"type": "json_schema", "schema": reduced}}
         request["output_config"] = config | request.get("output_config", {})
-    return instruction
+        demands.answer = schema if described.get("strict") and reduced != schema else None
+        return ""
+    demands.answer = schema or {}
+    shape = f" It must match this schema: {json.dumps(schema, ensure_ascii=False)}" if schema else ""
+    return f"Answer only with JSON, without a code fence.{shape}"
 
 
-def _translate_tools(request: dict[str, Any]) -> None:
+def _translate_tool_choice(request: dict[str, Any], rules: Rules | None, demands: Demands) -> None:
     choice, parallel = request.pop("tool_choice", None), request.pop("parallel_tool_calls", True)
-    if "tools" in request:
-        request["tools"] = [_tool(each) for each in request["tools"]]
     if choice is None and parallel:
         return
     chosen = _tool_choice(choice or "auto")
+    has_budget = request.get("thinking", {}).get("type") == "enabled"
+    if chosen["type"] in {"any", "tool"} and rules is not None and (has_budget or not rules.forced_tools):
+        demands.call = chosen.get("name", "")
+        if not any(demands.call in {"", each.get("name")} for each in request.get("tools", ())):
+            raise InvalidRequest("'tool_choice' demands a tool that is not among the 'tools'")
+        chosen = {name: each for name, each in chosen.items() if name != "name"} | {"type": "auto"}
     one_call = not parallel and chosen["type"] != "none"
     request["tool_choice"] = chosen | {"disable_parallel_tool_use": True} if one_call else chosen
 
 
-def _tool(tool: dict[str, Any]) -> dict[str, Any]:
+def _tool(tool: dict[str, Any], schemas: StrictSchemas, demands: Demands) -> dict[str, Any]:
     if tool.get("type") != "function":
         if "name" not in tool:
             raise InvalidRequest(f"Anthropic's API has no tools of the type {tool.get('type')!r:.40}")
@@ -97,9 +147,16 @@ def _tool(tool: dict[str, Any]) -> dict[str, Any]:
     translated = {"name": function["name"], "input_schema": schema}
     if function.get("description"):
         translated["description"] = function["description"]
-    if function.get("strict") and (reduced := enforceable(schema)):
-        translated |= {"input_schema": reduced, "strict": True}
-    return translated | ({"cache_control": tool["cache_control"]} if "cache_control" in tool else {})
+    if function.get("strict"):
+        if (reduced := enforceable(schema)) and schemas.admit(reduced, is_tool=True):
+            translated |= {"input_schema": reduced, "strict": True}
+        elif reduced:
+            demands.over_limit = True
+        if reduced != schema or "strict" not in translated:
+            demands.arguments[function["name"]] = schema
+    for owner in (function, tool):
+        add_marker([translated], owner)
+    return translated
 
 
 def _tool_choice(choice: Any) -> dict[str, Any]:
@@ -121,7 +178,7 @@ def _account_fields(body: Mapping[str, Any]) -> dict[str, Any]:
     if user := own or body.get("safety_identifier") or body.get("user"):
         fields["metadata"] = {"user_id": user}
     match body.get("service_tier"):
-        case "default" | "standard_only":
+        case "default" | "standard_only" | "flex":  # "flex" lowers the priority in our own queue
             fields["service_tier"] = "standard_only"
         case None | "auto" | "priority":
             pass

@@ -1,9 +1,12 @@
 """Translate the responses and the streams of the Messages API into those of the chat API."""
 
+from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 import msgspec
 
+from wsaios.inference.anthropic.messages import THINKING, Block
+from wsaios.inference.anthropic.signed_turns import thinking_blocks
 from wsaios.kernel.ports.model import UnusableAnswer
 
 T = TypeVar("T")
@@ -16,7 +19,6 @@ _FINISH_REASONS: Final = {
     "refusal": "content_filter",
 }
 """Any other reason is passed on, so that it is not taken for a whole answer."""
-_THINKING: Final = ("thinking", "redacted_thinking")
 _OF_INPUT: Final = ("prompt_tokens", "prompt_tokens_details", "cache_creation")
 
 
@@ -76,8 +78,12 @@ class _Event(msgspec.Struct):
     usage: _Usage | None = None
 
 
-def chat_response(document: object, created_s: int) -> dict[str, Any]:
-    """Return a message as a chat completion. Raises `UnusableAnswer` if it has another format."""
+def chat_response(document: object, created_s: int, instruction: str = "") -> dict[str, Any]:
+    """Return a message as a chat completion. `instruction` is what we added to the end of its request.
+
+    Raises:
+        UnusableAnswer: the message has another format.
+    """
     answer = _convert(document, _Message)
     blocks = answer.content
     text = "".join(each.text or "" for each in blocks if each.type == "text")
@@ -86,7 +92,7 @@ def chat_response(document: object, created_s: int) -> dict[str, Any]:
     if thinking := "\n\n".join(each.thinking for each in blocks if each.thinking):
         message["reasoning_content"] = thinking
     if calls:
-        message |= {"tool_calls": calls, **_thinking_blocks(blocks)}
+        message |= {"tool_calls": calls, **_thinking_blocks(msgspec.to_builtins(blocks), instruction)}
     message |= _refusal(answer.stop_reason, answer.stop_details)
     choice = {"index": 0, "message": message, "logprobs": None, "finish_reason": _finish_reason(answer.stop_reason)}
     head = {"id": answer.id, "object": "chat.completion", "created": created_s, "model": answer.model}
@@ -94,19 +100,34 @@ def chat_response(document: object, created_s: int) -> dict[str, Any]:
 
 
 class ChatChunks:
-    """Translates the events of one stream, in order.
+    """Translates the events of one stream, in order. `instruction` is what we added to the end of its request.
+
+    In a request `with_tools`, an empty ``thinking_blocks`` announces that this field may follow in the last chunk.
 
     Attributes:
         stopped: Whether the stream has said why the answer ended.
     """
 
-    def __init__(self, created_s: int) -> None:
+    def __init__(self, created_s: int, instruction: str, *, with_tools: bool) -> None:
         self.stopped = False
+        self._instruction = instruction
+        self._with_tools = with_tools
         self._head = {"id": "", "object": "chat.completion.chunk", "created": created_s, "model": ""}
         self._usage: _Usage | None = None
         self._blocks: dict[int, _Block] = {}
         self._calls: dict[int, int] = {}
-        self._with_arguments: set[int] = set()
+        self._pieces: dict[int, list[str]] = {}
+
+    def content(self) -> list[Block]:
+        """Return the blocks that have arrived. A call whose arguments are incomplete has none."""
+        blocks: dict[int, Block] = {index: msgspec.to_builtins(each) for index, each in self._blocks.items()}
+        for index, pieces in self._pieces.items():
+            if index in self._calls:
+                with suppress(msgspec.MsgspecError):
+                    blocks[index]["input"] = msgspec.json.decode("".join(pieces))
+            else:
+                blocks[index]["text"] = blocks[index].get("text", "") + "".join(pieces)
+        return list(blocks.values())
 
     def chunk_of(self, document: object) -> dict[str, Any] | None:
         """Return the chunk for an event; None if it adds nothing. Raises `UnusableAnswer` if it has another format."""
@@ -120,7 +141,7 @@ class ChatChunks:
                 delta = self._start(event.index, block)
             case _Event(type="content_block_delta", delta=_Delta() as added) if event.index in self._blocks:
                 delta = self._add(event.index, added)
-            case _Event(type="content_block_stop") if event.index in self._calls.keys() - self._with_arguments:
+            case _Event(type="content_block_stop") if event.index in self._calls.keys() - self._pieces.keys():
                 delta = self._more_arguments(event.index, _arguments(self._blocks[event.index]))
             case _Event(type="message_delta", delta=_Delta() as last):
                 return self._end(last, event.usage)
@@ -130,10 +151,12 @@ class ChatChunks:
 
     def _start(self, index: int, block: _Block) -> dict[str, Any]:
         self._blocks[index] = block
+        announces = self._with_tools and (block.type in THINKING or (self._instruction and len(self._blocks) == 1))
+        delta: dict[str, Any] = {"thinking_blocks": []} if announces else {}
         if block.type != "tool_use":
-            return _texts(block.text, block.thinking)
+            return delta | _texts(block.text, block.thinking)
         self._calls[index] = len(self._calls)
-        return {"tool_calls": [{"index": self._calls[index], **_tool_call(block, "")}]}
+        return delta | {"tool_calls": [{"index": self._calls[index], **_tool_call(block, "")}]}
 
     def _add(self, index: int, added: _Delta) -> dict[str, Any]:
         block = self._blocks[index]
@@ -142,10 +165,12 @@ class ChatChunks:
         if block.type == "thinking":
             block.thinking = (block.thinking or "") + added.thinking
             block.signature = (block.signature or "") + added.signature
+        elif added.text:
+            self._pieces.setdefault(index, []).append(added.text)
         return _texts(added.text, added.thinking)
 
     def _more_arguments(self, index: int, text: str) -> dict[str, Any]:
-        self._with_arguments.add(index)
+        self._pieces.setdefault(index, []).append(text)
         return {"tool_calls": [{"index": self._calls[index], "function": {"arguments": text}}]}
 
     def _end(self, last: _Delta, usage: _Usage | None) -> dict[str, Any] | None:
@@ -156,7 +181,7 @@ class ChatChunks:
         if last.stop_reason is None:
             return None
         self.stopped = True
-        delta = _thinking_blocks(list(self._blocks.values())) if self._calls else {}
+        delta = _thinking_blocks(self.content(), self._instruction) if self._calls else {}
         delta |= _refusal(last.stop_reason, last.stop_details)
         return self._chunk(delta, _finish_reason(last.stop_reason)) | _usage(self._usage)
 
@@ -177,10 +202,10 @@ def _arguments(block: _Block) -> str:
     return msgspec.json.encode(block.input or {}).decode()
 
 
-def _thinking_blocks(blocks: list[_Block]) -> dict[str, Any]:
-    """Return the signed thinking that preceded a tool call, which the API wants back with the tool's result."""
-    thinking = [msgspec.to_builtins(each) for each in blocks if each.type in _THINKING]
-    return {"thinking_blocks": thinking} if thinking else {}
+def _thinking_blocks(content: list[Block], instruction: str) -> dict[str, Any]:
+    """Return the field with the signed thinking of a turn, which the API wants back with the results of its calls."""
+    blocks = thinking_blocks(content, instruction)
+    return {"thinking_blocks": blocks} if blocks else {}
 
 
 def _refusal(stop_reason: str | None, details: _StopDetails | None) -> dict[str, Any]:

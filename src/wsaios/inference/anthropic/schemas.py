@@ -1,7 +1,11 @@
 """Reduce a JSON Schema to the part that Anthropic can enforce while it generates."""
 
 import json
+from collections.abc import Iterator
+from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final
+
+from wsaios.inference.anthropic.rules import Rules
 
 _KEPT: Final = frozenset({"type", "title", "description", "required", "$ref"})
 _WITH_SCHEMAS: Final = frozenset({"properties", "$defs", "definitions"})
@@ -12,6 +16,58 @@ _SHAPES: Final = frozenset({"type", "anyOf", "allOf", "enum", "const", "$ref"})
 
 class _Unenforceable(Exception):
     """Reducing the schema would forbid answers that it is meant to allow."""
+
+
+class StrictSchemas:
+    """Admits the schemas of one request while they stay within the model's limits. Without `rules` there are none."""
+
+    def __init__(self, rules: Rules | None) -> None:
+        self._rules = rules
+        self._used = (0, 0, 0)
+
+    def admit(self, reduced: dict[str, Any], *, is_tool: bool) -> bool:
+        """Count a result of `enforceable`, and return True, if the model can enforce it beside the earlier ones."""
+        if self._rules is None:
+            return True
+        nodes = list(_nodes(reduced))
+        if self._rules.schemas is None or any(map(_mixes_keywords, nodes)) or not _has_plain_references(reduced):
+            return False
+        tools, optional, unions = self._used
+        for node in nodes:
+            for name, each in node.get("properties", {}).items():
+                optional += name not in (node.get("required") or ())
+                unions += "anyOf" in each or isinstance(each.get("type"), list)
+        used = (tools + is_tool, optional, unions)
+        if any(count > limit for count, limit in zip(used, self._rules.schemas, strict=True)):
+            return False
+        self._used = used
+        return True
+
+
+def _nodes(node: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield a reduced schema and all schemas in it."""
+    yield node
+    named = (each for key in _WITH_SCHEMAS for each in node.get(key, {}).values())
+    for each in (*named, *node.get("anyOf", ()), *node.get("allOf", ()), *filter(None, [node.get("items")])):
+        yield from _nodes(each)
+
+
+def _mixes_keywords(node: dict[str, Any]) -> bool:
+    """Return whether a schema combines ``anyOf`` or ``allOf`` with others in a way that the API refuses."""
+    joined = node.get("allOf", ())
+    nested = len(joined) > 1 and any(each.keys() & {"$ref", "anyOf", "allOf"} for each in joined)
+    return nested or ("anyOf" in node and bool(node.keys() & {"type", "properties"}))
+
+
+def _has_plain_references(schema: dict[str, Any]) -> bool:
+    """Return whether all references lead to definitions, and none of those is recursive."""
+    named = {f"#/{key}/{name}": each for key in ("$defs", "definitions") for name, each in schema.get(key, {}).items()}
+    graph = {name: {str(one["$ref"]) for one in _nodes(each) if "$ref" in one} for name, each in named.items()}
+    try:
+        TopologicalSorter(graph).prepare()
+    except CycleError:
+        return False
+    return all(str(each["$ref"]) in named for each in _nodes(schema) if "$ref" in each)
 
 
 def enforceable(schema: object) -> dict[str, Any] | None:

@@ -23,6 +23,9 @@ class ChunkWriter:
     `unique` goes into the id. `body` is the request, whose ``stream_options`` may ask for a last chunk with the usage.
     """
 
+    response = None
+    """A chat stream leaves no whole response."""
+
     def __init__(
         self,
         emit: Callable[[dict[str, Any]], None],

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 _BOOKKEEPING: Final = frozenset(
     {
-        *("user", "safety_identifier", "metadata", "store", "service_tier"),
+        *("user", "safety_identifier", "metadata", "client_metadata", "store", "service_tier"),
         *("prompt_cache_key", "prompt_cache_retention", "prompt_cache_options"),
         *("stream", "stream_options", "encoding_format"),
     }

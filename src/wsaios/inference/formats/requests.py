@@ -5,7 +5,7 @@ from typing import Any, Final, TypeGuard
 
 from msgspec.structs import replace
 
-from wsaios.inference.formats.responses_api.messages import approximate_messages
+from wsaios.inference.formats.responses_api.messages import approximate_messages, plain_messages
 from wsaios.inference.formats.responses_api.requests import chat_defaults, check_body, with_defaults
 from wsaios.inference.formats.responses_api.to_chat import chat_body
 from wsaios.kernel.codec.json_errors import json_type_name
@@ -94,9 +94,14 @@ def is_responses(given: ModelInput) -> bool:
     return given.request is not None and given.request.url == RESPONSES
 
 
-def as_chat(request: ApiRequest, params: Mapping[str, Any]) -> ApiRequest:
+def as_chat(
+    request: ApiRequest, params: Mapping[str, Any], *, may_store: bool = False, for_claude: bool = False
+) -> ApiRequest:
     """Translate a Responses request whose input has `params`. Raises `InvalidInput` for what chat cannot express."""
-    return ApiRequest(CHAT, chat_body(request.body, params))
+    if request.body.get("store") and not may_store:
+        raise InvalidInput("store", "is not supported, because this model's conversation_memory_s is 0")
+    body = chat_body(request.body, params)
+    return ApiRequest(CHAT, body if for_claude else body | {"messages": plain_messages(body["messages"])})
 
 
 def parts_of(given: ModelInput, *, embeds: bool) -> list[ModelInput]:

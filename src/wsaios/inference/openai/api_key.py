@@ -30,6 +30,19 @@ class ApiKey:
 
     def __init__(self, headers: Mapping[str, str], secrets: Collection[str], private: Collection[str] = ()) -> None:
         self.headers = dict(headers)
+        self._hide(secrets, private)
+
+    @property
+    def account(self) -> object:
+        """What tells this account from others on the same server, even after its key was renewed."""
+        return self.headers
+
+    async def refresh(self, rejected: Mapping[str, str] | None = None) -> bool:
+        """Bring `headers` up to date. Returns whether they now differ from `rejected`, which a server has refused."""
+        del rejected
+        return False
+
+    def _hide(self, secrets: Collection[str], private: Collection[str]) -> None:
         self._secrets = _longest_first(each for each in secrets if len(each) >= _SECRET_CHARS)
         patterns = [_pattern(each) for each in _longest_first((*secrets, *private))]
         self._pattern = re.compile("|".join(patterns)) if patterns else None
@@ -64,8 +77,10 @@ class ApiKey:
         return (text, "") if cut is None else (text[:cut], text[cut:])
 
 
-def credentials_of(key: str, key_header: str, headers: Mapping[str, str], base_url: str) -> ApiKey:
-    """Combine a key, which may be empty, with extra headers and with what may be secret in a base URL."""
+def credentials_of(
+    key: str, key_header: str, headers: Mapping[str, str], base_url: str
+) -> tuple[dict[str, str], list[str], list[str]]:
+    """Return the arguments of an `ApiKey` for a key, which may be empty, for extra headers and for a base URL."""
     url = urlsplit(base_url)
     pairs = (each.partition("=") for each in url.query.split("&"))
     query = [(name, value) if equals else ("", name) for name, equals, value in pairs]
@@ -74,7 +89,7 @@ def credentials_of(key: str, key_header: str, headers: Mapping[str, str], base_u
     secrets = [value.rpartition(" ")[2] for name, value in named if _SECRET_NAME.search(name)]
     private = [value for name, value in named if len(value) >= _SECRET_CHARS and not _PUBLIC_NAME.search(name)]
     sent = {key_header: f"Bearer {key}" if key_header == "authorization" else key} if key else {}
-    return ApiKey(sent | dict(headers), [key, *secrets], [*private, *_PATH_TOKEN.findall(url.path)])
+    return sent | dict(headers), [key, *secrets], [*private, *_PATH_TOKEN.findall(url.path)]
 
 
 def public_url(base_url: str) -> str:

@@ -7,6 +7,7 @@ import asyncio
 import os
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from http import HTTPStatus
 from typing import Any, Final
 
 import aiohttp
@@ -85,15 +86,44 @@ class HttpClient:
 
     async def _send(self, server: Server, path: str, body: Mapping[str, Any]) -> aiohttp.ClientResponse:
         span = current_trace()
-        response = await self._session.post(
-            server.url(path),
-            data=http_body(msgspec.json.encode({"model": server.model, **body})),
-            headers=server.key.headers if span is None else {**server.key.headers, "traceparent": span.traceparent},
-            proxy=server.proxy,
-            ssl=server.tls or True,
-            allow_redirects=False,
+        data = msgspec.json.encode({"model": server.model, **body})
+        response = await self._open(
+            server, "POST", path, data, {} if span is None else {"traceparent": span.traceparent}
         )
         self._read_limits(response)
+        return response
+
+    async def _open(
+        self,
+        server: Server,
+        method: str,
+        path: str,
+        data: bytes,
+        headers: Mapping[str, str],
+        *,
+        query: Mapping[str, str] | None = None,
+    ) -> aiohttp.ClientResponse:
+        """Send a request. After status 401, which costs nothing, send it once more if there is a new key."""
+
+        async def send(key_headers: Mapping[str, str]) -> aiohttp.ClientResponse:
+            return await self._session.request(
+                method,
+                server.url(path),
+                params=query or None,
+                data=http_body(data) if data else None,
+                headers={**key_headers, **headers},
+                proxy=server.proxy,
+                ssl=server.tls or True,
+                allow_redirects=False,
+            )
+
+        await server.key.refresh()
+        response = await send(used := dict(server.key.headers))
+        if response.status == HTTPStatus.UNAUTHORIZED:
+            # Reading the body frees the connection.
+            await response.read()
+            if await server.key.refresh(used):
+                return await send(server.key.headers)
         return response
 
     def _read_limits(self, response: aiohttp.ClientResponse) -> None:

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Final, TypeVar
@@ -12,6 +13,7 @@ from wsaios.engines.health.probe import Target
 from wsaios.inference.openai.balancer import Balancer
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.openai.server import Server
+from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import ModelInput
 
@@ -74,8 +76,7 @@ class Failover:
                 on_unanswered.get()(inputs, each)
 
     async def _in_turn(self, send: Callable[[Server], Awaitable[T]], *, at_most_once: bool) -> T:
-        unhealthy = [index for index, problem in self.checker.verdicts.items() if problem]
-        skipped = unhealthy if len(unhealthy) < len(self._servers) else []
+        skipped = await self._skipped()
         available, unavailable = self._balancer.order(skipped)
         errors: dict[Cause, Exception] = {}
         for index in (*available, *unavailable):
@@ -84,6 +85,9 @@ class Failover:
             self._balancer.started(index)
             try:
                 result = await send(self._servers[index])
+            except ModelUnavailable as error:  # its key cannot be renewed
+                self._balancer.failed(index)
+                errors.setdefault(Cause.ACCOUNT, error)
             except (ApiError, ConnectionError, TimeoutError) as error:
                 cause = self._cause_of(error)
                 if _is_request_error(error, cause):
@@ -102,6 +106,15 @@ class Failover:
             label = self._servers[skipped[0]].label
             raise ConnectionFailed(f"{label} fails its health checks, and the other endpoints refuse the account")
         raise errors[min(errors, key=lambda cause: cause == Cause.ACCOUNT)]
+
+    async def _skipped(self) -> list[int]:
+        """Return the unhealthy endpoints, unless all are."""
+        unhealthy = [index for index, problem in self.checker.verdicts.items() if problem]
+        for index in unhealthy:
+            # Its checks may fail only because its key has expired.
+            with suppress(ModelUnavailable):
+                await self._servers[index].key.refresh()
+        return unhealthy if len(unhealthy) < len(self._servers) else []
 
     def _health_changed(self, index: int, problem: str) -> None:
         if problem:

@@ -10,7 +10,7 @@ import msgspec
 
 from wsaios.config.health import HealthConfig
 from wsaios.config.models import Api, ModelConfig
-from wsaios.inference.backend import BATCH_SIZE, Backend, Instance, OnChunk, Revision
+from wsaios.inference.backend import BATCH_SIZE, Backend, Instance, KeyFunction, OnChunk, Revision
 from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
 from wsaios.inference.openai.answers import piece_of, vectors_of
 from wsaios.inference.openai.cut_prompts import CutPrompts
@@ -42,7 +42,10 @@ class OpenAiModel(Backend):
     batch_api = True
     running = 32
 
-    def __init__(self, name: str, config: ModelConfig, warn: Warn, cause_of: CauseOf) -> None:
+    def __init__(
+        self, name: str, config: ModelConfig, warn: Warn, cause_of: CauseOf, key_function: KeyFunction | None = None
+    ) -> None:
+        self.key_function = key_function
         self.endpoints = endpoints_of(name, config)
         self.names = sorted({str(each.model) for each in self.endpoints})
         self._api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
@@ -78,7 +81,7 @@ class OpenAiModel(Backend):
 
     def servers(self) -> list[Server]:
         """Read keys, proxies and certificates from the environment. Raises `ModelUnavailable` if one is invalid."""
-        return [server_of(self._name, each, self._provider) for each in self.endpoints]
+        return [server_of(self._name, each, self._provider, self.key_function) for each in self.endpoints]
 
     def health(self) -> list[str]:
         """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""
@@ -86,10 +89,17 @@ class OpenAiModel(Backend):
         problems = [verdicts.get(index) for index in range(len(self.endpoints))]
         return ["unchecked" if each is None else "unhealthy" if each else "healthy" for each in problems]
 
+    def stores_responses(self) -> bool:
+        """Return whether a server is known to have the Responses API."""
+        return self._responses.found
+
     async def load(self) -> None:
         """Create the connection pool, and schedule the health checks. Sends nothing yet."""
         weights = [each.weight for each in self.endpoints]
-        self._failover = Failover(self.servers(), weights, self._warn, self._cause_of, self._health)
+        servers = self.servers()
+        for server in servers:
+            await server.key.refresh()
+        self._failover = Failover(servers, weights, self._warn, self._cause_of, self._health)
         self._checking = asyncio.create_task(self._failover.checker.run(), name="wsaios-model-health")
         self._client = self._new_client()
         self._streams = CountedStreams(self._client.events)
@@ -181,7 +191,8 @@ class OpenAiModel(Backend):
                         yield ModelOutput(text)
             _check_complete(server, complete=complete or bool(answer.finish_reason))
         except (ApiError, ConnectionDropped, ResponseTimeout, UnusableAnswer) as error:
-            if not answer.begun:
+            # An answer that was judged as a whole brings its own token counts.
+            if not answer.begun or (isinstance(error, UnusableAnswer) and error.paid and error.paid.finish_reason):
                 raise
             # After the finish reason, a lost connection costs only the token counts.
             if not (answer.finish_reason and isinstance(error, ConnectionDropped | ResponseTimeout)):

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final
 
+from wsaios.inference.conversation_memory import current_caller
 from wsaios.inference.errors import InvalidField
 from wsaios.inference.formats.requests import as_chat
 from wsaios.inference.formats.responses_api.from_chat import translated
@@ -25,11 +26,20 @@ _ONLY_CHAT: Final = re.compile(r"\bmessages\b|/responses|responses api|Operation
 
 
 class ResponsesApi:
-    """Finds out which servers of a model have the API, unless `configured` says so for all of them."""
+    """Finds out which servers of a model have the API, unless `configured` says so for all of them.
 
-    def __init__(self, *, configured: bool | None) -> None:
+    A translation `for_claude` keeps what only the anthropic backend can read.
+    """
+
+    def __init__(self, *, configured: bool | None, for_claude: bool = False) -> None:
+        self._for_claude = for_claude
         self._configured = configured
         self._found: dict[tuple[str, str], bool] = {}
+
+    @property
+    def found(self) -> bool:
+        """Whether any server is known to have the API."""
+        return bool(self._configured) or any(self._found.values())
 
     async def answer(self, send: Send, request: ApiRequest, params: Mapping[str, Any], server: Server) -> ModelOutput:
         """Return an output whose value is the response. `params` are those of the request's `ModelInput`.
@@ -49,7 +59,9 @@ class ResponsesApi:
                 self._found[key] = True
                 return output
         try:
-            chat = as_chat(request, params)
+            chat = as_chat(
+                request, params, may_store=current_caller.get().memory is not None, for_claude=self._for_claude
+            )
         except InvalidInput as error:
             raise InvalidField(error) from None
         output = await send(chat, server)

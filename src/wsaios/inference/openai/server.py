@@ -2,13 +2,17 @@
 
 import os
 import ssl
+from functools import partial
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import msgspec
 
 from wsaios.config.models import ANTHROPIC, EndpointConfig, ModelConfig, check_base_url
+from wsaios.inference.backend import KeyFunction
 from wsaios.inference.openai.api_key import ApiKey, credentials_of, public_url, read_variable
 from wsaios.inference.openai.providers import PROVIDERS, Provider
+from wsaios.inference.openai.renewed_key import RenewedKey
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 
 
@@ -41,7 +45,8 @@ def endpoints_of(name: str, config: ModelConfig) -> list[EndpointConfig]:
             each,
             base_url=_with_version(each.base_url) if config.backend == ANTHROPIC else each.base_url,
             model=each.model or config.model or name,
-            api_key_env=each.api_key_env or config.api_key_env,
+            api_key_env=each.api_key_env or (None if each.api_key_file else config.api_key_env),
+            api_key_file=each.api_key_file or (None if each.api_key_env else config.api_key_file),
             api_key_header=each.api_key_header or config.api_key_header,
             headers_env=config.headers_env if each.headers_env is None else each.headers_env,
         )
@@ -49,18 +54,20 @@ def endpoints_of(name: str, config: ModelConfig) -> list[EndpointConfig]:
     ]
 
 
-def server_of(name: str, endpoint: EndpointConfig, provider: Provider) -> Server:
-    """Resolve an endpoint of the model `name`. Uses no network.
+def server_of(
+    name: str, endpoint: EndpointConfig, provider: Provider, key_function: KeyFunction | None = None
+) -> Server:
+    """Resolve an endpoint of the model `name`. Uses no network. `key_function` applies unless it has its own key.
 
     Raises:
-        ModelUnavailable: an environment variable is missing or invalid.
+        ModelUnavailable: an environment variable or the key's file is missing or invalid.
     """
     try:
         # Any other source of the URL has been validated already.
         url = urlsplit(check_base_url(provider.url_variable, endpoint.base_url))
     except InvalidInput as error:
         raise ModelUnavailable(name, str(error)) from None
-    key = _credentials(name, endpoint, provider, own_host=url.hostname == provider.host)
+    key = _credentials(name, endpoint, provider, key_function, own_host=url.hostname == provider.host)
     tls = _tls(name) if url.scheme == "https" else None
     return Server(endpoint.base_url, endpoint.model or name, key, _proxy(name, url.scheme, url.netloc), tls)
 
@@ -71,16 +78,24 @@ def _with_version(base_url: str) -> str:
     return f"{base.rstrip('/').removesuffix('/v1')}/v1{mark}{query}"
 
 
-def _credentials(name: str, endpoint: EndpointConfig, provider: Provider, *, own_host: bool) -> ApiKey:
+def _credentials(
+    name: str, endpoint: EndpointConfig, provider: Provider, key_function: KeyFunction | None, *, own_host: bool
+) -> ApiKey:
     headers = {
         header.lower(): read_variable(name, variable, "headers_env", f"value of the header {header}")
         for header, variable in (endpoint.headers_env or {}).items()
     }
     key_header = (endpoint.api_key_header or provider.key_header).lower()
+    credentials = partial(
+        credentials_of, key_header=key_header, headers={**provider.headers, **headers}, base_url=endpoint.base_url
+    )
+    source = Path(endpoint.api_key_file) if endpoint.api_key_file else key_function
+    if source is not None and not endpoint.api_key_env:
+        return RenewedKey(name, source, credentials)
     required = bool(endpoint.api_key_env or endpoint.api_key_header or (own_host and key_header not in headers))
     variable = endpoint.api_key_env or provider.key_variable
     key = read_variable(name, variable, "api_key_env", "API key", required=required)
-    return credentials_of(key, key_header, {**provider.headers, **headers}, endpoint.base_url)
+    return ApiKey(*credentials(key))
 
 
 def _proxy(name: str, scheme: str, host: str) -> str | None:

@@ -10,7 +10,7 @@ from urllib.parse import quote
 import msgspec
 
 from wsaios.inference.anthropic.prompt_cache import PromptCache
-from wsaios.inference.anthropic.requests import messages_request
+from wsaios.inference.anthropic.requests import translate
 from wsaios.inference.anthropic.responses import chat_response
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.server import Server
@@ -48,8 +48,12 @@ class AnthropicBatches:
         """Return an item of ``requests``, without its id."""
         if path != "/chat/completions":
             raise InvalidRequest(f"a model of the anthropic backend answers chat requests, but not /v1{path}")
-        params = messages_request(body)
-        self._prompt_cache.mark(params)
+        params, demands, conversation, _ = translate(body, self.server.model)
+        # The results are read without their requests, so nothing could check them.
+        if demands.call is not None or demands.over_limit:
+            what = "all these 'strict' tools" if demands.call is None else "this 'tool_choice'"
+            raise InvalidRequest(f"{self.server.model} cannot enforce {what} in a provider's batch; call it directly")
+        self._prompt_cache.mark(params, may_divide=not conversation)
         return {"params": {"model": self.server.model, **params}}
 
     async def upload(self, job: Job, lines: Sequence[bytes]) -> tuple[str, ...]:  # noqa: ARG002

@@ -84,9 +84,11 @@ class Host:
 
     def account(self, handler: str, backend: str, endpoint: EndpointConfig) -> Account:
         """Return an endpoint's batch API. Raises `ModelUnavailable` if its key is missing."""
-        server = server_of(handler.removeprefix(MODEL), endpoint, PROVIDERS[backend])
+        model = self.model(handler)
+        key_function = None if model is None else model.backend.key_function
+        server = server_of(handler.removeprefix(MODEL), endpoint, PROVIDERS[backend], key_function)
         api = (AnthropicBatches if backend == ANTHROPIC else OpenAiBatches)(self.http, server)
-        digest = hashlib.sha256(msgspec.json.encode([server.base_url, server.key.headers], order="sorted"))
+        digest = hashlib.sha256(msgspec.json.encode([server.base_url, server.key.account], order="sorted"))
         is_public = public_url(endpoint.base_url) == endpoint.base_url.rstrip("/") and "@" not in endpoint.base_url
         return Account(api, digest.hexdigest()[:8], msgspec.to_builtins(endpoint) if is_public else None)
 

@@ -8,7 +8,6 @@ from typing import IO, Any, Final
 
 import aiohttp
 
-from wsaios.engines.request_body import http_body
 from wsaios.inference.openai.client import HttpClient
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.errors import ApiError
@@ -70,16 +69,7 @@ class BatchHttp(HttpClient):
         try:
             async with (
                 asyncio.timeout(SILENCE_S + _S_PER_MEGABYTE * len(data) / 1e6) as limit,
-                self._session.request(
-                    method,
-                    server.url(path),
-                    params=query or None,
-                    data=http_body(data) if data else None,
-                    headers={**server.key.headers, "content-type": kind},
-                    proxy=server.proxy,
-                    ssl=server.tls or True,
-                    allow_redirects=False,
-                ) as response,
+                await self._open(server, method, path, data, {"content-type": kind}, query=query) as response,
             ):
                 if response.status >= NOT_SUCCESSFUL:
                     document_of(server, response, await response.read())

@@ -11,10 +11,12 @@ from wsaios.config.models import ModelConfig, name_on_server
 from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
 from wsaios.inference.backend import Backend
+from wsaios.inference.errors import InvalidField
 from wsaios.inference.formats.requests import is_request, is_responses, request_input
 from wsaios.inference.pool import Pool
 from wsaios.inference.serving.cache import AnswerCache
 from wsaios.inference.serving.calls import Answer, Call
+from wsaios.inference.serving.conversations import Conversations
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.serving.online import OnlineRows
 from wsaios.inference.serving.online_share import online_calls
@@ -44,6 +46,7 @@ class ServedModel:
         price: The user's own, or else the one that its provider has published. `Models` keeps it up to date.
         cache: Answers identical requests; None if the model has no cache.
         stored: Limits Responses requests to what their own tenant has stored on the server.
+        conversations: Keeps what clients need to continue a translated conversation.
         fallback: The model that answers in its place, while the scheduler is degraded.
     """
 
@@ -64,6 +67,7 @@ class ServedModel:
         self.price: PriceList | None = None
         self.cache: AnswerCache | None = None
         self.stored = StoredResponses(lambda: None)
+        self.conversations = Conversations(None, 0)
         self.fallback: ServedModel | None = None
         self._unknown_reasons = UnknownReasons(name, pool.warn)
         self._formats = ResponseFormats()
@@ -122,20 +126,27 @@ class ServedModel:
             except OperatorError as error:
                 return [error] * len(rows)
         online = OnlineRows(rows, context, self.name)
-        checked = [self._checked(row, at, asked, once=context.at_most_once) for at, row in enumerate(online.rows)]
+        checked = [self._checked(row, at, asked, context) for at, row in enumerate(online.rows)]
         inputs = [each for each in checked if isinstance(each, ModelInput)]
         if not inputs:
             return checked
         meter = Meter(context, MODEL + self.name, remote=self.backend.remote)
         results: list[Any] = [*checked]
         ask = partial(self._answer, partial(self._call, meter, online, context))
-        if self.backend.remote and any(map(is_responses, inputs)):
-            ask = partial(self.stored.answer, ask, context.tenants)
+        with_responses = any(map(is_responses, inputs))
+        if with_responses or (self.backend.remote and not self.embeds):
+            ask = partial(self.conversations.answer, ask, context.tenants)
+        if with_responses and self.backend.remote:
+            ask = partial(self.stored.answer, ask, context.tenants, has_api=self.backend.stores_responses())
         cache = None if online.streamed else self.cache
         outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context.tenants))
-        for given, output in zip(inputs, outputs, strict=True):
-            self._unknown_reasons.check(output)
+        for given, answer in zip(inputs, outputs, strict=True):
+            self._unknown_reasons.check(answer)
+            row = online.rows[given.row]
+            output = self.conversations.marked(row, answer, online=given.at_most_once) if with_responses else answer
             result = with_thinking(online.result(given.row, result_of(output)), output)
+            if with_responses and isinstance(output, ModelOutput):
+                self.conversations.keep(row, context.tenants[given.row], online.response(given.row, output.value))
             results[given.row] = meter.metered(given.row, output, result)
         return results
 
@@ -162,9 +173,14 @@ class ServedModel:
         check = partial(checked_answer, from_provider=self.backend.remote)
         return [check(given, each, online=given.row in online) for given, each in zip(inputs, outputs, strict=True)]
 
-    def _checked(self, row: object, at: int, asked: ModelConfig, *, once: bool) -> ModelInput | Unfit:
+    def _checked(self, row: object, at: int, asked: ModelConfig, context: Context) -> ModelInput | Exception:
+        once = context.at_most_once
         try:
+            if is_request(row):
+                row = self.conversations.continued(row, context.tenants[at], remote=self.backend.remote)
             given = self.input_of(row, asked)
+        except InvalidField as error:
+            return error
         except (InvalidInput, MissingExtra) as error:
             return Unfit(str(error))
         return msgspec.structs.replace(given, at_most_once=once, row=at) if once or at else given

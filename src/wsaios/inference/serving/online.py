@@ -78,6 +78,11 @@ class OnlineRows:
         (reply.chunks.finish if reply.chunks else reply.send)(value)
         return reply.sent
 
+    def response(self, row: int, value: Any) -> Any:
+        """Return the response that a row's caller got from `result`. That of a stream was put together as it passed."""
+        reply = self._replies.get(row)
+        return reply.chunks.response if reply is not None and reply.chunks else value
+
     async def generate(
         self, pool: Pool, meter: Meter, inputs: Sequence[ModelInput]
     ) -> Sequence[ModelOutput | Exception]:

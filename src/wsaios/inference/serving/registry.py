@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Container, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
@@ -19,6 +19,7 @@ from wsaios.config.models import (
     ON_SERVER,
     OPENAI,
     TRANSFORMERS,
+    EndpointConfig,
     ModelConfig,
     model_config,
     name_on_server,
@@ -27,7 +28,8 @@ from wsaios.config.prices import Price, all_in_dollars, check_one_currency
 from wsaios.config.schema_file import read_schema
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.anthropic.model import AnthropicModel
-from wsaios.inference.backend import Backend
+from wsaios.inference.backend import Backend, KeyFunction
+from wsaios.inference.conversation_memory import ConversationMemory
 from wsaios.inference.custom_backend import CustomBackend
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.memory_budget import MemoryBudget
@@ -35,6 +37,7 @@ from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.pool import Pool
 from wsaios.inference.serving.cache import AnswerCache
+from wsaios.inference.serving.conversations import Conversations
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import cache_scope
 from wsaios.inference.serving.pricing import own_price, provider_price, why_unpriced
@@ -45,6 +48,7 @@ from wsaios.kernel.ports.log import Log
 from wsaios.kernel.prices import format_price
 from wsaios.scheduler.api.records import Records
 
+_Keyed = TypeVar("_Keyed", ModelConfig, EndpointConfig)
 _ANTHROPIC_FORM: Final = f"{ANTHROPIC}:"
 _SHORT_FORMS: Final = (f"{OPENAI}:", _ANTHROPIC_FORM, LOCAL_FORM)
 _IDLE_POLL_S: Final = 0.2
@@ -69,7 +73,9 @@ def is_served(name: str, declared: Collection[str]) -> bool:
 
 
 def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple[ModelConfig, object]:
-    """Validate the arguments of `Scheduler.add_model`. Returns the settings, and the class or instance if one is given.
+    """Validate the arguments of `Scheduler.add_model`. Returns the settings, and the object that they cannot hold.
+
+    That is the class or instance of the user's own model, or the function that returns the key for a server.
 
     Raises:
         InvalidInput: names the argument.
@@ -78,8 +84,10 @@ def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple
         backend, options = TRANSFORMERS, {"model": _local_name(name), **options}
     if backend == OPENAI and name.startswith(_ANTHROPIC_FORM):
         backend = ANTHROPIC
+    options = dict(options)
+    key_function = _take_key_function(backend, options)
     if isinstance(backend, str):
-        return model_config("", {"backend": backend, **options}), None
+        return model_config("", {"backend": backend, **options}), key_function
     kind = backend if inspect.isclass(backend) else type(backend)
     if not (hasattr(backend, "generate") or hasattr(backend, "embed")):
         raise InvalidInput("backend", f"{kind.__name__} has no method generate or embed")
@@ -92,11 +100,32 @@ def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple
     return model_config("", {"backend": f"{kind.__module__}:{kind.__name__}", **options}), backend
 
 
+def _take_key_function(backend: object, options: dict[str, Any]) -> object:
+    """Remove the option that no configuration can have, and return its value."""
+    if (function := options.pop("api_key_function", None)) is None:
+        return None
+    if not callable(function):
+        raise InvalidInput("api_key_function", "must be a function that returns the key")
+    if backend not in ON_SERVER or options.get("api_key_env") or options.get("api_key_file"):
+        raise InvalidInput("api_key_function", "applies only to a model on a server that has no other key")
+    return function
+
+
 def completed(name: str, model: ModelConfig, config: Config) -> ModelConfig:
-    """Return a model's settings with the schema from its file, and the price from ``[prices]`` if it has none."""
+    """Return a model's settings with its schema read, whole paths, and the price from ``[prices]`` if it has none."""
+    endpoints = tuple(_with_key_path(each, config.folder) for each in model.endpoints)
+    model = msgspec.structs.replace(_with_key_path(model, config.folder), endpoints=endpoints)
     if isinstance(model.schema, str):
         model = msgspec.structs.replace(model, schema=read_schema(model.schema, config.folder))
     return msgspec.structs.replace(model, price=own_price(name, model, config))
+
+
+def _with_key_path(settings: _Keyed, folder: Path) -> _Keyed:
+    if settings.api_key_file is None:
+        return settings
+    return msgspec.structs.replace(
+        settings, api_key_file=str(folder.absolute() / Path(settings.api_key_file).expanduser())
+    )
 
 
 def _local_name(name: str) -> str:
@@ -120,6 +149,7 @@ class Models:
         self._answers = answers
         self._log = log
         self._budget = MemoryBudget(config.model_pool.memory_mib)
+        self._memory = ConversationMemory()
         self._preloading: dict[str, asyncio.Task[None]] = {}
         self._retired: dict[ServedModel, asyncio.Task[None] | None] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -141,7 +171,7 @@ class Models:
         return [] if model is None else model.backend.health()
 
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
-        """Add a model, without loading it. `source` replaces the class that `config` names."""
+        """Add a model, without loading it. `source` is the object that `declaration` returns."""
         self.check_currency(config.price)
         model = self.build(name, completed(name, config, self.config), source)
         self.served[name] = model
@@ -181,6 +211,7 @@ class Models:
         running = config.running or backend.running or config.pool_size
         model = ServedModel(name, config, backend, pool, running, config.batch_size or backend.batch_size)
         model.stored = StoredResponses(self._answers)
+        model.conversations = Conversations(self._memory, config.conversation_memory_s)
         if config.cache:
             model.cache = AnswerCache(self._answers, partial(cache_scope, model), config.cache_ttl_s)
         return model
@@ -250,11 +281,13 @@ class Models:
         for model in (*retired, *self.served.values()):
             await model.pool.unload()
         self._budget.reset()
+        self._memory.clear()
 
     def _backend(self, name: str, config: ModelConfig, source: object) -> Backend:
         if config.backend in ON_SERVER:
             kind = AnthropicModel if config.backend == ANTHROPIC else OpenAiModel
-            return kind(name_on_server(name, config.backend), config, self._log.warning, cause_of)
+            key_function = cast("KeyFunction | None", source)
+            return kind(name_on_server(name, config.backend), config, self._log.warning, cause_of, key_function)
         if config.backend == TRANSFORMERS:
             return TransformersBackend(name, config, self.config.folder)
         return CustomBackend(name, config, self.config.folder, source)

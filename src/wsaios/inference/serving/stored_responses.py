@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.inference.errors import InvalidField
+from wsaios.inference.errors import InvalidField, response_not_found
 from wsaios.inference.formats.requests import is_responses
 from wsaios.inference.formats.responses_api.from_chat import TRANSLATED_PREFIX
 from wsaios.inference.formats.responses_api.references import confined, created_ids, mentioned_ids
@@ -33,11 +33,16 @@ class StoredResponses:
     def __init__(self, records: Callable[[], Records | None]) -> None:
         self._records = records
 
-    async def answer(self, call: Call, tenants: Sequence[str], inputs: Sequence[ModelInput]) -> Sequence[Answer]:
-        """Answer inputs through `call`. `tenants` is indexed by `ModelInput.row`."""
+    async def answer(
+        self, call: Call, tenants: Sequence[str], inputs: Sequence[ModelInput], *, has_api: bool
+    ) -> Sequence[Answer]:
+        """Answer inputs through `call`. `tenants` is indexed by `ModelInput.row`.
+
+        `has_api` says whether a server of the model is known to store responses.
+        """
         ledger = self._records()
         records = ledger and ledger.sibling(RESPONSE_IDS)
-        checked = [await _confined(given, tenants[given.row], records) for given in inputs]
+        checked = [await _confined(given, tenants[given.row], records, has_api=has_api) for given in inputs]
         allowed = [each for each in checked if isinstance(each, ModelInput)]
         outputs = iter(await call(allowed) if allowed else ())
         answers = [next(outputs) if isinstance(each, ModelInput) else each for each in checked]
@@ -56,7 +61,9 @@ class StoredResponses:
         return answers
 
 
-async def _confined(given: ModelInput, tenant: str, records: Records | None) -> ModelInput | Exception:
+async def _confined(
+    given: ModelInput, tenant: str, records: Records | None, *, has_api: bool
+) -> ModelInput | Exception:
     if given.request is None or not is_responses(given):
         return given
     ids = {_key(tenant, each): each for each in mentioned_ids(given.request.body)}
@@ -64,6 +71,8 @@ async def _confined(given: ModelInput, tenant: str, records: Records | None) -> 
     try:
         body = confined(given.request.body, {ids[key] for key in found})
     except InvalidInput as error:
+        if error.field == "previous_response_id" and not has_api:
+            return response_not_found(given.request.body[error.field])
         return InvalidField(error, "not_found")
     return replace(given, request=ApiRequest(given.request.url, body))
 

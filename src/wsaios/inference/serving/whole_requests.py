@@ -8,6 +8,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from wsaios.engines.invoke.arguments import Unfit
+from wsaios.inference.conversation_memory import current_caller
 from wsaios.inference.errors import InvalidField
 from wsaios.inference.formats.requests import CHAT, RESPONSES, as_chat, parts_of
 from wsaios.inference.formats.responses import response_of
@@ -33,7 +34,7 @@ async def answer_requests(inputs: Sequence[ModelInput], *, call: Call, model: st
 def _split(given: ModelInput, *, embeds: bool) -> list[ModelInput] | Exception:
     if given.request is not None and given.request.url == RESPONSES and not embeds:
         try:
-            chat = as_chat(given.request, given.params)
+            chat = as_chat(given.request, given.params, may_store=current_caller.get().memory is not None)
         except InvalidInput as error:
             return InvalidField(error)
         params = dict(chat.body)

@@ -5,22 +5,27 @@ from typing import Any, Final
 
 from wsaios.inference.formats.responses_api.from_chat import begun_response
 from wsaios.inference.formats.responses_api.output import Output, replay
+from wsaios.inference.formats.responses_api.tools import known_tools
 
-_ENDING: Final = ("status", "incomplete_details", "usage")
+_ENDING: Final = ("status", "incomplete_details", "completed_at", "usage")
 
 
 class EventWriter:
     """Passes the events of one response to `emit`, which must encode them at once. Its methods are `ChunkWriter`'s.
 
     `body` is the request, and `unique` goes into the ids.
+
+    Attributes:
+        response: The response in the last event, once that is written.
     """
 
     def __init__(
         self, emit: Callable[[dict[str, Any]], None], body: dict[str, Any], *, model: str, unique: str, created_s: int
     ) -> None:
+        self.response: dict[str, Any] | None = None
         self._emit = emit
         self._response = begun_response(body, model=model, unique=unique, created_s=created_s)
-        self._output = Output(self._event, unique)
+        self._output = Output(self._event, unique, known_tools(body))
         self._sent = 0
         self._translating = False
 
@@ -45,11 +50,13 @@ class EventWriter:
             self._output.end_content()
             self._output.add_text("output_text", _text_of(response)[self._output.answer_chars :])
             self._output.close(status)
-            response = self._response | {name: response.get(name) for name in _ENDING} | {"output": self._output.items}
+            ending = {name: response.get(name) for name in (*_ENDING, "store")}
+            response = self._response | ending | {"output": self._output.items}
         elif not self._sent:
             self._begin(response | dict.fromkeys(_ENDING) | {"status": "in_progress", "output": []})
             for at, item in enumerate(response["output"]):
                 replay(self._event, at, item)
+        self.response = response
         self._event(status, {"response": response})
 
     def _begin_translation(self) -> None:
@@ -69,11 +76,20 @@ class EventWriter:
         self._sent += 1
 
 
-def error_event(error: dict[str, Any], sequence_number: int) -> dict[str, Any]:
-    """Return the event that ends a failed stream. The official clients raise an exception for its member `error`."""
-    code = error.get("code")
-    fields = {"code": code and str(code), "message": error.get("message"), "param": error.get("param")}
-    return {"type": "error", **fields, "error": error, "sequence_number": sequence_number}
+def failure_events(error: dict[str, Any], response: dict[str, Any], sequence_number: int) -> list[dict[str, Any]]:
+    """Return the events that end a broken stream, whose `response` is as far as it got.
+
+    The official clients raise an exception for the member `error` of the first.
+    """
+    code, param = error.get("code"), error.get("param")
+    message = str(error.get("message"))
+    fields = {"code": None if code is None else str(code), "message": message, "param": param and str(param)}
+    cause = {"code": code if code == "rate_limit_exceeded" else "server_error", "message": message}
+    failed = response | {"status": "failed", "error": cause, "store": False}
+    return [
+        {"type": "error", **fields, "error": error | fields, "sequence_number": sequence_number},
+        {"type": "response.failed", "response": failed, "sequence_number": sequence_number + 1},
+    ]
 
 
 def _text_of(response: dict[str, Any]) -> str:

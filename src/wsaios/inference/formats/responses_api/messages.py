@@ -1,15 +1,18 @@
 """Translate the `instructions` and the `input` of a Responses request to chat messages."""
 
+import re
 from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.inference.formats.responses_api.fields import objects, optional, required, untranslatable, without_nulls
 from wsaios.inference.formats.responses_api.signed_thinking import thinking_blocks_of
+from wsaios.inference.formats.responses_api.tools import function_name, text_arguments
 from wsaios.kernel.errors import InvalidInput
 
 Message = dict[str, Any]
 _ROLES: Final = {"user": "user", "assistant": "assistant", "system": "system", "developer": "system"}
 """Many chat servers do not know the role ``developer``."""
+_ONLY_THINKING: Final = re.compile(r"<think(?:ing)?>((?:(?!</think).)*)</think(?:ing)?>", re.DOTALL)
 _TEXT_FIELDS: Final = {"input_text": "text", "output_text": "text", "text": "text", "refusal": "refusal"}
 
 
@@ -32,6 +35,26 @@ def approximate_messages(body: dict[str, Any]) -> list[Message]:
     return conversation.messages
 
 
+def plain_messages(messages: list[Message]) -> list[Message]:
+    """Return the conversation for a chat server, which knows no signed thinking and takes only text from a tool.
+
+    The images and files of tools' results follow those results in a user's message.
+    """
+    plain: list[Message] = []
+    attached: list[dict[str, Any]] = []
+    for at, given in enumerate(messages):
+        plain.append(message := {name: value for name, value in given.items() if name != "thinking_blocks"})
+        parts = message["content"] if message["role"] == "tool" and isinstance(message["content"], list) else []
+        if others := [each for each in parts if each["type"] != "text"]:
+            texts = [each["text"] for each in parts if each["type"] == "text"]
+            message["content"] = "\n".join(texts) or "The result is attached to the next message."
+            attached += [{"type": "text", "text": f"From the result of {message['tool_call_id']}:"}, *others]
+        if attached and [each["role"] for each in messages[at + 1 : at + 2]] != ["tool"]:
+            plain.append({"role": "user", "content": attached})
+            attached = []
+    return plain
+
+
 def _items(body: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
     given = body["input"]
     return [("input", {"role": "user", "content": given})] if isinstance(given, str) else objects("input", given)
@@ -48,14 +71,16 @@ class _Conversation:
         match item_type(item):
             case "message":
                 self._add_message(path, item)
-            case "function_call":
+            case "function_call" | "custom_tool_call":
                 self._add_call(path, item)
-            case "function_call_output":
+            case "function_call_output" | "custom_tool_call_output":
                 call_id = required(f"{path}.call_id", item.get("call_id"), str)
-                text = _text(f"{path}.output", item.get("output"))
-                self.messages.append({"role": "tool", "tool_call_id": call_id, "content": text})
+                content = _joined(_content(f"{path}.output", item.get("output")))
+                self.messages.append({"role": "tool", "tool_call_id": call_id, "content": content} | _marker(item))
             case "reasoning":
-                parts = objects(f"{path}.content", item.get("content"))
+                # Some clients keep only the summary, in which our streams have the text.
+                field = "content" if item.get("content") else "summary"
+                parts = objects(f"{path}.{field}", item.get(field))
                 self._reasoning += "".join(optional(f"{at}.text", part.get("text"), str) for at, part in parts)
                 self._thinking_blocks += thinking_blocks_of(path, item)
                 self._add_thinking_blocks()
@@ -67,27 +92,36 @@ class _Conversation:
         if role is None:
             raise InvalidInput(f"{path}.role", f"must be one of {', '.join(_ROLES)}")
         content = (_content if role == "user" else _text)(f"{path}.content", item.get("content"))
+        if role == "assistant" and isinstance(content, str) and (found := _ONLY_THINKING.fullmatch(content.strip())):
+            # This is how Pydantic AI returns a reasoning item that it knows only by its summary.
+            self._reasoning += found[1].strip()
+            return
         last = self.messages[-1] if self.messages else {}
         if role != "assistant":
             self._reasoning, self._thinking_blocks = "", []
-        if role == last.get("role") == "system":
+        plain = isinstance(content, str) and not isinstance(last.get("content"), list) and "cache_control" not in last
+        if role == last.get("role") == "system" and len(self.messages) == 1 and plain:
             # Many chat templates take only one system message.
             last["content"] += f"\n\n{content}"
         elif role == "assistant" and "tool_calls" in last:
             # The results of tool calls must follow them directly.
-            last["content"] = f"{last['content'] or ''}{content}"
+            earlier = last["content"] or ""
+            last["content"] = f"{earlier}{content}" if plain else [*_parts(earlier), *_parts(content)]
         else:
             self.messages.append({"role": role, "content": content})
+        self.messages[-1] |= _marker(item)
 
     def _add_call(self, path: str, item: dict[str, Any]) -> None:
-        call_id, name, arguments = (
-            required(f"{path}.{each}", item.get(each), str) for each in ("call_id", "name", "arguments")
-        )
+        call_id, name = required(f"{path}.call_id", item.get("call_id"), str), function_name(path, item)
+        if item["type"] == "custom_tool_call":
+            arguments = text_arguments(required(f"{path}.input", item.get("input"), str))
+        else:
+            arguments = required(f"{path}.arguments", item.get("arguments"), str)
         if not self.messages or self.messages[-1]["role"] != "assistant":
             self.messages.append({"role": "assistant", "content": None})
         turn = self.messages[-1]
         call = {"id": call_id, "type": "function", "function": {"name": name, "arguments": arguments}}
-        turn.setdefault("tool_calls", []).append(call)
+        turn.setdefault("tool_calls", []).append(call | _marker(item))
         if self._reasoning:
             # A server that returns its thinking may need it back to continue after a tool call.
             turn["reasoning_content"], self._reasoning = self._reasoning, ""
@@ -108,20 +142,30 @@ def item_type(item: dict[str, Any]) -> object:
 def _content(path: str, content: object) -> str | list[dict[str, Any]]:
     if not isinstance(content, list):
         return required(path, content, str)
-    parts = [_part(*each) for each in objects(path, content)]
-    return parts[0]["text"] if [part["type"] for part in parts] == ["text"] else parts
+    parts = [_part(at, each) | _marker(each) for at, each in objects(path, content)]
+    return _joined(parts) if len(parts) == 1 else parts
 
 
-def _text(path: str, content: object) -> str:
-    if not isinstance(content, list):
-        return required(path, content, str)
-    texts = []
-    for at, given in objects(path, content):
-        part = _part(at, given)
-        if part["type"] != "text":
-            raise untranslatable(f"{at}.type", f"{given['type']!r} outside a user's message")
-        texts.append(part["text"])
-    return "\n".join(texts)
+def _text(path: str, content: object) -> str | list[dict[str, Any]]:
+    for at, given in objects(path, content) if isinstance(content, list) else ():
+        if _part(at, given)["type"] != "text":
+            raise untranslatable(f"{at}.type", f"{given['type']!r} outside a user's message or a tool's output")
+    return _joined(_content(path, content))
+
+
+def _joined(content: str | list[dict[str, Any]]) -> str | list[dict[str, Any]]:
+    """Return parts as one text, unless one is more than a text."""
+    if isinstance(content, list) and all(each.keys() == {"type", "text"} for each in content):
+        return "\n".join(each["text"] for each in content)
+    return content
+
+
+def _parts(content: str | list[dict[str, Any]]) -> list[dict[str, Any]]:
+    return [{"type": "text", "text": content}] if isinstance(content, str) else content
+
+
+def _marker(owner: dict[str, Any]) -> dict[str, Any]:
+    return without_nulls({"cache_control": owner.get("cache_control")})
 
 
 def _part(path: str, part: dict[str, Any]) -> dict[str, Any]:

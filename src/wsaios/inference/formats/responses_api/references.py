@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from wsaios.inference.formats.responses_api.messages import item_type
+from wsaios.inference.formats.responses_api.output import REASONING_PREFIX
 from wsaios.inference.formats.responses_api.signed_thinking import has_thinking_blocks
 from wsaios.kernel.errors import InvalidInput
 
@@ -39,9 +40,14 @@ def confined(body: dict[str, Any], own: Collection[str]) -> dict[str, Any]:
     for item in _items(body):
         if "id" not in item or (isinstance(item["id"], str) and item["id"] in own):
             items.append(item)
-        elif item_type(item) != "reasoning" or item.get("content") or has_thinking_blocks(item):
+        elif item_type(item) != "reasoning" or _has_thinking(item):
             items.append({name: value for name, value in item.items() if name != "id"})
     return body | {"input": items} if isinstance(body["input"], list) else body
+
+
+def _has_thinking(item: dict[str, Any]) -> bool:
+    is_ours = str(item["id"]).startswith(REASONING_PREFIX)
+    return bool(item.get("content") or (is_ours and item.get("summary"))) or has_thinking_blocks(item)
 
 
 def _references(body: dict[str, Any]) -> Iterator[tuple[str, object]]:

@@ -5,10 +5,10 @@ from typing import Any, Final
 
 from wsaios.inference.formats.responses_api.fields import objects, optional, required, untranslatable, without_nulls
 from wsaios.inference.formats.responses_api.messages import messages_of
+from wsaios.inference.formats.responses_api.tools import function_name, tools_of
 
 _REFUSED: Final = {
     "previous_response_id": "continuing a stored response",
-    "store": "storing a response",
     "prompt": "a stored prompt",
     "context_management": "compacting the context",
     "moderation": "moderation",
@@ -19,7 +19,7 @@ _TRANSLATED: Final = frozenset(
 )
 _LEFT_OUT: Final = frozenset(
     {"metadata", "safety_identifier", "prompt_cache_key", "prompt_cache_retention", "prompt_cache_options"}
-    | {"background", "conversation", "max_tool_calls", "stream_options"}
+    | {"background", "conversation", "max_tool_calls", "stream_options", "store", "client_metadata"}
 )
 """These do not change the answer. `max_tool_calls` limits only built-in tools, which are refused."""
 _NOT_COPIED: Final = _TRANSLATED | _LEFT_OUT | _REFUSED.keys()
@@ -46,29 +46,31 @@ def chat_body(body: dict[str, Any], defaults: Mapping[str, Any]) -> dict[str, An
 
 
 def _tools(body: dict[str, Any]) -> dict[str, Any]:
-    functions = [_function(*each) for each in objects("tools", body.get("tools"))]
-    choice = body.get("tool_choice")
+    tools, choice = tools_of(body), body.get("tool_choice")
     if isinstance(choice, dict) and choice.get("type") == "allowed_tools":
-        allowed = [each.get("name") for _, each in objects("tool_choice.tools", choice.get("tools"))]
-        functions, choice = [each for each in functions if each["name"] in allowed], choice.get("mode")
+        allowed = [each for _, each in objects("tool_choice.tools", choice.get("tools"))]
+        names = [each.get("name") for each in allowed]
+        tools = {
+            name: each
+            for name, each in tools.items()
+            if each.name in names or (each.namespace and each.namespace in names)
+        }
+        choice = choice.get("mode")
     elif isinstance(choice, dict):
-        if choice.get("type") != "function":
+        if choice.get("type") not in ("function", "custom"):
             raise untranslatable("tool_choice.type", f"a tool of the type {choice.get('type')!r:.80}")
-        choice = {"type": "function", "function": {"name": required("tool_choice.name", choice.get("name"), str)}}
-    if not functions and choice in (None, "auto", "none"):
+        name = function_name("tool_choice", choice)
+        if name not in tools:
+            name = next((known for known, each in tools.items() if each.name == name), name)
+        choice = {"type": "function", "function": {"name": name}}
+    if not tools and choice in (None, "auto", "none"):
         return {}
-    tools = [{"type": "function", "function": each} for each in functions]
+    functions = [
+        without_nulls({"type": "function", "function": each.function, "cache_control": each.cache_control})
+        for each in tools.values()
+    ]
     parallel = body.get("parallel_tool_calls")
-    return without_nulls({"tools": tools, "tool_choice": choice, "parallel_tool_calls": parallel})
-
-
-def _function(path: str, tool: dict[str, Any]) -> dict[str, Any]:
-    if tool.get("type") != "function":
-        raise untranslatable(f"{path}.type", f"a tool of the type {tool.get('type')!r:.80}")
-    if tool.get("defer_loading"):
-        raise untranslatable(f"{path}.defer_loading", "loading a tool on demand")
-    required(f"{path}.name", tool.get("name"), str)
-    return without_nulls({name: tool.get(name) for name in ("name", "description", "parameters", "strict")})
+    return without_nulls({"tools": functions, "tool_choice": choice, "parallel_tool_calls": parallel})
 
 
 def _text(body: dict[str, Any]) -> dict[str, Any]:

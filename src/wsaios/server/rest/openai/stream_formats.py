@@ -4,11 +4,13 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.inference.formats.responses_api.events import error_event
+from wsaios.inference.formats.responses_api.events import failure_events
 
 
 class _Event(msgspec.Struct):
     type: str
+    response: Any = None
+    item: Any = None
 
 
 _EVENT: Final = msgspec.json.Decoder(_Event)
@@ -35,14 +37,23 @@ class ResponsesFormat:
 
     def __init__(self) -> None:
         self._sent = 0
+        self._response: dict[str, Any] = {}
+        self._items: list[Any] = []
 
     def events(self, chunks: list[bytes]) -> bytes:
         """Return an event for each JSON chunk."""
         self._sent += len(chunks)
+        events = [_EVENT.decode(each) for each in chunks]
+        for each in events:
+            if isinstance(each.response, dict):
+                self._response = each.response
+            elif each.type == "response.output_item.done":
+                self._items.append(each.item)
         # The type may be a provider's, and a line break in it would start another event.
-        names = (b"".join(_EVENT.decode(each).type.encode().split()) for each in chunks)
+        names = (b"".join(each.type.encode().split()) for each in events)
         return b"".join(b"event: %s\ndata: %s\n\n" % each for each in zip(names, chunks, strict=True))
 
     def failure(self, document: dict[str, Any]) -> bytes:
-        """Return the last event of a stream that failed with this error response."""
-        return self.events([msgspec.json.encode(error_event(document["error"], self._sent))])
+        """Return the last events of a stream that failed with this error response."""
+        events = failure_events(document["error"], self._response | {"output": self._items}, self._sent)
+        return self.events([msgspec.json.encode(each) for each in events])

@@ -1,0 +1,74 @@
+"""Fit the thinking, the effort and the sampling parameters of a request to the rules of its model."""
+
+from typing import Any, Final
+
+from wsaios.inference.anthropic.rules import Rules
+from wsaios.inference.errors import InvalidRequest
+
+_BUDGETS: Final = {"minimal": 1024, "low": 2048, "medium": 8192, "high": 16_384, "xhigh": 24_576, "max": 24_576}
+"""The thinking tokens that stand for each effort."""
+_NEAREST_EFFORTS: Final = {"minimal": ("low",), "xhigh": ("max", "high"), "max": ("high",)}
+_OFF: Final = ("disabled", "between_tools")
+_MIN_TOP_P_WHILE_THINKING: Final = 0.95
+NEUTRAL_SAMPLING: Final = {"temperature": 1, "top_p": 1, "top_k": None}
+
+
+def thinks(request: dict[str, Any], rules: Rules) -> bool:
+    """Return whether the model thinks before it answers this request."""
+    return request.get("thinking", {}).get("type", rules.thinking[0]) not in _OFF
+
+
+def fit_thinking(request: dict[str, Any], effort: str | None, model: str, rules: Rules) -> None:
+    """Set ``thinking`` and ``output_config.effort`` in the form that the model accepts. Raises `InvalidRequest`."""
+    off = next((each for each in _OFF if each in rules.thinking), None)
+    if effort == "none":
+        effort = None if off else "low"
+        if off and thinks({}, rules):
+            request.setdefault("thinking", {"type": off})
+    if effort is not None and effort not in _BUDGETS:
+        raise InvalidRequest(f"'reasoning_effort' must be none, {', '.join(_BUDGETS)}, but is {effort!r:.40}")
+    given = request.get("thinking", {})
+    kind = given.get("type")
+    if kind in _OFF and off:
+        request["thinking"] = given | {"type": kind if kind in rules.thinking else off}
+    elif kind == "enabled" and kind not in rules.thinking and "adaptive" in rules.thinking:
+        request["thinking"] = {name: each for name, each in given.items() if name != "budget_tokens"}
+        request["thinking"]["type"] = "adaptive"
+        effort = effort or next((name for name, most in _BUDGETS.items() if given["budget_tokens"] <= most), "max")
+    elif (kind == "adaptive" and kind not in rules.thinking) or (effort and not kind and not rules.efforts):
+        request["thinking"] = given | {"type": "enabled", "budget_tokens": _budget(request, effort, model, rules)}
+    elif kind and kind not in rules.thinking:
+        raise InvalidRequest(f"{model} has no 'thinking' of the type {kind!r:.40}; use 'reasoning_effort'")
+    if effort and rules.efforts:
+        level = next(each for each in (effort, *_NEAREST_EFFORTS.get(effort, ())) if each in rules.efforts)
+        if rules.top_effort_needs_thinking and level in {"xhigh", "max"} and not thinks(request, rules):
+            raise InvalidRequest(f"{model} takes the effort {level!r} only with 'thinking'")
+        request["output_config"] = request.get("output_config", {}) | {"effort": level}
+
+
+def _budget(request: dict[str, Any], effort: str | None, model: str, rules: Rules) -> int:
+    """Return the budget for an effort. It leaves half of a token limit for the answer, if it can."""
+    budget, least, limit = _BUDGETS[effort or "medium"], _BUDGETS["minimal"], request.get("max_tokens")
+    name = "reasoning_effort" if effort else "thinking"
+    if "enabled" not in rules.thinking:
+        raise InvalidRequest(f"{model} cannot think, so it takes no {name!r}")
+    if limit is not None and limit <= least:
+        raise InvalidRequest(f"with {name!r}, {model} needs a 'max_tokens' above {least:,}")
+    return budget if limit is None else max(least, min(budget, limit // 2))
+
+
+def fit_sampling(request: dict[str, Any], model: str, rules: Rules) -> None:
+    """Drop sampling parameters that ask for nothing and would be refused. Raises `InvalidRequest` for the others."""
+    thinking, both = thinks(request, rules), {"temperature", "top_p"} <= request.keys()
+    if rules.sampling == "none" or thinking or (both and rules.sampling == "one"):
+        for name in [name for name, neutral in NEUTRAL_SAMPLING.items() if request.get(name) == neutral]:
+            request.pop(name, None)
+    for name in (each for each in NEUTRAL_SAMPLING if each in request):
+        if rules.sampling == "none":
+            raise InvalidRequest(f"{model} has no parameter {name!r}; leave it out")
+        if thinking and not (name == "top_p" and request[name] >= _MIN_TOP_P_WHILE_THINKING):
+            raise InvalidRequest(f"{model} does not take this {name!r} together with 'thinking' or 'reasoning_effort'")
+    if rules.sampling == "one" and {"temperature", "top_p"} <= request.keys():
+        raise InvalidRequest(f"{model} takes either 'temperature' or 'top_p', but not both")
+    if request.get("temperature", 0) > 1:
+        raise InvalidRequest(f"{model} takes a 'temperature' of at most 1")

@@ -1,0 +1,95 @@
+"""A key that expires, and is therefore taken again from its file or its function."""
+
+import asyncio
+import inspect
+import time
+from collections import deque
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+from wsaios.inference.backend import KeyFunction
+from wsaios.inference.openai.api_key import ApiKey
+from wsaios.kernel.errors import ModelUnavailable
+
+_FRESH_S: Final = 30.0
+_FUNCTION_S: Final = 60.0
+_HIDDEN_KEYS: Final = 4
+"""An answer to a request that is still running may quote an earlier key."""
+
+
+class RenewedKey(ApiKey):
+    """The credentials of an endpoint of `model`. `credentials` is `credentials_of` for that endpoint.
+
+    Raises:
+        ModelUnavailable: the source is a file that holds no key.
+    """
+
+    def __init__(
+        self,
+        model: str,
+        source: Path | KeyFunction,
+        credentials: Callable[[str], tuple[dict[str, str], list[str], list[str]]],
+    ) -> None:
+        super().__init__(*credentials(""))
+        self._model, self._source, self._credentials = model, source, credentials
+        self._keys = deque[str](maxlen=_HIDDEN_KEYS)
+        self._read_s = 0.0
+        self._lock = asyncio.Lock()
+        if isinstance(source, Path):
+            self._use(self._read(source))
+
+    @property
+    def account(self) -> object:
+        """The key's file or model, since the key itself changes."""
+        return str(self._source) if isinstance(self._source, Path) else self._model
+
+    async def refresh(self, rejected: Mapping[str, str] | None = None) -> bool:
+        """Take the key again if it is old or was rejected. Concurrent requests share one renewal.
+
+        Raises:
+            ModelUnavailable: the source fails, and there is no earlier key that might still work.
+        """
+        asked_s = time.monotonic()
+        if rejected is None and self._keys and asked_s - self._read_s < _FRESH_S:
+            return False
+        async with self._lock:
+            if self._read_s <= asked_s and rejected in (None, self.headers):
+                try:
+                    self._use(await self._fetch())
+                except ModelUnavailable:
+                    if rejected is not None or not self._keys:
+                        raise
+                    self._read_s = time.monotonic()
+        return rejected != self.headers
+
+    async def _fetch(self) -> object:
+        if isinstance(self._source, Path):
+            return await asyncio.to_thread(self._read, self._source)
+        try:
+            async with asyncio.timeout(_FUNCTION_S):
+                key = await asyncio.to_thread(self._source)
+                return await key if inspect.isawaitable(key) else key
+        except Exception as error:  # user code
+            reason = self.redact_error(f"api_key_function failed: {type(error).__name__}: {error}")
+            raise ModelUnavailable(self._model, reason) from error
+
+    def _read(self, file: Path) -> str:
+        try:
+            return file.read_text("utf-8-sig", errors="replace")
+        except OSError as error:
+            # The path is not quoted, because it may be a key that was pasted into the wrong place.
+            raise ModelUnavailable(self._model, f"api_key_file cannot be read: {error.strerror}") from None
+
+    def _use(self, given: object) -> None:
+        key = given.strip() if isinstance(given, str) else ""
+        if not (key and key.isascii() and key.isprintable()):
+            what = "api_key_file must hold" if isinstance(self._source, Path) else "api_key_function must return"
+            raise ModelUnavailable(self._model, f"{what} the key as one line of ASCII text")
+        self._read_s = time.monotonic()
+        if not self._keys or key != self._keys[-1]:
+            self._keys.append(key)
+            headers, secrets, private = self._credentials(key)
+            # The health checks hold this dict.
+            self.headers.update(headers)
+            self._hide([*secrets, *self._keys], private)

@@ -1,0 +1,74 @@
+"""A key from a file or a function is renewed when the server refuses it."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.acceptance.model_service import chat, error
+from tests.integration.models.backend import ask, loaded, question
+from wsaios import Scheduler
+from wsaios.bootstrap.log import StderrLog
+from wsaios.config.file import parse_config
+from wsaios.kernel.errors import InputError, InvalidInput, ModelUnavailable
+from wsaios.sdk.reload.follower import Follower
+from wsaios.sdk.reload.sources import Change
+
+OLD, NEW = "token-0123456789-old", "token-0123456789-new"
+
+
+def accept_only(service, token):
+    def reply(request):
+        given = request.headers["authorization"]
+        return chat(f"{OLD} {NEW}") if given == f"Bearer {token}" else error(401, f"{given} has expired")
+
+    service.script = reply
+
+
+@pytest.mark.parametrize("streamed", [False, True])
+async def test_a_file_is_read_again_once_after_status_401(service, streamed):
+    Path("token").write_text(f"{OLD}\n")
+    accept_only(service, NEW)
+    async with loaded(base_url=service.url, api_key_file="token") as model:
+        (refused,) = await model.generate([question(stream=streamed)])
+        assert (refused.status_code, OLD in str(refused), len(service.requests)) == (401, False, 1)
+        Path("token").write_text(NEW)
+        (output,) = await model.generate([question(stream=streamed)])
+    assert (output.value, len(service.requests)) == ("[redacted] [redacted]", 3)
+
+
+@pytest.mark.parametrize("asynchronous", [False, True])
+async def test_the_rows_of_a_batch_share_one_renewal(service, asynchronous):
+    tokens = [NEW, OLD]
+    accept_only(service, NEW)
+
+    async def token():
+        return tokens.pop()
+
+    async with Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("m", base_url=service.url, api_key_function=token if asynchronous else tokens.pop)
+        batch = await scheduler.submit_many("model/m", [{"prompt": f"row {n}"} for n in range(8)], max_attempts=1)
+        assert (await batch.wait()).ended == {"succeeded": 8}
+
+
+async def test_a_missing_file_and_a_second_key_are_named(service):
+    with pytest.raises(ModelUnavailable, match="api_key_file cannot be read"):
+        await ask(base_url=service.url, api_key_file="missing")
+    with pytest.raises(InvalidInput, match="either api_key_env or api_key_file"):
+        await ask(base_url=service.url, api_key_file="token", api_key_env="KEY")
+
+
+@pytest.mark.parametrize("source", ["command", "etcd"])
+@pytest.mark.parametrize(
+    "table",
+    [
+        {"api_key_file": "other"},
+        {"endpoints": [{"base_url": "http://127.0.0.1/v1", "api_key_file": "other"}]},
+        {"api_key_function": "os:getcwd"},
+    ],
+)
+def test_a_keys_source_cannot_be_set_over_the_network(tmp_path, table, source):
+    own = {"api_key_file": "token"}
+    follower = Follower(parse_config({"models": {"m": own}}, "wsaios.toml", tmp_path), StderrLog())
+    follower.check(Change({"models": {"m": own | {"running": 2}}}, source=source))
+    with pytest.raises(InputError, match="api_key_f"):
+        follower.check(Change({"models": {"m": table}}, source=source))
