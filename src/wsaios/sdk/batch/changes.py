@@ -90,7 +90,8 @@ def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool
     what = f"{' and '.join(changes(before, changed))} changed after {name} started"
     is_code = not changed.keys().isdisjoint(functions_of(found.meta))
     # The revision of a running scheduler's model also covers its settings, which are otherwise part of the key.
-    is_other_model = any(each.startswith(MODEL) and now.startswith("definition:") for each, now in changed.items())
+    of_models = (revision for each in changed if each.startswith(MODEL) for revision in (before[each], changed[each]))
+    is_other_model = any(revision.startswith("definition:") for revision in of_models)
     if not own_file or is_other_model or (is_code and plan.request.overwrite):
         return False, f"{what}, so it is not continued"
     again = option("overwrite", value=True) + " runs them again" if is_code else PAYS_AGAIN

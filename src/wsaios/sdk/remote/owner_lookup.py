@@ -6,7 +6,7 @@ from typing import Any, cast
 
 from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.errors import LedgerOwned, UnknownHandler
+from wsaios.kernel.errors import LedgerOwned, NoOwner, UnknownHandler
 from wsaios.kernel.message import option
 from wsaios.ledger.location import is_service, locate
 from wsaios.ledger.ownership import Holder, holder_of
@@ -49,5 +49,7 @@ def using_owner(url: str, holder: Holder) -> Iterator[None]:
     except UnknownHandler as error:
         advice = f"it does not have {error.name}, so name one that it has, add this one to it, stop it"
         raise owned(url, holder, advice) from error
-    except LedgerOwned as error:
+    except (LedgerOwned, NoOwner) as error:
+        if live_owner(url) is None:
+            raise
         raise owned(url, holder, "it takes no other work, so wait until it has finished") from error
