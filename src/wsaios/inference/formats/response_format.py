@@ -1,25 +1,36 @@
 """The ``response_format`` parameters that ask a server for a JSON Schema."""
 
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from wsaios.scheduler.planning.json_schema import WRAPPER_KEY
 from wsaios.scheduler.planning.labels import LABEL_KEY, labels_in
+from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS
 
+_OBJECT_TOKENS: Final = 16
+"""The tokens of an object around a label, with the line breaks and the indentation that models add."""
 _AT_ROOT: Final = ("$defs", "definitions", "$schema", "$id")
 
 
-def response_formats(schema: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return the parameters to try, from the most exact to none at all.
+def response_formats(schema: dict[str, Any], params: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Return the parameters to try, from the most exact to none at all. `params` are the request's others.
 
     Some servers take only an object at the root, so any other schema is also offered as the only field of one.
     """
     if (labels := labels_in(schema)) is not None:
-        formats = [_exact(_wrapped({"type": "string", "enum": list(labels)}, LABEL_KEY))]
+        choice = {"type": "string", "enum": list(labels)}
+        formats = [_exact(_wrapped(choice, LABEL_KEY) if _has_room_for_object(labels, params) else choice)]
     elif schema.get("type") == "object":
         formats = [_exact(schema), {"type": "json_object"}]
     else:
         formats = [_exact(schema), _exact(_wrapped(schema, WRAPPER_KEY))]
     return [*({"response_format": each} for each in formats), {}]
+
+
+def _has_room_for_object(labels: Iterable[str], params: Mapping[str, Any]) -> bool:
+    """Return whether the token limit allows an object around the label. A user may have set it for the label alone."""
+    needed = _OBJECT_TOKENS + max(len(each.encode()) for each in labels) // 2
+    return all(params[name] >= needed for name in TOKEN_LIMITS if type(params.get(name)) is int)
 
 
 def _exact(schema: dict[str, Any]) -> dict[str, Any]:

@@ -92,7 +92,7 @@ def line_for(attempt: Attempt, given: ModelInput, api: BatchApi, kind: str, sche
     path, body = _request(given, kind)
     formats: list[dict[str, Any]] = []
     if given.schema is not None and kind != "completions" and "response_format" not in body:
-        formats = response_formats(given.schema)[saved.response_format :]
+        formats = response_formats(given.schema, given.params)[saved.response_format :]
     request = api.request(path, {name: body[name] for name in body if name not in _STREAMING} | (formats or [{}])[0])
     reading = Reading(
         path,

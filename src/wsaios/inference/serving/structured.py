@@ -102,8 +102,8 @@ class ResponseFormats:
     async def _ask(self, call: Call, given: ModelInput) -> Answer:
         if given.schema is None or "response_format" in given.params:
             return (await call([given]))[0]
-        key = msgspec.json.encode(given.schema)
-        formats = response_formats(given.schema)
+        formats = response_formats(given.schema, given.params)
+        key = msgspec.json.encode(formats[0])
         # A refusal may be about the row, so a format is given up only once a simpler one has worked.
         for index in range(self._accepted.get(key, 0), len(formats)):
             (answer,) = await call([replace(given, params=given.params | formats[index])])

@@ -80,7 +80,7 @@ def _spelling(label: object) -> object:
 def labels_in(schema: object) -> dict[str, str] | None:
     """Return the labels and their descriptions if the schema stands for labels, and otherwise None."""
     found = schema.get(LABELS) if isinstance(schema, dict) else None
-    return found if isinstance(found, dict) and schema == label_schema(found) else None
+    return found if found and isinstance(found, dict) and schema == label_schema(found) else None
 
 
 def label_instruction(labels: Mapping[str, str]) -> str:

@@ -107,7 +107,7 @@ def test_an_object_needs_one_of_its_named_fields_unless_it_is_empty_or_has_free_
 def test_a_wrapped_schema_keeps_the_meaning_of_its_references():
     schema = {"type": "array", "items": {"anyOf": [{"$ref": "#"}, {"$ref": "#/$defs/n"}]}}
     schema["$defs"] = {"n": {"type": "integer"}}
-    wrapped = compile_schema(response_formats(schema)[1]["response_format"]["json_schema"]["schema"])
+    wrapped = compile_schema(response_formats(schema, {})[1]["response_format"]["json_schema"]["schema"])
     answer = {WRAPPER_KEY: [1, [2]]}
     assert (wrapped.is_valid(answer), wrapped.is_valid({WRAPPER_KEY: [["x"]]})) == (True, False)
     assert parse_answer(json.dumps(answer), schema, cut_off=False) == [1, [2]]

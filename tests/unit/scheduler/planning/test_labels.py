@@ -7,6 +7,7 @@ import pytest
 
 from wsaios.config.labels_file import read_labels
 from wsaios.inference.formats.label_logprobs import label_logprobs
+from wsaios.inference.formats.response_format import response_formats
 from wsaios.kernel.batch_definition import label_schema
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer
@@ -54,6 +55,14 @@ def test_the_result_is_the_label_as_the_user_spelled_it(label, form):
 def test_any_other_answer_is_no_label(text):
     with pytest.raises(Mismatch):
         parse_answer(text, SCHEMA, cut_off=False)
+
+
+@pytest.mark.parametrize(
+    "params, root", [({}, "object"), ({"max_tokens": 50}, "object"), ({"max_tokens": 5}, "string")]
+)
+def test_no_object_is_enforced_that_the_token_limit_would_cut_off(params, root):
+    first, last = response_formats(SCHEMA, params)
+    assert (first["response_format"]["json_schema"]["schema"]["type"], last) == (root, {})
 
 
 def test_an_answer_that_was_cut_off_counts_unless_it_may_begin_a_longer_label():

@@ -180,8 +180,7 @@ export const CHINESE = {
   "Now": "当前情况",
   "Online": "在线调用",
   "Open task": "查看任务",
-  "Optional. Each result is then exactly one of them. Write one on each line, with any description after a colon.":
-    "可选。每个结果将恰好是其中一个标签。每行写一个，说明可写在冒号之后。",
+  "Optional. Each result is then one of these. Write one per line; a description may follow a colon.": "可选。每个结果将恰好是其中一个标签。每行写一个，说明可写在冒号之后。",
   "Output tokens": "输出 Token",
   "Overdue task": "任务运行过久",
   "Overview": "概览",

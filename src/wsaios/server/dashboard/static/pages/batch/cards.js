@@ -58,7 +58,13 @@ export function templateCard({ definition: { prompt, system, schema, labels, par
     [t("Prompt template"), prompt],
     [t("System text"), system],
     ...Object.entries(then_prompts).map(([handler, template]) => [t("Template for {0}", handler), template]),
-    [t("Labels"), labels && Object.entries(labels).map((pair) => pair.filter(Boolean).join(": ")).join("\n")],
+    [
+      t("Labels"),
+      labels &&
+        Object.entries(labels)
+          .map((pair) => pair.filter(Boolean).join(": "))
+          .join("\n"),
+    ],
     [t("Schema"), schema && text(schema)],
     [t("Parameters"), pairs(params)],
   ].filter(([, value]) => value);

@@ -72,7 +72,7 @@ export const steps = (models, chosen) => [
       t("Labels"),
       "textarea",
       { name: "labels", rows: 3, placeholder: "positive\nnegative\nneutral" },
-      t("Optional. Each result is then exactly one of them. Write one on each line, with any description after a colon."),
+      t("Optional. Each result is then one of these. Write one per line; a description may follow a colon."),
     ),
     more(
       t("System text, schema and parameters"),
@@ -126,7 +126,12 @@ function labelsIn(data) {
   const text = data.get("labels").trim();
   if (!text) return undefined;
   const lines = text.split(text.includes("\n") ? "\n" : /[,，]/).filter((line) => line.trim());
-  const pairs = lines.map((line) => line.trim().match(/^(.*?)(?:(?:\t|:\s|:$|：)(.*))?$/s).slice(1));
+  const pairs = lines.map((line) =>
+    line
+      .trim()
+      .match(/^(.*?)(?:(?:\t|:\s|:$|：)(.*))?$/s)
+      .slice(1),
+  );
   const labels = pairs.map(([label]) => label);
   // An object would hide a repeated label, which the server reports.
   if (new Set(labels).size < labels.length || !pairs.some(([, description]) => description)) return labels;
@@ -151,6 +156,9 @@ export async function uploadOf(form, options) {
   if (files.length) body.set("attachments", await archiveOf(files), "attachments.zip");
   const params = { ...jsonIn(data, "params", t("Parameters")), ...numbersIn(data, "max_tokens") };
   const schema = jsonIn(data, "schema", t("Schema"));
-  body.set("options", JSON.stringify({ ...options, schema, labels: labelsIn(data), ...(Object.keys(params).length && { params }) }));
+  body.set(
+    "options",
+    JSON.stringify({ ...options, schema, labels: labelsIn(data), ...(Object.keys(params).length && { params }) }),
+  );
   return body;
 }
