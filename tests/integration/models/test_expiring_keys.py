@@ -9,6 +9,7 @@ from tests.integration.models.backend import ask, loaded, question
 from wsaios import Scheduler
 from wsaios.bootstrap.log import StderrLog
 from wsaios.config.file import parse_config
+from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.kernel.errors import InputError, InvalidInput, ModelUnavailable
 from wsaios.sdk.reload.follower import Follower
 from wsaios.sdk.reload.sources import Change
@@ -48,6 +49,21 @@ async def test_the_rows_of_a_batch_share_one_renewal(service, asynchronous):
         scheduler.add_model("m", base_url=service.url, api_key_function=token if asynchronous else tokens.pop)
         batch = await scheduler.submit_many("model/m", [{"prompt": f"row {n}"} for n in range(8)], max_attempts=1)
         assert (await batch.wait()).ended == {"succeeded": 8}
+
+
+async def test_a_providers_batch_renews_the_key_and_stays_with_its_account(service):
+    Path("token").write_text(OLD)
+    accept_only(service, NEW)
+    async with loaded(base_url=service.url, api_key_file="token") as model:
+        (server,) = model.servers()
+    Path("token").write_text(NEW)
+    http = BatchHttp()
+    try:
+        await http.send(server, "/batches", b"{}")
+    finally:
+        await http.close()
+    assert [each.headers["authorization"] for each in service.requests] == [f"Bearer {OLD}", f"Bearer {NEW}"]
+    assert server.key.account == model.servers()[0].key.account == "token"
 
 
 async def test_a_missing_file_and_a_second_key_are_named(service):

@@ -188,6 +188,19 @@ def test_what_the_model_cannot_enforce_is_checked_and_counted(server, http, clau
     assert (used["output_tokens"], used["estimated"], len(claude.requests)) == (claude.tokens["output"], 0, 1)
 
 
+def test_allowed_tools_do_not_change_the_list_to_which_thinking_is_bound(http):
+    history, tools = [ASKED], [TOOL, TOOL | {"name": "other"}]
+    only = [
+        {"type": "allowed_tools", "mode": "auto", "tools": [{"type": "function", "name": each["name"]}]}
+        for each in tools
+    ]
+    for choice in ("auto", only[0], "auto"):
+        response = respond(http, history, tools=tools, tool_choice=choice)
+        history += response["output"] + results_for(response)
+    answer = http.post("/responses", json={"model": "newest", "input": "Hi", "tools": tools, "tool_choice": only[1]})
+    assert "does not allow" in answer.json()["error"]["message"]
+
+
 def test_any_number_of_strict_tools_is_answered(http, claude):
     respond(http, "Hi", tools=[TOOL | {"name": f"t{n}", "strict": True} for n in range(30)])
     assert sum("strict" in each for each in claude.requests[0].body["tools"]) == 20

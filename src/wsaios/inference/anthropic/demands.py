@@ -11,28 +11,34 @@ class Demands(msgspec.Struct):
     """What is left for us to check.
 
     Attributes:
-        call: The tool that must be called. It is empty if any tool will do, and None if no call is needed.
+        call: Whether a tool must be called.
+        allowed: The only tools that may be called; None allows all.
         arguments: The schemas of the strict tools, by name.
         answer: The schema of the text.
         over_limit: Whether a tool was sent without ``strict`` because of the model's limits.
     """
 
-    call: str | None = None
+    call: bool = False
+    allowed: list[str] | None = None
     arguments: dict[str, Any] = {}
     answer: dict[str, Any] | None = None
     over_limit: bool = False
 
     @property
     def instruction(self) -> str:
-        """The words that ask for the call; empty if none is needed."""
-        tool = f"the tool {self.call}" if self.call else "one of the tools"
-        return "" if self.call is None else f"Respond by calling {tool}. Do not answer in text."
+        """The words that stand for ``tool_choice``; empty if the API enforces it."""
+        tools = "a tool" if self.allowed is None else f"the tool {' or '.join(self.allowed)}"
+        if self.call:
+            return f"Respond by calling {tools}. Do not answer in text."
+        return "" if self.allowed is None else f"In this response, you may call only {tools}."
 
     async def problem_of(self, content: list[dict[str, Any]], caller: Caller) -> str | None:
         """Return what is wrong with the blocks of a whole answer, if anything."""
         calls = [each for each in content if each["type"] == "tool_use"]
-        if self.call is not None and not (calls and all(self.call in {"", each["name"]} for each in calls)):
-            return f"the model did not call {self.call or 'a tool'} as tool_choice demands, and it cannot be forced to"
+        if self.call and not calls:
+            return "the model called no tool although tool_choice demands it, and it cannot be forced to"
+        if others := [each["name"] for each in calls if self.allowed is not None and each["name"] not in self.allowed]:
+            return f"the model called {others[0]}, which tool_choice does not allow"
         if caller.mismatch_of is None:
             return None
         for each in calls:

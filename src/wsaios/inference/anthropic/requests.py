@@ -126,13 +126,17 @@ def _translate_tool_choice(request: dict[str, Any], rules: Rules | None, demands
     choice, parallel = request.pop("tool_choice", None), request.pop("parallel_tool_calls", True)
     if choice is None and parallel:
         return
+    if isinstance(choice, dict) and choice["type"] == "allowed_tools":
+        demands.allowed = [each["function"]["name"] for each in choice["allowed_tools"]["tools"]]
+        choice = choice["allowed_tools"]["mode"]
     chosen = _tool_choice(choice or "auto")
     has_budget = request.get("thinking", {}).get("type") == "enabled"
     if chosen["type"] in {"any", "tool"} and rules is not None and (has_budget or not rules.forced_tools):
-        demands.call = chosen.get("name", "")
-        if not any(demands.call in {"", each.get("name")} for each in request.get("tools", ())):
-            raise InvalidRequest("'tool_choice' demands a tool that is not among the 'tools'")
+        demands.call, demands.allowed = True, [chosen["name"]] if "name" in chosen else demands.allowed
         chosen = {name: each for name, each in chosen.items() if name != "name"} | {"type": "auto"}
+    names = {each.get("name") for each in request.get("tools", ())}
+    if demands.instruction and not (names and names.issuperset(demands.allowed or ())):
+        raise InvalidRequest("'tool_choice' demands a tool that is not among the 'tools'")
     one_call = not parallel and chosen["type"] != "none"
     request["tool_choice"] = chosen | {"disable_parallel_tool_use": True} if one_call else chosen
 

@@ -100,7 +100,7 @@ def as_chat(
     """Translate a Responses request whose input has `params`. Raises `InvalidInput` for what chat cannot express."""
     if request.body.get("store") and not may_store:
         raise InvalidInput("store", "is not supported, because this model's conversation_memory_s is 0")
-    body = chat_body(request.body, params)
+    body = chat_body(request.body, params, keeps_tools=for_claude)
     return ApiRequest(CHAT, body if for_claude else body | {"messages": plain_messages(body["messages"])})
 
 

@@ -28,10 +28,11 @@ _ENCRYPTED_REASONING: Final = "reasoning.encrypted_content"
 """Clients ask for it in order to send the reasoning back, which they can do with the plain text that they get."""
 
 
-def chat_body(body: dict[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
+def chat_body(body: dict[str, Any], defaults: Mapping[str, Any], *, keeps_tools: bool) -> dict[str, Any]:
     """Return the chat request, on top of the chat parameters `defaults`, which include the token limit.
 
-    Fields that the Responses API does not define, such as ``top_k``, are copied.
+    Fields that the Responses API does not define, such as ``top_k``, are copied. Tools that ``tool_choice`` does not
+    allow are left out, unless the server `keeps_tools`, because it needs the same list throughout a conversation.
 
     Raises:
         InvalidInput: names a field that is invalid, or that asks for something that chat cannot do.
@@ -42,20 +43,21 @@ def chat_body(body: dict[str, Any], defaults: Mapping[str, Any]) -> dict[str, An
     if body.get("truncation") not in (None, "disabled"):
         raise untranslatable("truncation", "truncating the input")
     copied = {name: value for name, value in {**defaults, **without_nulls(body)}.items() if name not in _NOT_COPIED}
-    return copied | _tools(body) | _text(body) | _reasoning(body) | _logprobs(body) | {"messages": messages_of(body)}
+    tools = _tools(body, keeps_tools=keeps_tools)
+    return copied | tools | _text(body) | _reasoning(body) | _logprobs(body) | {"messages": messages_of(body)}
 
 
-def _tools(body: dict[str, Any]) -> dict[str, Any]:
+def _tools(body: dict[str, Any], *, keeps_tools: bool) -> dict[str, Any]:
     tools, choice = tools_of(body), body.get("tool_choice")
     if isinstance(choice, dict) and choice.get("type") == "allowed_tools":
-        allowed = [each for _, each in objects("tool_choice.tools", choice.get("tools"))]
-        names = [each.get("name") for each in allowed]
-        tools = {
-            name: each
-            for name, each in tools.items()
-            if each.name in names or (each.namespace and each.namespace in names)
-        }
+        names = [each.get("name") or "" for _, each in objects("tool_choice.tools", choice.get("tools"))]
+        allowed = {name: each for name, each in tools.items() if each.name in names or each.namespace in names}
         choice = choice.get("mode")
+        if keeps_tools and 0 < len(allowed) < len(tools):
+            listed = [{"type": "function", "function": {"name": name}} for name in allowed]
+            choice = {"type": "allowed_tools", "allowed_tools": {"mode": choice, "tools": listed}}
+        else:
+            tools = allowed
     elif isinstance(choice, dict):
         if choice.get("type") not in ("function", "custom"):
             raise untranslatable("tool_choice.type", f"a tool of the type {choice.get('type')!r:.80}")
