@@ -90,6 +90,7 @@ async def test_the_command_and_map_use_the_scheduler_that_owns_the_ledger(folder
         for words in ("ab", "abc", "abc"):
             done = await asyncio.to_thread(run, words)
             assert (done.status, results(folder)) == (0, list(words.upper())), done.err
+        assert "reusing 3 rows, paying for 0 rows" in (await asyncio.to_thread(run, "cba")).err
         options = {"model": "small", "prompt": "say {word}", "ledger": ledger}
         assert (await asyncio.to_thread(wsaios.map, [{"word": "c"}], **options))[0]["result"] == "SAY C"
         assert service.prompts == ["say a", "say b", "say c"]

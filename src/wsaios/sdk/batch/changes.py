@@ -60,9 +60,13 @@ def describe_cost(plan: BatchPlan, reused: int, asked: int) -> str:
     request = plan.request
     if request.model is None:
         return f"reusing {amount(reused, 'row')}, running {amount(asked, 'row')}"
-    has_others = request.cheap_model is not None or any(name.startswith(MODEL) for name in request.then)
-    others = f" of {request.model}; other models are paid only for requests without an answer" if has_others else ""
-    return f"reusing {amount(reused, 'row')}, paying for {amount(asked, 'row')}{others if plan.reuses else ''}"
+    if request.cheap_model is not None and plan.reuses:
+        # Which of the cheap model's earlier answers are kept is decided only during the run.
+        return f"reusing at least {amount(reused, 'row')}, paying for at most {amount(asked, 'row')}"
+    cost = f"reusing {amount(reused, 'row')}, paying for {amount(asked, 'row')}"
+    if plan.reuses and any(name.startswith(MODEL) for name in request.then):
+        return f"{cost} of {request.model}; later models are paid only for requests that have no answer"
+    return cost
 
 
 def functions_of(meta: Mapping[str, Any]) -> set[str]:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.batch_definition import BatchDefinition, Stop, pauses
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
-from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler
+from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler, WrongVersion
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
@@ -30,6 +30,7 @@ from wsaios.sdk.batch.changes import describe_change, describe_cost, may_continu
 from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.provider_progress import ProviderProgress
+from wsaios.sdk.batch.reusable_rows import answered_rows_on
 
 Phase = Literal["check", "accept", "run", "write"]
 TICK_S: Final = 0.1
@@ -93,10 +94,6 @@ class Host(ABC):
     async def final_progress(self, batch: Batch) -> BatchProgress:
         """Return the progress of a batch that has finished."""
         return await self.ask(BatchProgressOf(batch.id))
-
-    async def count_answered(self, plan: BatchPlan) -> int | None:  # noqa: ARG002  # for subclasses
-        """Return the number of the plan's rows for which the ledger has an answer; None if that is not known."""
-        return None
 
 
 class FileHost(Host):
@@ -172,9 +169,10 @@ class BatchDriver:
         reused = ended.get(State.SUCCEEDED, 0)
         failed = 0 if plan.request.retry_failed else ended.get(State.FAILED, 0) + ended.get(State.LOST, 0)
         if plan.reuses and reused + failed < plan.checked.rows:
-            if (answered := await self._host.count_answered(plan)) is None:
+            try:
+                reused = max(reused, len(await answered_rows_on(plan, self._host.ask)))
+            except WrongVersion:  # the scheduler is of an earlier release, and cannot count them
                 return
-            reused = max(reused, answered)
         self._listener.note(describe_cost(plan, reused, max(0, plan.checked.rows - reused - failed)))
 
     async def start(self, found: FoundBatch | None) -> Batch:

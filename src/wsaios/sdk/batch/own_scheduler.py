@@ -27,7 +27,6 @@ from wsaios.sdk.batch.blockers import describe_limits, refuse_paused
 from wsaios.sdk.batch.driver import TICK_S, BatchListener, FileHost
 from wsaios.sdk.batch.on_workers import is_stand_in, refuse_other_model
 from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.batch.reusable_rows import answered_rows
 from wsaios.sdk.batch.worker_signature import planned_for
 from wsaios.sdk.handler_info import described_by
 from wsaios.sdk.provider_batches import connect_provider_batches
@@ -74,10 +73,6 @@ class OwnScheduler(FileHost):
     def outcomes(self, batch: Batch) -> AsyncIterator[tuple[Outcome, bytes]]:
         """Yield the outcome and the encoded result of each finished row, in input order."""
         return self.wiring.service.waits.outcomes(batch.ranges)
-
-    async def count_answered(self, plan: BatchPlan) -> int | None:
-        """Return the number of the plan's rows for which the ledger has an answer."""
-        return len(await asyncio.to_thread(answered_rows, plan, self.url))
 
     async def checked(self, plan: BatchPlan, listener: BatchListener, wait_s: float | None) -> BatchPlan:
         """If only workers can import the handler, wait for one, and check the rows against its arguments.

@@ -6,49 +6,44 @@ from typing import Any
 
 import msgspec
 
-from wsaios.bootstrap.lanes import lanes_of
-from wsaios.bootstrap.log import StderrLog
-from wsaios.bootstrap.settings import Settings
-from wsaios.config.file import Config, read_config
-from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes, routes_of
+from wsaios.config.lanes import RemoteLane, remote_lanes, routes_of
 from wsaios.engines.invoke.annotations import arguments_taken, row_type
-from wsaios.engines.invoke.handler_import import import_function
-from wsaios.engines.invoke.handlers import Handler, Handlers
+from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.formats.batch_lines import ID_FIELD
-from wsaios.inference.models import resolve
-from wsaios.inference.serving.handler import ServedModel
-from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.batch_definition import PROMPT_START, PROMPT_START_LENGTH
 from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL, HandlerSpec
-from wsaios.scheduler.planning.batch_definitions import new_definition, no_effect, stage_prompts
-from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS, BatchOptions
+from wsaios.scheduler.planning.batch_definitions import no_effect, stage_prompts
+from wsaios.scheduler.planning.batch_options import BatchOptions
 from wsaios.scheduler.planning.calls import stages_of
-from wsaios.scheduler.planning.cascade_options import WHOLE_REQUEST
 from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.json_schema import schema_fields
-from wsaios.scheduler.planning.limits import of_handler, rate_of
-from wsaios.scheduler.planning.provider_batch_options import check_url
 from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.scheduler.service.batch_results import FIELDS, RESULT_TYPE
-from wsaios.sdk.batch.attachments import RUNNING_WITH_ATTACHMENTS, Attachments
+from wsaios.sdk.batch.attachments import Attachments
 from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.sdk.batch.kept_columns import KeptColumns, result_schema
 from wsaios.sdk.batch.on_workers import (
-    function_or_stand_in,
-    is_stand_in,
-    refuse_model_settings,
     with_own_actors,
 )
 from wsaios.sdk.batch.openai_file import refuse_options, refuse_other_output, request_lines
+from wsaios.sdk.batch.plan_handlers import (
+    add_callee,
+    add_cheap_model,
+    add_stage,
+    attempt_options,
+    check_definition,
+    check_model_settings,
+    limit_options,
+    registry_with_models,
+)
+from wsaios.sdk.batch.plan_identity import key_of, model_fingerprints, revisions_of, schema_order
 from wsaios.sdk.batch.prompts import prompts_of
 from wsaios.sdk.batch.request import BatchRequest, check_combination
 from wsaios.sdk.batch.result_files import Paths, RowId
-from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
@@ -180,7 +175,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             **({PROMPT_START: request.prompt[: 2 * PROMPT_START_LENGTH]} if request.attach and request.prompt else {}),
             **({"cheap": request.identity(BatchOptions)} if request.cheap_model else {}),
             "sent_columns": self.sent_columns,
-            **_model_fingerprints(self.intake, self.models),
+            **model_fingerprints(self.intake, self.models),
         }
 
     def arguments(self) -> Iterator[Mapping[str, object]]:
@@ -262,25 +257,25 @@ def prepare(
     check_combination(request)
     columns = ColumnMapping(tuple(request.mapping.items()))
     paths = _paths(request, file) if given.writes_file else None
-    registry = _registry_with_models(request, folder, given.config)
+    registry = registry_with_models(request, folder, given.config)
     handlers, models = registry.handlers, registry.models
     if models.config.limits:
         instead = "for this run use " + option("running") + " or " + option("rate")
         on_note("the file's [limits] apply only once a scheduler has stored them; " + instead)
-    _add_cheap_model(request, registry)
+    add_cheap_model(request, registry)
     request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
-    _check_model_settings(request, models)
-    handler, required, accepted = _add_callee(request, registry, folder, given, whole_requests=lines is not None)
+    check_model_settings(request, models)
+    handler, required, accepted = add_callee(request, registry, folder, given, whole_requests=lines is not None)
     prompts = _prompts(request, models, lines)
     stages_of(request.callee, request.way or ())
     for stage in request.then:
-        _add_stage(stage, _attempt_options(request), registry, folder, given)
+        add_stage(stage, attempt_options(request), registry, folder, given)
     then_prompts = stage_prompts(request.then_prompt or (), request.then)
     if request.then:
         chain = Chain(option("then"), request.stages, registry.specs.get, then_prompts)
         chain.check_answer({} if prompts is None else prompts.shared)
     specs = tuple(registry.specs.values())
-    _check_definition(request, registry, prompts)
+    check_definition(request, registry, prompts)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
     attachments = _attachments(request, file, folder, models, from_file=given.rows is None)
     wanted = tuple(dict.fromkeys((*wanted, *request.attach)))
@@ -326,13 +321,13 @@ def prepare(
     )
     if paths is not None:
         paths.check_format(checked.rows, layout)
-    key = _key(
+    key = key_of(
         request,
         columns,
         checked,
-        {"reading": table.reading(), "returned": paths is None or None, **_model_fingerprints(intake, models)},
+        {"reading": table.reading(), "returned": paths is None or None, **model_fingerprints(intake, models)},
     )
-    revisions = _revisions(handlers) | _schema_order(prompts) | dict(given.revisions)
+    revisions = revisions_of(handlers) | schema_order(prompts) | dict(given.revisions)
     return BatchPlan(
         request, file, table, intake, checked, paths, registry, specs, key, folder, revisions, kept, layout, on_note
     )
@@ -341,7 +336,7 @@ def prepare(
 def handler_options(plan: BatchPlan, name: str) -> dict[str, Any]:
     """Return the options with which one of the plan's handlers is registered."""
     request = plan.request
-    return _attempt_options(request) | (_limit_options(request, plan.models) if name == request.callee else {})
+    return attempt_options(request) | (limit_options(request, plan.models) if name == request.callee else {})
 
 
 def _paths(request: BatchRequest, file: InputFile) -> Paths:
@@ -361,90 +356,6 @@ def with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchReq
     refuse_options(unfit | {"id_column": request.id_column not in {None, ID_FIELD}})
     refuse_other_output(request.out)
     return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines
-
-
-def _registry_with_models(request: BatchRequest, folder: Path, config: Config | None) -> Registry:
-    """Find the models that the request names. The configuration is read only if it can matter."""
-    names = [each.removeprefix(MODEL) for each in request.then if each.startswith(MODEL)]
-    wanted = names or request.model is not None or request.config is not None
-    wanted = wanted or request.lane not in {None, *lanes_of(Settings())}
-    config = config or (read_config(request.config, folder) if wanted else Config(folder))
-    # Only the first handler may run in the lane that lists it; `prepare` looks that up.
-    registry = Registry(config, lanes_of(Settings(local_lanes(config.lanes))), StderrLog(), routes={})
-    models = registry.models
-    base_url, timeout_s = request.base_url, request.request_timeout_s
-    settings = _without_none(cache=request.cache or None, timeout_s=timeout_s)
-    for name in names:
-        models.find(name, base_url, **settings)
-    if request.model is not None:
-        own = _without_none(price=request.price, requests_per_minute=request.rpm, tokens_per_minute=request.tpm)
-        models.find(request.model, base_url, request.running, **own, **settings)
-    if request.cheap_model is not None:
-        models.find(request.cheap_model, base_url, **_without_none(price=request.cheap_price), **settings)
-    if request.cache and not models.served:
-        raise no_effect("cache", "applies only to a model, and not to the built-in one")
-    if base_url is not None and models.served.keys() <= models.config.models.keys():
-        raise no_effect("base_url", "applies only to a model that is not declared or built in, such as openai:NAME")
-    for model in models.served.values():
-        # The checks of the rows need its kind, and the reuse of answers needs the version of its weights.
-        model.backend.find()
-    return registry
-
-
-def _without_none(**settings: object) -> dict[str, Any]:
-    return {name: value for name, value in settings.items() if value is not None}
-
-
-def _check_model_settings(request: BatchRequest, models: Models) -> None:
-    """Refuse the settings of a model where they would have no effect."""
-    for name in request.given(("price", "rpm", "tpm")):
-        if request.model not in models.served:
-            raise no_effect(name, "applies only to a model that is not built in; to limit calls, use " + option("rate"))
-    if request.model is not None and _remote_lane(request, models):
-        refuse_model_settings(models.config.models.get(request.model), base_url=request.base_url, cache=request.cache)
-    if request.request_timeout_s is None:
-        return
-    on_server = {name for name, model in models.served.items() if model.backend.remote}
-    if not on_server:
-        raise no_effect("request_timeout_s", "applies only to a model on a server")
-    if request.model in on_server and _remote_lane(request, models):
-        raise no_effect("request_timeout_s", "does not reach workers; set the model's timeout_s in their settings")
-
-
-def _check_definition(request: BatchRequest, registry: Registry, prompts: Prompts | None) -> None:
-    """Refuse what the scheduler would refuse when the batch is submitted, before the input is read."""
-
-    def spec_of(name: str) -> HandlerSpec | None:
-        handler = registry.handlers.get(name)
-        return None if handler is None or is_stand_in(handler.function) else registry.specs[name]
-
-    options = {name: value for name, value in request.given(OPTIONS).items() if name not in CHANGEABLE}
-    try:
-        new_definition(
-            options | request.changeable(), request.callee, stages_of(request.callee, request.way or ()), spec_of
-        )
-    except InvalidInput as error:
-        if error.code == "no_price":
-            _explain_missing_price(request, registry.models)
-        raise
-    if prompts is not None and prompts.lines is not None:
-        if request.provider_batch:
-            check_url(prompts.lines.url)
-        if request.cheap_model is not None:
-            raise no_effect("cheap_model", WHOLE_REQUEST)
-
-
-def _explain_missing_price(request: BatchRequest, models: Models) -> None:
-    """Raise the error for a cost cap on a model without a price, with the ways in which this run can give it one."""
-    options = {request.model: "price", request.cheap_model: "cheap_price"}
-    for name, served in models.served.items():
-        if served.price is None:
-            how = (
-                "give " + option(options[name], "INPUT,OUTPUT") + " per million tokens, or " if name in options else ""
-            )
-            why = f" ({why})" if (why := models.why_unpriced(name)) else ""
-            reason = f"{name} has no price{why}; " + how + "set its price in wsaios.toml"
-            raise InvalidInput(option("max_cost"), reason, code="no_price") from None
 
 
 def _prompts(request: BatchRequest, models: Models, lines: RequestLines | None) -> Prompts | None:
@@ -468,135 +379,3 @@ def _attachments(
 def _cells(handler: Handler, *, spreadsheet: bool) -> TypedCells | None:
     taken = arguments_taken(handler.function, handler.context, batched=handler.batched)
     return TypedCells(taken, row_type(handler.function) if handler.batched else Any, spreadsheet=spreadsheet) or None
-
-
-def _remote_lane(request: BatchRequest, models: Models) -> dict[str, RemoteLane]:
-    return {name: lane for name, lane in remote_lanes(models.config.lanes).items() if name == request.lane}
-
-
-def _add_callee(
-    request: BatchRequest, registry: Registry, folder: Path, given: Supplied, *, whole_requests: bool
-) -> tuple[Handler, frozenset[str], frozenset[str] | None]:
-    """Register the first handler, and return it with the required and accepted argument names (None: any)."""
-    size, lane, models = request.batch_size, request.lane, registry.models
-    options = _attempt_options(request) | _limit_options(request, models)
-    if request.model is None:
-        find = function_or_stand_in if _remote_lane(request, models) else import_function
-        function = (
-            given.functions[request.callee] if request.callee in given.functions else find(request.callee, folder)
-        )
-        handler = registry.add_handler(request.callee, function, options, lane=lane, batch_size=size)
-        fields = arguments_taken(function, None, batched=True) if handler.batched else ()
-        required = frozenset((*handler.required, *(each.name for each in fields if each.required)))
-        return handler, required, handler.accepts
-    if (served := models.served.get(request.model)) is not None:
-        if _remote_lane(request, models):
-            served.backend.allow_missing_class()
-        if whole_requests and served.backend.remote:
-            size = size or 1  # each line is a request of its own, even for embeddings
-        handler = registry.install_model(served, options, lane=lane, batch_size=size)
-        return handler, frozenset(), Prompts(served.embeds).accepted
-    model = resolve(request.model)
-    handler = registry.add_handler(
-        request.callee, model.function, options, lane=lane or model.lane, batch_size=size or model.batch_size
-    )
-    names = frozenset({model.argument})
-    return handler, names, names
-
-
-def _add_cheap_model(request: BatchRequest, registry: Registry) -> None:
-    """Register the cheap model. It runs in the lane that the request names, or else in its own."""
-    if (name := request.cheap_model) is None:
-        return
-    models = registry.models
-    if (served := models.served.get(name)) is None:
-        resolve(name)  # raises the error for an unknown name
-        raise no_effect("cheap_model", f"compares the texts of two models, and {name} is an embedding model")
-    lane = request.lane or routes_of(models.config.lanes).get(MODEL + name)
-    if lane in remote_lanes(models.config.lanes):
-        refuse_model_settings(models.config.models.get(name), base_url=request.base_url, cache=request.cache)
-        served.backend.allow_missing_class()
-    registry.install_model(served, _attempt_options(request), lane=lane)
-
-
-def _add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder: Path, given: Supplied) -> None:
-    """Register the handler of a later stage."""
-    if stage in given.functions:
-        registry.add_handler(stage, given.functions[stage], options)
-    elif not stage.startswith(MODEL):
-        registry.add_handler(stage, import_function(stage, folder, option("then")), options)
-    elif (served := registry.models.served.get(stage.removeprefix(MODEL))) is not None:
-        registry.install_model(served, options)
-    else:
-        model = resolve(stage.removeprefix(MODEL))
-        registry.add_handler(stage, model.function, options, lane=model.lane, batch_size=model.batch_size)
-
-
-def _attempt_options(request: BatchRequest) -> dict[str, Any]:
-    return {} if request.max_attempts is None else {"max_attempts": request.max_attempts}
-
-
-def _limit_options(request: BatchRequest, models: Models) -> dict[str, Any]:
-    """Validate and return the first handler's limit. It is not part of the batch key, so a later run can change it."""
-    served = models.served.get(request.callee.removeprefix(MODEL)) if request.callee.startswith(MODEL) else None
-    if served is None or request.running is not None or _remote_lane(request, models):
-        running = request.running
-    elif request.learn and served.backend.remote:
-        running = served.config.running
-    elif request.attach and served.config.running is None:
-        running = min(served.running or RUNNING_WITH_ATTACHMENTS, RUNNING_WITH_ATTACHMENTS)
-    else:
-        running = served.running
-    rates = None if request.rate is None else {REQUESTS: rate_of(option("rate"), request.rate)}
-    of_handler(request.callee, running, rates, request.learn)
-    return {"running": running, "rates": rates, "learn": request.learn}
-
-
-def _revisions(handlers: Handlers) -> dict[str, str]:
-    found: dict[str, str | None] = {}
-    for handler in handlers:
-        if isinstance(handler.function, ServedModel):
-            found[handler.name] = model_revision(handler.function)
-        elif not handler.name.startswith(MODEL):
-            found[handler.name] = source_revision(handler.name, handler.function)
-    return {name: revision for name, revision in found.items() if revision is not None}
-
-
-def _schema_order(prompts: Prompts | None) -> dict[str, str]:
-    """Return a revision for the order in which a model writes the schema's fields, which the batch's key ignores."""
-    schema = None if prompts is None else prompts.shared.get("schema")
-    return (
-        {} if schema is None else {"the schema's fields": f"order:{fingerprint(msgspec.json.encode(schema).decode())}"}
-    )
-
-
-def _model_fingerprints(selection: RowSelection, models: Models) -> dict[str, str]:
-    """Return the fingerprints of the prompt options and the model settings, for those that are set."""
-    prompts = selection.prompts
-    values: dict[str, object] = {} if prompts is None else dict(prompts.shared)
-    if prompts is not None and prompts.labels is not None:
-        values["labels"] = values.pop("schema")
-    if prompts is not None and prompts.template is not None:
-        values["template"] = prompts.template.text
-    if selection.attachments is not None:
-        values["attachments"] = selection.attachments.fingerprint()
-    if selection.then_prompts:
-        values["then_prompts"] = selection.then_prompts
-    if models.served:
-        values["models"] = {name: model_identity(model) for name, model in models.served.items()}
-    return {name: fingerprint(value) for name, value in values.items()}
-
-
-def _key(
-    request: BatchRequest, columns: ColumnMapping, checked: CheckedInput, fingerprints: Mapping[str, object]
-) -> str:
-    # The batch of a run that allowed reuse holds earlier answers, so it must not be found by one that forbids it.
-    own_answers = {"reuse": False} if request.reuse is False and request.model is not None else {}
-    return batch_key(
-        content_digest=checked.digest,
-        mapping=columns,
-        id_column=request.id_column,
-        handler=request.callee,
-        options={"way": request.way, **request.identity(BatchRequest), **own_answers, **fingerprints},
-        limit=request.limit,
-    )
