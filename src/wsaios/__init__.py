@@ -5,10 +5,11 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from wsaios.bootstrap.settings import Settings
     from wsaios.engines.invoke.context import Context
+    from wsaios.engines.invoke.ending import restart_after_each_step
     from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
     from wsaios.kernel import errors
     from wsaios.kernel import policy as policies
-    from wsaios.kernel.durable import TaskStep
+    from wsaios.kernel.durable import SignalReceipt, TaskStep
     from wsaios.kernel.errors import BatchStopped
     from wsaios.kernel.limit import Learn, Limit, LimitView, Rate
     from wsaios.kernel.policy import FairShare
@@ -62,6 +63,7 @@ __all__ = [
     "RunView",
     "Scheduler",
     "Settings",
+    "SignalReceipt",
     "Stage",
     "StateChange",
     "StateStore",
@@ -81,6 +83,7 @@ __all__ = [
     "__version__",
     "errors",
     "policies",
+    "restart_after_each_step",
     "submit_in",
     "use_json_logs",
 ]
@@ -120,6 +123,8 @@ _EXPORTS = {
     "StateValue": "wsaios.kernel.state_value",
     "Status": "wsaios.kernel.views",
     "StepView": "wsaios.kernel.views",
+    "SignalReceipt": "wsaios.kernel.durable",
+    "restart_after_each_step": "wsaios.engines.invoke.ending",
     "Task": "wsaios.sdk.handles",
     "TaskStep": "wsaios.kernel.durable",
     "TaskExecutor": "wsaios.sdk.embedded.standalone",

@@ -121,6 +121,10 @@ def signal(
     data: Annotated[str, typer.Option("--data", metavar="JSON", help="The event's data.")] = "null",
     ledger: LedgerOption = None,
     *,
+    idempotency_key: Annotated[
+        str | None,
+        typer.Option("--idempotency-key", metavar="KEY", help="Deliver the event only once for this key."),
+    ] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Send an event, such as an approval, to a task. It is kept until the task waits for it."""
@@ -129,11 +133,11 @@ def signal(
             value = json.loads(data)
         except (ValueError, RecursionError) as error:
             raise InvalidInput("--data", f"this is not JSON: {error}") from None
-        client.signal_task(task_id, event, value)
+        receipt = client.signal_task(task_id, event, value, idempotency_key=idempotency_key)
         if as_json:
-            print_json({"id": task_id, "event": event})
+            print_json({"id": task_id, "event": event, **plain(receipt)})
         else:
-            print_lines([f"{task_id} has the event {event!r}"])
+            print_lines([receipt.describe(task_id, event)])
 
 
 @task.command()

@@ -217,7 +217,8 @@ def step_lines(steps: Iterable[TaskStep]) -> Iterator[str]:
 def _step_outcome(step: TaskStep) -> str:
     value = step.show if step.state == "waiting" else step.result
     text = step.error or ("" if value is None else msgspec.json.encode(value).decode())
-    return text if len(text) <= _SHORT else text[: _SHORT - 1] + "…"
+    text = text if len(text) <= _SHORT else text[: _SHORT - 1] + "…"
+    return f"{text} (sent by {step.sent_by})".lstrip() if step.sent_by else text
 
 
 def transition_lines(history: Iterable[Transition]) -> Iterator[str]:

@@ -10,7 +10,10 @@ from wsaios.kernel.usage import Spend, Usage
 STEPS: Final = "durable.steps"
 """The record collection of `StepRecord`, by `step_key`."""
 SIGNALS: Final = "durable.signals"
-"""The record collection of the events that no step has taken yet, by task, event name and arrival."""
+"""The record collection of the events that no step has taken yet, by task, event name and arrival.
+
+It also has the idempotency keys of a task's events.
+"""
 APPROVALS: Final = "durable.waits"
 """The record collection of `WaitView`, by tenant and `step_key`."""
 FUNCTIONS: Final = "durable.functions"
@@ -21,6 +24,8 @@ LATE: Final = "durable.late"
 """The record collection of `LateUsage`, by task."""
 PARENT: Final = "parent_step"
 """The key of `ParentStep` in the metadata of a batch."""
+DISCARD: Final = "\x1f"
+"""Follows a name in `Durable.retry` if that step, and those inside it, must run again although they succeeded."""
 MAX_SIGNALS: Final = 1000
 MAX_COST_REACHED: Final = "MaxCostReached"
 NEVER_US: Final = 1 << 62
@@ -54,6 +59,9 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
         wake_us: The end of a sleep, or the timeout of a wait for an event.
         show: JSON for the person who is to send the event.
         reserved: The part of the budget that its batch holds, in billionths.
+        arguments: A hash of its arguments.
+        typed: Its result fitted the annotation of its function.
+        sender: Who sent its event.
     """
 
     name: str
@@ -68,6 +76,9 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
     wake_us: int | None = None
     show: bytes = b""
     reserved: int = 0
+    arguments: str = ""
+    typed: bool = False
+    sender: str = ""
 
 
 class StepPage(msgspec.Struct, frozen=True, array_like=True):
@@ -75,12 +86,18 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
 
     Attributes:
         after: Where the next page begins; empty if this is the last.
-        suspend_after_s: How long the call may wait for a child in memory; None if it must never be suspended.
+        suspend_after_s: How long the call may wait in memory without being parked; None if it is never suspended.
+        park_s: How long it may stay parked while it waits for a child.
+        begun: The steps that an earlier start reached, and that have no outcome to return.
+        result_bytes: The limit on the result of a step. Like the two fields before it, release 0.3.0 does not send it.
     """
 
     steps: list[StepRecord]
     after: str
     suspend_after_s: float | None
+    park_s: float = 0.0
+    begun: list[str] | None = None
+    result_bytes: int = 0
 
 
 class StepWait(msgspec.Struct, frozen=True, array_like=True):
@@ -91,6 +108,7 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
     subject: str = ""
     seconds: float | None = None
     show: bytes = b""
+    arguments: str = ""
 
 
 class Budget(msgspec.Struct, array_like=True, gc=False):
@@ -111,6 +129,15 @@ class Budget(msgspec.Struct, array_like=True, gc=False):
     reserved: int = 0
 
 
+class CleanUp(msgspec.Struct, frozen=True, array_like=True):
+    """The cancelled task whose function a task runs. `meta` is that of its batch, if its arguments depend on that."""
+
+    task: int
+    stages_left: int
+    batch: int
+    meta: dict[str, Any] | None
+
+
 class Durable(msgspec.Struct, array_like=True, gc=False):
     """The part of a task's record that only durable functions and their children have.
 
@@ -129,6 +156,8 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
         orphaned: It is cancelled because its parent has ended.
         digest: For a child, the hash of its handler and arguments.
         passed, charged: For a replayed child, the usage that its parent has got, and the cost that `root` has.
+        arguments: For a child, the `StepRecord.arguments` of its step.
+        cleans: Set for the task that runs the clean-up of a cancelled function.
     """
 
     recorded: bool = False
@@ -147,6 +176,8 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     digest: str = ""
     passed: Spend | None = None
     charged: int = 0
+    arguments: str = ""
+    cleans: CleanUp | None = None
 
 
 class LateUsage(msgspec.Struct, frozen=True, array_like=True):
@@ -182,6 +213,7 @@ class TaskStep(msgspec.Struct, frozen=True):
         usage: The tokens and cost of that child.
         due_at: The end of a sleep, or the timeout of a wait for an event.
         show: What `wait_for` shows to the person who is to send the event.
+        sent_by: Who sent the event: a credential of the service, a user of the operating system, or a task.
     """
 
     name: str
@@ -195,6 +227,30 @@ class TaskStep(msgspec.Struct, frozen=True):
     usage: Usage | None = None
     due_at: datetime | None = None
     show: Any = None
+    sent_by: str | None = None
+
+
+class SignalReceipt(msgspec.Struct, frozen=True):
+    """What became of an event that was sent to a task.
+
+    Attributes:
+        awaited: The task was waiting for this event. If it was not, the event is kept until it does.
+        waits_for: The events that the task was waiting for.
+        repeated: The event had been sent before with this idempotency key, so it was not delivered again.
+    """
+
+    awaited: bool
+    waits_for: list[str]
+    repeated: bool = False
+
+    def describe(self, task_id: str, event: str) -> str:
+        """Say in a sentence what became of the event."""
+        if self.repeated:
+            return f"{task_id} already had the event {event!r} with this idempotency key"
+        if self.awaited:
+            return f"{task_id} has the event {event!r}"
+        others = ", ".join(map(repr, self.waits_for)) or "no event"
+        return f"{task_id} has the event {event!r} for later, but does not wait for it now; it waits for {others}"
 
 
 class WaitView(msgspec.Struct, frozen=True):

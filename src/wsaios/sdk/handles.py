@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from wsaios.kernel.durable import TaskStep
+from wsaios.kernel.durable import SignalReceipt, TaskStep
 from wsaios.kernel.ids import IdRange, encode, walk
 from wsaios.kernel.task import Batch as BatchRow
 from wsaios.kernel.task_log import LogLine
@@ -63,13 +63,17 @@ class Task:
         """Return the steps of a durable function in the order in which they started."""
         return await self._operations.task_steps(self.id)
 
-    async def signal(self, event: str, data: Any = None) -> None:
+    async def signal(self, event: str, data: Any = None, *, idempotency_key: str | None = None) -> SignalReceipt:
         """Send an event to this task. It is durable on return, and is kept until `Context.wait_for` takes it.
+
+        The receipt says whether the task waits for this event. If it waits only for others, a warning is logged too.
+        An event with the same name and `idempotency_key` as an earlier one is not delivered again.
 
         Raises:
             NotPossible: the task has ended, or 1,000 events are already stored for it and have not been received.
+            InvalidInput: the `idempotency_key` was used with other data.
         """
-        await self._operations.signal_task(self.id, event, data)
+        return await self._operations.signal_task(self.id, event, data, idempotency_key=idempotency_key)
 
     async def cancel(self, reason: str = "") -> str:
         """Cancel the task and return its new state. A running handler is asked to stop; its result is discarded."""

@@ -11,7 +11,7 @@ import msgspec
 
 from wsaios.kernel.alert import AlertList
 from wsaios.kernel.codec.json_value import checked
-from wsaios.kernel.durable import TaskStep
+from wsaios.kernel.durable import SignalReceipt, TaskStep
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.ids import encode
@@ -33,6 +33,7 @@ from wsaios.scheduler.planning.batch_options import changes_of
 from wsaios.scheduler.planning.calls import check_name
 from wsaios.sdk.definitions import Definition, plan_from
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
+from wsaios.sdk.task_signals import receipt_of, signal_request
 
 
 class Operations(ABC):
@@ -117,9 +118,12 @@ class Operations(ABC):
         """Return the steps of a durable function in the order in which they started. Other tasks have none."""
         return await self._send(requests.TaskSteps(number_of(task_id)))
 
-    async def signal_task(self, task_id: str, event: str, data: Any = None) -> None:
+    async def signal_task(
+        self, task_id: str, event: str, data: Any = None, *, idempotency_key: str | None = None
+    ) -> SignalReceipt:
         """Send an event to one task, as `Task.signal` does."""
-        await self._send(requests.SignalTask(number_of(task_id), check_name("event", event), checked(data, "data")))
+        request = signal_request(number_of(task_id), event, data, idempotency_key)
+        return receipt_of(request, await self._send(request))
 
     async def state_history(self, key: str) -> list[StateChange]:
         """Return the latest values of a state key, newest first.

@@ -233,6 +233,7 @@ class WorkerProgram:
             options.labels,
             options.resources,
             release=__version__,
+            cleans_up=True,
             started_s=self._started_s,
             config_version=self._config.version,
             config_error=self._config.error,

@@ -3,6 +3,7 @@ import asyncio
 import pytest
 
 from wsaios import Scheduler
+from wsaios.scheduler.core.durable import functions as core_functions
 
 LIMIT_S = 60
 
@@ -32,3 +33,9 @@ async def in_state(task, state):
 async def suspended(task):
     """Wait until a task that had no delay is suspended."""
     await in_state(task, "pending")
+
+
+@pytest.fixture
+def no_parking(monkeypatch):
+    """Suspend a function that waits for a child without the usual minute in memory."""
+    monkeypatch.setattr(core_functions, "PARK_S", 0.01)

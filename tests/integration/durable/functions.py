@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import tempfile
 from pathlib import Path
 
 from wsaios import Context, Scheduler
@@ -34,12 +35,30 @@ async def refund(log: str, context: Context):
     return {"pid": pid, "rows": rows}
 
 
+async def read(path: str) -> str:
+    await asyncio.sleep(2.5)
+    return Path(path).read_text()  # a small file
+
+
+async def book(log: str, wait: str, context: Context):
+    """Call a slow child that needs its slot, its key and its folder. Then wait until it is cancelled."""
+    with tempfile.TemporaryDirectory() as folder:
+        await context.step("write", effect, f"{folder}/file", "text")
+        await context.call("read", "read", {"path": f"{folder}/file"}, concurrency_key=log, max_attempts=1)
+    try:
+        await (context.wait_for("paid") if wait == "event" else context.call("paid", "absent"))
+    finally:
+        await context.step("free", effect, log, f"freed {context.cancelled} {context.task_id}")
+
+
 EFFECTS = ["look-up", "decline", "answered yes", "pay", "pay"]
 
 
 def register(scheduler, **options):
     scheduler.add_handler("double", double, **options)
     scheduler.add_handler("refund", refund, backoff_initial_s=0, **options)
+    scheduler.add_handler("read", read, **options)
+    scheduler.add_handler("book", book, **options)
     return scheduler
 
 

@@ -116,6 +116,7 @@ async def test_a_replay_runs_only_the_failed_rows_of_a_child_batch(scheduler):
     assert (calls, (await task.status()).usage.cost) == ({0: 1, 1: 2, 2: 1}, 4)
 
 
+@pytest.mark.usefixtures("no_parking")
 async def test_cancelling_reaches_all_descendants_and_a_replay_starts_them_again(scheduler):
     @scheduler.handler(timeout_s=600)
     async def middle(context: Context):
@@ -303,6 +304,7 @@ async def test_what_a_function_used_before_a_suspension_counts_against_its_max_c
         await task.result(LIMIT_S)
 
 
+@pytest.mark.usefixtures("no_parking")
 async def test_a_function_that_waits_for_room_in_its_budget_is_suspended(scheduler):
     @scheduler.handler(timeout_s=600)
     async def wide(context: Context):

@@ -1,5 +1,6 @@
 """The same durable function in a worker process, on a Celery worker, and through the service and the command."""
 
+import asyncio
 import json
 import os
 import secrets
@@ -11,7 +12,8 @@ from typer.testing import CliRunner
 
 from tests.integration.cluster.helpers import Cluster
 from tests.integration.durable import functions
-from tests.integration.durable.conftest import LIMIT_S, until
+from tests.integration.durable.conftest import LIMIT_S, suspended, until
+from tests.integration.durable.test_cancelling import has_step
 from tests.integration.service.helpers import finished, ok, problem, submit
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import Served
@@ -39,20 +41,36 @@ async def check_refund(scheduler, log, **options):
     assert (status.attempt, status.usage.cost) == (2, 0.75)
 
 
+async def check_clean_up(scheduler, log, wait):
+    task = await scheduler.submit("book", {"log": str(log), "wait": wait}, concurrency_key=str(log))
+    await has_step(task, "paid", "waiting")
+    # Nothing shows that a call has been parked, which takes a tenth of a second.
+    await (suspended(task) if wait == "event" else asyncio.sleep(2))
+    await task.cancel()
+    await has_step(task, "free")
+    assert log.read_text() == f"freed True {task.id}\n"
+
+
+async def check_clean_ups(scheduler, folder):
+    await asyncio.gather(*(check_clean_up(scheduler, folder / wait, wait) for wait in ("event", "child")))
+
+
 async def test_a_function_and_its_children_share_a_process_lane_with_one_slot(tmp_path):
     scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"process": LaneSpec("process", 1, "process")})
     async with functions.register(scheduler, lane="process"):
         await check_refund(scheduler, tmp_path / "log", tenant="acme")
+        await check_clean_ups(scheduler, tmp_path)
 
 
 async def test_a_function_and_its_children_share_a_celery_worker_with_one_slot(tmp_path):
     (tmp_path / "redis").mkdir()
     with served_redis(tmp_path / "redis") as redis, Cluster(tmp_path, redis.url, f"l{secrets.token_hex(3)}") as cluster:
-        cluster.configure('handlers = ["refund", "double"]\n')
+        cluster.configure('handlers = ["refund", "double", "book", "read"]\n')
         shutil.copy(functions.__file__, cluster.away)
         cluster.worker("--app", "functions:app", "--slots", 1)
         async with cluster.scheduler() as scheduler:
             await check_refund(scheduler, tmp_path / "log", tenant="acme")
+            await check_clean_ups(scheduler, tmp_path)
 
 
 def test_an_approval_through_the_service_and_the_command(tmp_path):
@@ -86,18 +104,22 @@ def test_an_approval_through_the_service_and_the_command(tmp_path):
         approval["since"] = waits[0]["since"]
         ok(http.post(f"/tasks/{first}/signal", json=approval, headers=key))
         assert finished(http, f"/tasks/{first}")["state"] == "failed"
-        ok(http.post(f"/tasks/{first}/signal", json=approval, headers=key))
+        assert ok(http.post(f"/tasks/{first}/signal", json=approval, headers=key))["repeated"]
         problem(http.post(f"/tasks/{first}/signal", json=approval), 409)
         ok(http.post(f"/tasks/{first}/replay", json={"from_step": "answered"}))
         assert finished(http, f"/tasks/{first}")["state"] == "succeeded"
         steps = {each["name"]: each for each in ok(viewer.get(f"/tasks/{first}/steps"))["items"]}
         assert list(steps) == ["look-up", "decline", "plan", "rows", "approval", "answered", "cool-off", "pay"]
         assert (steps["plan"]["result"], steps["rows"]["usage"]["cost"]) == (4, 0.5)
+        assert not steps["approval"]["sent_by"].startswith("user:")
         assert (tmp_path / "1").read_text().count("answered") == 2
 
         assert '{"amount":4}' in command("show", second)
-        command("signal", second, "approval", "--data", '"yes"')
+        assert "it waits for 'approval'" in command("signal", second, "aproval")
+        for words in ("has the event", "already had"):
+            assert words in command("signal", second, "approval", "--data", '"yes"', "--idempotency-key", "k")
         finished(http, f"/tasks/{second}")
+        assert "sent by user:" in command("show", second)
         assert json.loads(command("show", second, "--json"))["steps"][-1]["error"] == "LookupError: pay"
         command("replay", second, "--from", "pay")
         assert finished(http, f"/tasks/{second}")["state"] == "succeeded"

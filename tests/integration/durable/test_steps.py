@@ -216,7 +216,7 @@ async def test_a_replay_from_a_named_step_runs_it_and_the_later_ones_again(sched
 
 
 @pytest.mark.parametrize(
-    "value, words", [("x" * (2 << 20), "the limit is"), (object(), "its result")], ids=["large", "not JSON"]
+    "value, words", [("x" * (33 << 20), "the limit is"), (object(), "its result")], ids=["large", "not JSON"]
 )
 async def test_a_result_that_cannot_be_stored_fails_the_task_without_a_retry(scheduler, value, words):
     ran = []

@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import getpass
 import weakref
 
 import pytest
@@ -269,3 +270,23 @@ async def test_data_that_does_not_fit_the_result_type_is_refused_and_the_functio
     await scheduler.replay(task.id, from_step="approval#2")
     await task.signal("approval", data=False)
     assert await task.result(LIMIT_S) is False
+
+
+async def test_an_event_with_a_key_is_delivered_once_and_its_receipt_names_the_awaited_events(scheduler, monkeypatch):
+    @scheduler.handler()
+    async def ask_twice(context: Context):
+        return [await context.wait_for("approval") for _ in range(2)]
+
+    task = await scheduler.submit("ask_twice")
+    await suspended(task)
+    misspelt = await task.signal("aproval")
+    assert (misspelt.awaited, misspelt.waits_for) == (False, ["approval"])
+    assert (await task.signal("approval", 1, idempotency_key="first")).awaited is True
+    advance(monkeypatch, 7200)
+    assert (await task.signal("approval", 1, idempotency_key="first")).repeated
+    with pytest.raises(errors.InvalidInput, match="with other data"):
+        await task.signal("approval", 3, idempotency_key="first")
+    await task.signal("approval", 2, idempotency_key="second")
+    assert await task.result(LIMIT_S) == [1, 2]
+    assert (await task.signal("approval", 2, idempotency_key="second")).repeated
+    assert [step.sent_by for step in await task.steps()] == [f"user:{getpass.getuser()}"] * 2

@@ -1,9 +1,12 @@
 """Agents in handlers: their models, budgets, tools and approvals."""
 
 import asyncio
+from contextlib import nullcontext
+from datetime import date
 
+import httpx
 import pytest
-from pydantic_ai import Agent, DeferredToolResults, RunContext
+from pydantic_ai import Agent, DeferredToolResults, ModelRetry, RunContext
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.exceptions import ModelHTTPError, UserError
 from pydantic_ai.models.fallback import FallbackModel
@@ -12,7 +15,7 @@ from pydantic_core import to_jsonable_python
 
 from tests.acceptance.model_service import chat, error, model_service, tool_calls
 from tests.integration.durable.conftest import LIMIT_S, suspended, until
-from wsaios import Context, Scheduler
+from wsaios import Context, Scheduler, restart_after_each_step
 from wsaios.kernel.errors import TaskFailed
 from wsaios.sdk.pydantic_ai import Approvals, Durability, ScheduledModel, durable
 
@@ -204,3 +207,98 @@ async def test_a_handler_that_forgets_durable_is_told_and_other_code_runs_plainl
 async def test_a_scheduled_model_refuses_what_it_cannot_do(settings, told):
     with pytest.raises(UserError, match=told):
         await agent_with(model_settings=settings).run("go")
+
+
+async def restarted(scheduler, agent, **options):
+    """Run an agent in a function that starts again after each step, and return its task and its runs' results."""
+    results = []
+
+    async def handler(context: Context):
+        with durable(context):
+            results.append(await agent.run("go", **{name: make() for name, make in options.items()}))
+        await context.sleep("last", 0)
+
+    scheduler.add_handler("agent", restart_after_each_step(handler))
+    return await scheduler.submit("agent"), results
+
+
+async def test_an_output_function_runs_once_and_its_result_keeps_its_type(scheduler, service):
+    service.script = lambda _: tool_calls((f"c{len(service.requests)}", "final_result", {"day": len(service.requests)}))
+    ran = []
+
+    def book(day: int):
+        ran.append(day)
+        if day == 1:
+            raise ModelRetry("that day is taken")
+        return date(2030, 1, day), b"ticket"
+
+    task, results = await restarted(scheduler, agent_with(output_type=book))
+    await task.result(LIMIT_S)
+    assert (ran, [each.output for each in results]) == ([1, 2], [(date(2030, 1, 2), b"ticket")] * 2)
+
+
+async def test_the_usage_of_delegated_agents_is_counted_after_a_restart(scheduler, service):
+    service.script = calls_then_echo(("1", "delegate", {}), ("2", "delegate", {}))
+    agent, inner = agent_with(), Agent(TestModel())
+
+    @agent.tool
+    async def delegate(run: RunContext) -> str:
+        return (await inner.run("help", usage=run.usage)).output
+
+    task, results = await restarted(scheduler, agent)
+    await task.result(LIMIT_S)
+    assert [(each.usage.requests, each.usage.tool_calls) for each in results] == [(4, 2)] * 2
+
+
+@pytest.mark.parametrize("changes", [True, False])
+async def test_a_restart_fails_if_it_would_skip_a_tool_that_changed_deps(scheduler, service, changes):
+    service.script = calls_then_echo(("1", "add", {}))
+    agent = agent_with()
+
+    class Cart:
+        def __init__(self):
+            self.items, self.client = [], httpx.Client()
+
+    @agent.tool
+    def add(run: RunContext) -> str:
+        run.deps.client.close()
+        run.deps.items += ["tea"] * changes
+        return "added"
+
+    task, _ = await restarted(scheduler, agent, deps=Cart)
+    with pytest.raises(TaskFailed, match="changed the agent's deps") if changes else nullcontext():
+        await task.result(LIMIT_S)
+
+
+async def test_an_approval_inside_a_delegated_agent_suspends_the_task(scheduler, service):
+    service.script = calls_then_echo(("1", "delegate", {}))
+    agent, paid = agent_with(), []
+    inner = Agent(TestModel(), name="inner", capabilities=[Approvals(), Durability()])
+    inner.tool_plain(name="refund", requires_approval=True)(lambda: paid.append(1))
+
+    @agent.tool_plain
+    async def delegate() -> str:
+        return (await inner.run("refund")).output
+
+    task = await start(scheduler, agent)
+    [wait] = await waits_of(task, 1)
+    await suspended(task)
+    assert (await task.signal(wait.name, data=True)).awaited is True
+    await task.result(LIMIT_S)
+    assert (paid, len(service.requests)) == ([1], 2)
+
+
+async def test_a_retry_after_unusable_answers_asks_again_and_keeps_the_tool_calls(scheduler, service):
+    answers = [("work", {}), *[("final_result", {"response": each}) for each in ("many", "lots", 7)]]
+    service.script = lambda _: tool_calls((f"c{len(service.requests)}", *answers[len(service.requests) - 1]))
+    agent, ran = agent_with(output_type=int), []
+    agent.tool_plain(name="work")(lambda: ran.append(1))
+    task = await start(scheduler, agent)
+
+    assert (await task.result(LIMIT_S), ran, (await task.status()).attempt) == (7, [1], 2)
+
+
+@pytest.mark.parametrize("model", [TestModel, lambda: ScheduledModel("chat")])
+async def test_an_agent_without_durability_gets_a_warning(scheduler, model):
+    with pytest.warns(UserWarning, match=r"add Durability\(\)"):
+        await (await start(scheduler, Agent(model()))).result(LIMIT_S)

@@ -55,8 +55,6 @@ class Engine:
 
 
 class TestDurability(DurableEngineSuite):
-    """The case ``MCP`` skips itself unless Pydantic AI's extra for MCP is installed."""
-
     @pytest.fixture
     def anyio_backend(self):
         return "asyncio"

@@ -31,23 +31,34 @@ class CallLog:
         changed: Whether it has lines that `take` has not returned yet.
     """
 
-    __slots__ = ("_added", "_lines", "changed")
+    __slots__ = ("_added", "_announced", "_kept", "_lines", "_taken", "changed")
 
     def __init__(self) -> None:
         self._lines: deque[LogLine] = deque(maxlen=MAX_LINES)
-        self._added = 0
-        self.changed = False
+        self._added = self._kept = 0
+        self.changed = self._announced = self._taken = False
 
     def add(self, line: LogLine) -> bool:
         """Add a line, and return whether it is the first since `take`."""
         self._lines.append(line)
         self._added += 1
-        first, self.changed = not self.changed, True
+        first, self.changed = not self._announced, True
+        self._announced = True
         return first
+
+    def reached_step(self, *, again: bool) -> None:
+        """Note that a durable function is at a step. If it has been there before, drop the lines that led there."""
+        if again and self._added > self._kept:
+            for _ in range(min(self._added - self._kept, len(self._lines))):
+                self._lines.pop()
+            self._added = self._kept
+            # Lines that have been reported must be replaced.
+            self.changed, self._announced = self._taken or bool(self._lines), False
+        self._kept = self._added
 
     def take(self) -> bytes:
         """Return the last lines as a JSON array. If earlier ones were dropped, the first line says how many."""
-        self.changed = False
+        self.changed, self._announced, self._taken = False, False, True
         added, room = self._added, MAX_BYTES
         kept: deque[LogLine] = deque()
         for line in reversed(self._lines.copy()):
@@ -55,7 +66,7 @@ class CallLog:
             if room < 0 and kept:
                 break
             kept.appendleft(line)
-        if added > len(kept):
+        if kept and added > len(kept):
             notice = f"earlier lines that were not kept: {added - len(kept):,}"
             kept.appendleft(LogLine(kept[0].at, "info", notice, "wsaios", kept[0].attempt))
         return msgspec.json.encode(list(kept))

@@ -189,7 +189,8 @@ class Context:
         than once, the later steps are numbered: ``poll``, ``poll#2``.
 
         Raises:
-            InvalidInput: a step with this name is in progress, or the result is not JSON or is too large.
+            InvalidInput: a step with this name is in progress; the result is not JSON, is too large, holds a secret or
+                would come back changed; a stored result no longer fits its type; or the items of a loop have moved.
         """
         return await self._steps().step(name, function, args, kwargs)
 
@@ -275,6 +276,8 @@ class Context:
             if len(self._attempts) != 1 or getattr(getattr(self._call, "handler", None), "batched", False):
                 raise InvalidInput("step", "a batched handler has no steps; register the handler unbatched")
             self._journal = Journal(self._owner, self._attempts, self._writer, self._call)
+            if hasattr(self._call, "journal"):
+                self._call.journal = self._journal
         return self._journal
 
     @property
@@ -289,8 +292,11 @@ class Context:
 
     @property
     def cancelled(self) -> bool:
-        """Whether the handler should stop, because the call was cancelled or has timed out."""
-        return self._call.cancelled
+        """Whether the handler should stop, because the call was cancelled or has timed out.
+
+        It is false while a durable function is being suspended, although that raises `CancelledError` too.
+        """
+        return self._call.cancelled if self._journal is None else self._journal.cancelled
 
     @property
     def at_most_once(self) -> bool:
@@ -300,12 +306,12 @@ class Context:
     @property
     def task_id(self) -> str:
         """The public id of the task."""
-        return encode(self._attempts[0].task)
+        return encode(self._attempts[0].cleans or self._attempts[0].task)
 
     @property
     def task_ids(self) -> list[str]:
         """The task ids of all rows in this call, in order."""
-        return [encode(attempt.task) for attempt in self._attempts]
+        return [encode(attempt.cleans or attempt.task) for attempt in self._attempts]
 
     @property
     def batch_id(self) -> str | None:

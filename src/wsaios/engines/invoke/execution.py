@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import Protocol
+from typing import Any, Protocol
 
 import msgspec
 
@@ -55,6 +55,9 @@ class Execution(msgspec.Struct, eq=False):
         charges: The requests that a model has got, by task.
         log: The lines that the handler has logged, if any.
         on_log: Called in the thread that logs, when `log` has changed.
+        root: The asyncio task that awaits a handler which has a `Context`, on any lane.
+        journal: The `Journal` of a durable function.
+        parked: It is a durable function that waits in memory for a child, with its timeout stopped.
     """
 
     work: Work
@@ -86,6 +89,9 @@ class Execution(msgspec.Struct, eq=False):
     used: UsedByRows | None = None
     charges: dict[int, list[Charge]] | None = None
     log: CallLog | None = None
+    root: asyncio.Task[Any] | None = None
+    journal: Any = None
+    parked: bool = False
 
     @property
     def slot_released(self) -> bool:

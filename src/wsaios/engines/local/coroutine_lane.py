@@ -9,6 +9,7 @@ from typing import Any
 from wsaios.engines.invoke.arguments import Arguments
 from wsaios.engines.invoke.batch_call import BatchCall
 from wsaios.engines.invoke.django_connections import close_broken_connections
+from wsaios.engines.invoke.ending import supervised
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import raised, returned, stopped
 from wsaios.engines.local.slot_release import CALL
@@ -151,7 +152,8 @@ class CoroutineLane:
         if attempt.traceparent is not None:
             enter_attempts(run.attempts)
         try:
-            value = await run.handler.function(**self._arguments.of(run))
+            call = run.handler.function(**self._arguments.of(run))
+            value = await (call if run.handler.context is None else supervised(call, run))
             ended = stopped(run, run.attempts) if run.overdue else [returned(attempt, value, self._writer)]
         except GeneratorExit as error:
             if self._is_dropped(run):
@@ -159,6 +161,9 @@ class CoroutineLane:
             ended = raised(run.attempts, error)
         except BaseException as error:  # noqa: BLE001  # a handler's SystemExit must end its attempt, not the process
             ended = stopped(run, run.attempts) if _stops(run, error) else raised(run.attempts, error)
+            if run.overdue:
+                # The timeout may have ended only the wait for the steps beside one that failed.
+                ended[0].failed_steps = raised(run.attempts, error)[0].failed_steps
             close_broken_connections()
         self._finish(run, ended)
 

@@ -8,11 +8,13 @@ from typing import Any
 
 from wsaios.engines.local.blocked_calls import BlockedCalls
 from wsaios.engines.local.coroutine_lane import CoroutineLane
+from wsaios.engines.local.parking import Parking
+from wsaios.engines.local.plain_waits import PlainWaits
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.scheduler.api.calls import CallDispatcher
-from wsaios.scheduler.api.requests import A, CallComponent, Request
+from wsaios.scheduler.api.requests import A, AwaitStep, CallComponent, Request
 
 
 class LocalOwner:
@@ -32,13 +34,22 @@ class LocalOwner:
         self._tracker = tracker
         self._thread = threading.get_ident()
         tracker.thread_waits = self._blocked = BlockedCalls(tracker)
+        self._plain_waits = PlainWaits(tracker)
+        self._parking = Parking(tracker)
 
     def ask(self, attempts: Sequence[Attempt], request: Request[A]) -> Future[A]:
         """Send a request to the dispatcher."""
         self._tracker.check_usable("this call's context")
+        if (refusal := self._parking.refusal(request)) is not None:
+            return refusal
         future = asyncio.run_coroutine_threadsafe(self._answer(attempts, request), self._tracker.loop)
+        self._parking.follow(request, future)
         run = self._tracker.running.get((attempts[0].task, attempts[0].fence)) if request.waits else None
-        if run is not None and not isinstance(run.lane, CoroutineLane):
+        if run is None or isinstance(run.lane, CoroutineLane):
+            return future
+        if isinstance(request, AwaitStep) and request.wait.kind in {"call", "call_many"}:
+            self._plain_waits.release_slot(run.keys[0], future)
+        else:
             self._blocked.track_wait(run, waiting=True)
             future.add_done_callback(lambda _: self._blocked.track_wait(run, waiting=False))
         return future

@@ -1,4 +1,4 @@
-"""Release the slot of a plain function on a worker while it waits for other tasks.
+"""Release the slot of a plain function while it waits: for any task on a worker, and for a durable child anywhere.
 
 All handlers of a worker share its slots, so a waiting function could otherwise keep out the coroutines that would have
 a lane of their own in the scheduler's process. The function keeps its thread or process, and its lane gets another one.
@@ -29,7 +29,7 @@ class PlainWaits:
     def release_slot(self, key: Key, until: "Future[Any]") -> None:
         """Release the slot of an attempt until the future is done, unless it is a coroutine's. Any thread may call."""
         run = self._tracker.running.get(key)
-        if run is not None and not run.handler.coroutine:
+        if run is not None and isinstance(run.lane, ThreadLane | ProcessLane):
             self._changes.post((run, until))
             until.add_done_callback(lambda _: self._changes.post((None, until)))
 

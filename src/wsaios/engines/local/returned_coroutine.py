@@ -6,6 +6,7 @@ from concurrent.futures import wait
 from contextvars import Context
 from typing import Any, Final
 
+from wsaios.engines.invoke.ending import supervised
 from wsaios.engines.invoke.execution import Execution
 
 _CANCEL_CHECK_S: Final = 0.05
@@ -20,7 +21,7 @@ def run_on_loop(
     async def guarded() -> tuple[Any, BaseException | None]:
         tasks.append(asyncio.current_task())
         try:
-            return await coroutine, None
+            return await supervised(coroutine, run), None
         except BaseException as error:  # noqa: BLE001  # a handler's SystemExit must end its attempt, not the loop
             return None, error
 
@@ -47,4 +48,4 @@ async def until_cancelled(coroutine: Coroutine[Any, Any, Any], run: Execution) -
             loop.call_later(_CANCEL_CHECK_S, check)
 
     loop.call_later(_CANCEL_CHECK_S, check)
-    return await coroutine
+    return await supervised(coroutine, run)

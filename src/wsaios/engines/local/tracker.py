@@ -54,6 +54,7 @@ class Tracker:
         self.loop = loop
         self.warn = warn
         self.owner: Owner = NO_OWNER
+        self.draining = 0
         self.thread_waits: SlotReleasingLane | None = None
         self._pid = os.getpid()
         self.deadlines = Deadlines(loop, _overdue)
@@ -237,11 +238,14 @@ class Tracker:
 
     async def wait_reported(self, timeout_s: float) -> bool:
         """Wait until the outcomes of all calls are reported; return False on timeout."""
+        self.draining += 1
         try:
             async with asyncio.timeout(timeout_s):
                 await self._all_reported.wait()
         except TimeoutError:
             return False
+        finally:
+            self.draining -= 1
         self.flush()
         return True
 

@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from wsaios.engines.invoke.owner import Answer, encoded_request
+from wsaios.engines.local.parking import Parking
 from wsaios.engines.local.plain_waits import PlainWaits
 from wsaios.engines.local.tracker import Tracker
 from wsaios.engines.remote.request_messages import Answers, CallRequest, Poll, Requests
@@ -53,6 +54,7 @@ class Channel:
     def __init__(self, tracker: Tracker, send: Callable[[Requests], None], keep_alive: Callable[[], bool]) -> None:
         self._tracker = tracker
         self._plain_waits = PlainWaits(tracker)
+        self._parking = Parking(tracker)
         self._send = send
         self._keep_alive = keep_alive
         self._thread = threading.get_ident()
@@ -69,6 +71,8 @@ class Channel:
         self._tracker.check_usable("this call's context")
         if not self._served:
             raise _old_scheduler()
+        if (refusal := self._parking.refusal(request)) is not None:
+            return refusal
         if request.deduplicated and not getattr(request, "token", ""):
             request = replace(request, token=secrets.token_hex(16))
         data, future = encoded_request(request), Future[Any]()
@@ -79,6 +83,7 @@ class Channel:
             self._open[message.id] = _Open(future, request, message, self._session)
             self._polls = True
         future.add_done_callback(partial(self._forget, message))
+        self._parking.follow(request, future)
         self._send(Requests([message]))
         if request.waits:
             self._plain_waits.release_slot(keys[0], future)

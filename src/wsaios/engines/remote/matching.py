@@ -23,10 +23,12 @@ class Needs(NamedTuple):
     Attributes:
         names: The names of the arguments, once for each different set among the call's rows.
         responses_api: It is a request to a model's Responses API, which release 0.2.0 does not have.
+        cleans_up: It is the clean-up of a cancelled durable function, which release 0.3.0 would run as a new task.
     """
 
     names: frozenset[frozenset[str]] = frozenset()
     responses_api: bool = False
+    cleans_up: bool = False
 
 
 _NOTHING: Final = Needs()
@@ -39,7 +41,8 @@ def needs_of(work: Work) -> Needs:
         return (
             Needs(responses_api=True) if any(bytes(each.get("url", b"")) == _RESPONSES for each in asked) else _NOTHING
         )
-    return Needs(frozenset([frozenset(found) for each in work.attempts if (found := _fields(each)) is not None]))
+    names = frozenset([frozenset(found) for each in work.attempts if (found := _fields(each)) is not None])
+    return Needs(names, cleans_up=bool(work.attempts[0].cleans))
 
 
 def matching(handler: str, needs: Needs, workers: Sequence[Capacity]) -> tuple[list[Capacity], str]:
@@ -56,6 +59,8 @@ def matching(handler: str, needs: Needs, workers: Sequence[Capacity]) -> tuple[l
 def _mismatch(handler: str, needs: Needs, registration: Registration, declared: set[str]) -> str:
     if needs.responses_api and not registration.release:
         return "has the Responses API; upgrade the workers of release 0.2.0"
+    if needs.cleans_up and not registration.cleans_up:
+        return "can run the clean-up of a cancelled function; upgrade the workers of release 0.3.0"
     offer = registration.handlers[handler]
     spec = offer.spec
     for names in needs.names:

@@ -47,6 +47,7 @@ class Registration(msgspec.Struct, frozen=True):
     started_s: float = 0.0
     config_version: int = 0
     config_error: str = ""
+    cleans_up: bool = False
 
 
 class Load(msgspec.Struct, frozen=True):

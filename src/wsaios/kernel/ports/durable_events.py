@@ -10,22 +10,30 @@ from wsaios.kernel.task import NewTask
 
 
 class ReadSteps(msgspec.Struct):
-    """Read the finished steps that follow the key `after`. The reply is a `StepPage`."""
+    """Read the finished steps that follow the key `after`. The reply is a `StepPage`.
+
+    With `cancelled`, the reply is an empty page if the attempt ended because its task was cancelled, and else None.
+    """
 
     token: Any
     task: int
     fence: int
     after: str
+    cancelled: bool = False
 
 
 class WriteStep(msgspec.Struct):
-    """Store the outcome of a step that ran in the call for `ran_us`. The reply is True."""
+    """Store the outcome of a step that ran in the call for `ran_us`. The reply is True.
+
+    With `cancelled`, the step is part of the clean-up of a cancelled task.
+    """
 
     token: Any
     task: int
     fence: int
     step: StepRecord
     ran_us: int
+    cancelled: bool = False
 
 
 class WatchStep(msgspec.Struct):
@@ -62,9 +70,22 @@ class Suspend(msgspec.Struct):
     names: list[str]
 
 
-class DeliverSignal(msgspec.Struct):
-    """Keep an event for a task, and wake the task if it waits for it. `data` is JSON. The reply is None.
+class Park(msgspec.Struct):
+    """Release the concurrency key of a call that waits for a child. The reply is whether it may stay in memory.
 
+    With `back`, take the key again. The reply is then True, once the call has it.
+    """
+
+    token: Any
+    task: int
+    fence: int
+    back: bool
+
+
+class DeliverSignal(msgspec.Struct):
+    """Keep an event for a task, and wake the task if it waits for it. `data` is JSON. The reply is a `SignalReceipt`.
+
+    An event with the name and `key` of an earlier one is not delivered, as long as the task exists.
     With `again`, a `client_token` that was accepted before does not deliver the event twice. With `since`, the event
     is refused unless it answers the wait that began then; `tenant` must then be the task's.
     """
@@ -77,6 +98,8 @@ class DeliverSignal(msgspec.Struct):
     again: bool = False
     since: datetime | None = None
     tenant: str = ""
+    key: str = ""
+    sender: str = ""
 
 
 class KeepSubtask(msgspec.Struct):
@@ -91,4 +114,4 @@ class KeepSubtask(msgspec.Struct):
     key: str
 
 
-DurableEvent = ReadSteps | WriteStep | WatchStep | UnwatchStep | Suspend | DeliverSignal | KeepSubtask
+DurableEvent = ReadSteps | WriteStep | WatchStep | UnwatchStep | Suspend | Park | DeliverSignal | KeepSubtask

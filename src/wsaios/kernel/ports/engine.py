@@ -23,7 +23,8 @@ class Attempt(msgspec.Struct, gc=False):
     """One attempt of a task: its encoded arguments and the context that its handler can read.
 
     `number` counts attempts from 1. `saved` is the task's last checkpoint, if any. `gpus` are the indices of the
-    GPUs that a worker of a remote lane has reserved for it.
+    GPUs that a worker of a remote lane has reserved for it. `cleans` is the id of the cancelled durable function
+    whose clean-up this task runs, or 0.
     """
 
     task: int
@@ -36,6 +37,7 @@ class Attempt(msgspec.Struct, gc=False):
     saved: bytes | None = None
     traceparent: str | None = None
     gpus: tuple[int, ...] = ()
+    cleans: int = 0
 
 
 class Work(msgspec.Struct, gc=False):

@@ -142,6 +142,11 @@ async def _only_default(caller: Caller, request: Any) -> Any:
     return request
 
 
+async def _signalled(caller: Caller, request: requests.SignalTask) -> requests.SignalTask:
+    await caller.check("task", request.task)
+    return replace(request, sender=encode(caller.attempts[0].task))
+
+
 async def _own_step(caller: Caller, request: Any) -> Any:
     """Allow a request about the steps of the call's own attempt."""
     if not any((each.task, each.fence) == (request.task, request.fence) for each in caller.attempts):
@@ -159,7 +164,7 @@ _RULES: Final[dict[type, Rule]] = {
     requests.WhyOf: owned("task"),
     requests.ListTasks: of_tenant,
     requests.ActOn: _acted,
-    requests.SignalTask: owned("task"),
+    requests.SignalTask: _signalled,
     requests.TaskSteps: owned("task"),
     requests.ListWaits: of_tenant,
     requests.LoadSteps: _own_step,
@@ -167,6 +172,8 @@ _RULES: Final[dict[type, Rule]] = {
     requests.AwaitStep: _own_step,
     requests.StopAwaiting: _own_step,
     requests.SuspendCall: _own_step,
+    requests.ParkCall: _own_step,
+    requests.ResumeCall: _own_step,
     requests.FollowOpen: _followed,
     requests.FollowNext: unchanged,
     requests.FollowEnd: unchanged,

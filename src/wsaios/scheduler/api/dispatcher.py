@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.kernel.batch_definition import BatchDefinition, definition_of
 from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.durable import SignalReceipt
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.filters import BatchFilter, TaskFilter
@@ -72,6 +73,7 @@ from wsaios.scheduler.api.requests import (
     LockAct,
     OrderBy,
     OverviewOf,
+    ParkCall,
     PublishedOf,
     PublishOn,
     PutBlob,
@@ -79,6 +81,7 @@ from wsaios.scheduler.api.requests import (
     Ranges,
     Request,
     ResultOf,
+    ResumeCall,
     RolloutOf,
     RouteOn,
     RunDefinition,
@@ -161,19 +164,21 @@ class Dispatcher:
             ArgumentsOf: self._arguments,
             WhyOf: lambda request: inspector.why(request.task),
             ActOn: self._act,
-            SignalTask: lambda each: durable.signal(
-                each.task, each.event, each.data, ClientToken(each.token, each.again), each.since
-            ),
+            SignalTask: self._signal_task,
             TaskLogs: lambda request: task_logs(inspector, service.records, request.task),
             TaskSteps: lambda request: durable.steps(request.task),
             ListWaits: lambda request: durable.waits(request.tenant, request.cursor, request.limit, request.task),
-            LoadSteps: lambda each: durable.read(each.task, each.fence, each.after),
-            SaveStep: lambda each: durable.write(each.task, each.fence, each.step, each.ran_us),
+            LoadSteps: lambda each: durable.read(each.task, each.fence, each.after, cancelled=each.cancelled),
+            SaveStep: lambda each: durable.write(
+                each.task, each.fence, each.step, each.ran_us, cancelled=each.cancelled
+            ),
             AwaitStep: lambda each: durable.watch(
                 each.task, each.fence, each.wait, [arguments_of(row) for row in each.rows], each.options
             ),
             StopAwaiting: lambda each: durable.unwatch(each.task, each.fence, each.name),
             SuspendCall: lambda each: durable.suspend(each.task, each.fence, each.names),
+            ParkCall: lambda each: durable.park(each.task, each.fence, back=False),
+            ResumeCall: lambda each: durable.park(each.task, each.fence, back=True),
             RunStart: self._run_start,
             PublishOn: self._publish,
             RouteOn: lambda request: service.workflows.versions.route(request.name, request.shares),
@@ -360,6 +365,13 @@ class Dispatcher:
     async def _act(self, request: ActOn) -> str | int:
         check_integer("number", request.scope.number, 0, MAX_NUMBER)
         return await self._service.control.act(request.verb, request.scope, request.reason)
+
+    async def _signal_task(self, request: SignalTask) -> SignalReceipt | None:
+        sent = ClientToken(request.token, request.again)
+        receipt = await self._service.durable.signal(
+            request.task, request.event, request.data, sent, request.since, key=request.key, sender=request.sender
+        )
+        return receipt if request.receipt else None
 
     async def _run_start(self, request: RunStart) -> int:
         service, arguments, sent = (

@@ -12,7 +12,7 @@ from wsaios.kernel.alert import AlertList
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch, HandlerInfo
 from wsaios.kernel.config_version import ConfigVersion
-from wsaios.kernel.durable import StepPage, StepRecord, StepWait, TaskStep, WaitView
+from wsaios.kernel.durable import SignalReceipt, StepPage, StepRecord, StepWait, TaskStep, WaitView
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import GoalVerb, GoalView
 from wsaios.kernel.limit import Limit, LimitView
@@ -761,8 +761,11 @@ class ScanRecords(Read[list[Record]], frozen=True, tag="records_scan"):
     descending: bool
 
 
-class SignalTask(Write[None], frozen=True, tag="task_signal"):
-    """Deliver an event to one task, for its `Context.wait_for`. With `since`, only to the wait that began then."""
+class SignalTask(Write[SignalReceipt | None], frozen=True, tag="task_signal"):
+    """Deliver an event to one task, for its `Context.wait_for`. With `since`, only to the wait that began then.
+
+    The answer is None without `receipt`, because a client of release 0.3.0 can read no other.
+    """
 
     deduplicated: ClassVar[bool] = True
     task: Number
@@ -771,6 +774,9 @@ class SignalTask(Write[None], frozen=True, tag="task_signal"):
     token: Token = ""
     again: bool = False
     since: datetime | None = None
+    key: Token = ""
+    sender: str = ""
+    receipt: bool = False
 
     def inspects(self) -> int:
         """Return the task's id."""
@@ -808,12 +814,14 @@ class ListWaits(Read[list[WaitView]], frozen=True, tag="waits"):
 class LoadSteps(Write[StepPage | None], frozen=True, tag="steps_load"):
     """Return a page of the ended steps of a running call.
 
-    Like the next four requests, only that call can make it, and the answer is None if its attempt is over.
+    Like the next six requests, only that call can make it, and the answer is None if its attempt is over. With
+    `cancelled`, ask only whether its task was cancelled, so that it may store the steps of its clean-up.
     """
 
     task: Number
     fence: int
     after: str
+    cancelled: bool = False
 
 
 class SaveStep(Write[bool | None], frozen=True, tag="step_save"):
@@ -824,6 +832,7 @@ class SaveStep(Write[bool | None], frozen=True, tag="step_save"):
     fence: int
     step: StepRecord
     ran_us: int
+    cancelled: bool = False
 
 
 class AwaitStep(Write[StepRecord | None], frozen=True, tag="step_await"):
@@ -854,6 +863,20 @@ class SuspendCall(Write[bool | None], frozen=True, tag="call_suspend"):
     task: Number
     fence: int
     names: list[str]
+
+
+class ParkCall(Write[bool | None], frozen=True, tag="call_park"):
+    """Give up the concurrency key while the call waits for a child. Return False if it may not stay in memory."""
+
+    task: Number
+    fence: int
+
+
+class ResumeCall(Write[bool | None], frozen=True, tag="call_resume"):
+    """Return when a parked call has its concurrency key again."""
+
+    task: Number
+    fence: int
 
 
 TimedWait = ResultOf | BatchEnd | RunEnd | RunResult

@@ -610,9 +610,13 @@ def _fill(works: list[Work], committed: Committed) -> None:
     for work in works:
         for attempt in work.attempts:
             if attempt.codec == _FETCH:
-                payload = payloads[attempt.task]
+                number = attempt.cleans or attempt.task
+                if attempt.cleans and number not in payloads:
+                    # The cancelled task has been deleted, so its clean-up fails for lack of arguments.
+                    continue
+                payload = payloads[number]
                 attempt.codec, attempt.payload = payload.codec, payload.data
-                if saved and (kept := saved.get(attempt.task)) is not None:
+                if saved and (kept := saved.get(number)) is not None:
                     attempt.saved = kept.data
 
 

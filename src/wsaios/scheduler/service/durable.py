@@ -9,9 +9,11 @@ import msgspec
 
 from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.codec.text import storable
 from wsaios.kernel.durable import (
     APPROVALS,
     STEPS,
+    SignalReceipt,
     StepPage,
     StepRecord,
     StepWait,
@@ -25,7 +27,7 @@ from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports import durable_events as ev
 from wsaios.kernel.retry import CALL_OUTAGE_S
-from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES, MODEL, Failure, Flag
+from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES, MODEL, NAME_LENGTH, Failure, Flag
 from wsaios.kernel.views import moment, moment_or_none
 from wsaios.scheduler.core.tasks.admission import RUN
 from wsaios.scheduler.core.tasks.batch_keys import BATCH
@@ -61,15 +63,17 @@ class DurableService:
         self._records = records
         self._inspector = inspector
 
-    async def read(self, task: int, fence: int, after: str) -> StepPage | None:
+    async def read(self, task: int, fence: int, after: str, *, cancelled: bool) -> StepPage | None:
         """Return a page of the steps that have ended."""
-        page: StepPage | None = await self._post(lambda token: ev.ReadSteps(token, task, fence, after))
-        return page
+        page: StepPage | None = await self._post(lambda token: ev.ReadSteps(token, task, fence, after, cancelled))
+        return page and msgspec.structs.replace(
+            page, result_bytes=max(self._submissions.model_bytes, MAX_PAYLOAD_BYTES)
+        )
 
-    async def write(self, task: int, fence: int, step: StepRecord, ran_us: int) -> bool | None:
+    async def write(self, task: int, fence: int, step: StepRecord, ran_us: int, *, cancelled: bool) -> bool | None:
         """Store the outcome of a step, and return once it is durable."""
         done: bool | None = await self._post(
-            lambda token: ev.WriteStep(token, task, fence, step, ran_us), 1, len(step.result)
+            lambda token: ev.WriteStep(token, task, fence, step, ran_us, cancelled), 1, len(step.result)
         )
         return done
 
@@ -113,6 +117,11 @@ class DurableService:
         refused: bool | None = await self._post(lambda token: ev.Suspend(token, task, fence, names))
         return refused
 
+    async def park(self, task: int, fence: int, *, back: bool) -> bool | None:
+        """Release the concurrency key of a call that waits for a child or, with `back`, wait to take it again."""
+        allowed: bool | None = await self._post(lambda token: ev.Park(token, task, fence, back))
+        return allowed
+
     async def keep(self, parent: int, kind: Subtask, options: Mapping[str, Any]) -> None:
         """Protect a subtask and its idempotency key from pruning for as long as the task `parent` exists.
 
@@ -122,7 +131,9 @@ class DurableService:
             tenant = _KEY_SPACES[kind] + (options.get("tenant") or DEFAULT_TENANT)
             await self._post(lambda token: ev.KeepSubtask(token, parent, tenant, key))
 
-    async def signal(self, task: int, event: str, data: object, sent: ClientToken, since: datetime | None) -> None:
+    async def signal(
+        self, task: int, event: str, data: object, sent: ClientToken, since: datetime | None, *, key: str, sender: str
+    ) -> SignalReceipt:
         """Deliver an event to a task, and return once it is durable.
 
         With `since`, the event must be the first answer to the wait that began at that time.
@@ -134,9 +145,13 @@ class DurableService:
         if isinstance(encoded, Failure):
             raise InvalidInput("data", encoded.message)
         tenant = "" if since is None else (await self._inspector.view(task)).shard.tenant
-        await self._post(
-            lambda token: ev.DeliverSignal(token, task, name, encoded, *sent, since, tenant), 1, len(encoded)
+        key, sender = key and check_name("idempotency_key", key), storable(sender)[:NAME_LENGTH]
+        receipt: SignalReceipt = await self._post(
+            lambda token: ev.DeliverSignal(token, task, name, encoded, *sent, since, tenant, key, sender),
+            1,
+            len(encoded),
         )
+        return receipt
 
     async def steps(self, task: int) -> list[TaskStep]:
         """Return the steps of a task in the order in which they started. Beyond 8 MiB, results are left out.
@@ -222,4 +237,5 @@ def _view(step: StepRecord, *, ended: bool) -> TaskStep:
         usage=None if step.spend is None else step.spend.view(),
         due_at=moment_or_none(step.wake_us),
         show=msgspec.json.decode(step.show or b"null"),
+        sent_by=step.sender or None,
     )

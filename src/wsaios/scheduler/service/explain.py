@@ -239,7 +239,7 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> Blocker | None:
         return Blocker("pause", f"its batch {encode(view.shard.batch, 'batch')} is paused{f': {stop}' if stop else ''}")
     if core.cycle.bulk_held and not view.shard.grade:
         return Blocker("pause", f"bulk tasks are {core.cycle.bulk_held}")
-    return _absent(core, view.shard.handler, lane)
+    return absent(core, view.shard.handler, lane)
 
 
 def _suspected(core: Core, task: Task) -> str:
@@ -252,7 +252,8 @@ def _suspected(core: Core, task: Task) -> str:
     return f"{what} was running during several scheduler crashes, so it must run alone"
 
 
-def _absent(core: Core, handler: str, lane: str) -> Blocker | None:
+def absent(core: Core, handler: str, lane: str) -> Blocker | None:
+    """Return the blocker for a handler or lane that no scheduler or worker offers, or None."""
     remote = core.executor.remote
     if lane in remote and handler not in remote[lane]:
         detail = f"{NO_WORKER} yet: waiting for a worker with {handler!r} to join lane {lane!r}"
@@ -273,7 +274,7 @@ def missing_handlers_and_lanes(core: Core) -> list[Blocker]:
         if window.parked in {"handler", "lane"} and window.place() is not None:
             handler = window.shard.handler
             spec = executor.handlers.get(handler)
-            found.add(_absent(core, handler, window.shard.lane or (spec.lane if spec is not None else "")))
+            found.add(absent(core, handler, window.shard.lane or (spec.lane if spec is not None else "")))
     return sorted(filter(None, found), key=attrgetter("detail"))
 
 

@@ -4,7 +4,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.durable.functions import describe
-from wsaios.scheduler.service.explain import Blocker
+from wsaios.scheduler.service.explain import Blocker, absent
 
 
 def waits_of(core: Core | None, task: Task) -> Blocker | None:
@@ -17,4 +17,11 @@ def waits_of(core: Core | None, task: Task) -> Blocker | None:
     else:
         return None
     kinds = {wait.kind for wait in waits}
-    return Blocker("event" if "wait_for" in kinds else "time" if kinds == {"sleep"} else "child", detail)
+    kind = "event" if "wait_for" in kinds else "time" if kinds == {"sleep"} else "child"
+    for wait in waits:
+        if core is not None and wait.kind in {"call", "call_many"}:
+            spec = core.executor.handlers.get(wait.subject)
+            missing = absent(core, wait.subject, "" if spec is None else spec.lane)
+            if missing is not None:
+                return Blocker(kind, f"{detail}; {missing.detail}", missing.cause)
+    return Blocker(kind, detail)

@@ -107,6 +107,7 @@ class SubmitService:
         self._post = partial(post, loop)
         self._clock = clock
         self._limits = limits
+        self.model_bytes = limits.model_bytes
         self._calls = TaskBuilder(limits.payload_bytes)
         self._large = LargeCalls(store_blob, limits.payload_bytes, limits.bytes_for(MODEL))
         # Not the core's specs: it learns of a new handler only at its next step, and has none during a rebuild.

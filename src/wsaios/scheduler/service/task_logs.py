@@ -16,4 +16,4 @@ async def task_logs(inspector: Inspector, records: RecordService, task: int) -> 
     tenant = (await inspector.view(task)).shard.tenant
     stored = await records.get(LOGS, log_keys(log_prefix(tenant, task)))
     attempts = [msgspec.json.decode(record.value, type=list[LogLine]) for record in stored]
-    return [line for lines in sorted(attempts, key=lambda lines: lines[0].at) for line in lines]
+    return [line for lines in sorted(filter(None, attempts), key=lambda lines: lines[0].at) for line in lines]

@@ -7,7 +7,7 @@ from pydantic_ai import DeferredToolRequests, DeferredToolResults, RunContext, T
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.tools import AgentDepsT
 
-from wsaios.sdk.pydantic_ai.scope import current_scope, digest
+from wsaios.sdk.pydantic_ai.scope import INSIDE, current_scope, digest
 
 _SHOWN_CHARS = 2500
 """This many characters fit into the `show` of a wait, whatever they are."""
@@ -43,9 +43,11 @@ class Approvals(AbstractCapability[AgentDepsT]):
             f"{text[:_SHOWN_CHARS]}… ({len(text):,} characters)" if len(text) > _SHOWN_CHARS else call.args_as_dict()
         )
         try:
-            answer = await scope.context.wait_for(
-                event, timeout_s=self.timeout_s, show={"tool": call.tool_name, "arguments": shown}
-            )
+            # The tool that has delegated to this agent must not keep the task in memory for days.
+            with scope.journal.interruptible(INSIDE.get()):
+                answer = await scope.context.wait_for(
+                    event, timeout_s=self.timeout_s, show={"tool": call.tool_name, "arguments": shown}
+                )
         except TimeoutError:
             return ToolDenied("The tool call was not approved in time.")
         fields = answer if isinstance(answer, dict) else {"approved": answer}

@@ -1,37 +1,41 @@
 """The capability that stores an agent's model requests and tool calls as steps."""
 
 from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from functools import partial
+from typing import Any, Final
 
 from pydantic_ai import AgentRunResult, RunContext
-from pydantic_ai.capabilities import WrapRunHandler
+from pydantic_ai.capabilities import WrapOutputProcessHandler, WrapRunHandler
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     BaseDurabilityCapability,
     DurabilityEngineSpec,
-    DurableOperationId,
     ExternalEventError,
     ExternalEventWaiter,
-    JournalCallableOperationBackend,
     RoleBasedOperationConfig,
     conversation_id_from_run_id,
     durable_unit_scope,
-    record_durable_unit,
     replay_scope,
 )
-from pydantic_ai.exceptions import UserError
+from pydantic_ai.exceptions import UnexpectedModelBehavior, UserError
+from pydantic_ai.output import OutputContext
 from pydantic_ai.tools import AgentDepsT
 
 from wsaios.engines.local.slot_release import CALL
 from wsaios.kernel.errors import InvalidInput
 from wsaios.sdk.pydantic_ai.scope import SCOPE, Scope, current_scope, digest
+from wsaios.sdk.pydantic_ai.steps import UNUSED, Steps, output_step
+
+_STORES_OUTPUT: Final = ContextVar("wsaios_agent_stores_output", default=False)
 
 
 class Durability(BaseDurabilityCapability[AgentDepsT]):
-    """Makes an agent durable: each model request and tool call is a step of the handler that runs it; see `durable`.
+    """Makes an agent durable: each model request, tool call and output function is a step; see `durable`.
 
-    Only their results are stored, never the conversation. Outside any handler, the agent runs without durability.
+    Only their results are stored, never the conversation or `deps`. If a tool has changed `deps`, the task fails when
+    it starts again. Outside any handler, the agent runs without durability.
     """
 
     engine_spec = DurabilityEngineSpec(
@@ -48,10 +52,10 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
         """Whether the current code is inside `durable`."""
         return SCOPE.get() is not None
 
-    def get_durable_operation_backend(self) -> "_Steps":
+    def get_durable_operation_backend(self) -> Steps:
         """Return the backend that runs operations as steps."""
         config = RoleBasedOperationConfig[dict[str, Any]](model={}, event={}, capability={}, tool={})
-        return _Steps(agent_name=self.name, default_model_id=self.default_model_id, config=config)
+        return Steps(agent_name=self.name, default_model_id=self.default_model_id, config=config)
 
     def get_default_run_id(self) -> str | None:
         """Return an id that is the same after a restart."""
@@ -75,13 +79,40 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
         """
         if not self.in_durable_context and CALL.get() is None:
             return await handler()
+        scope = _scope()
+        scope.checked = True
         try:
-            await _scope().context.step(self._step_name("start"), _now)
+            start = await scope.context.step(self._step_name("start"), _start)
         except InvalidInput as error:
             hint = "runs that overlap each need a block `with durable(context, NAME):` with a name of its own"
             raise UserError(f"the agent {self.name!r} cannot start ({error}); {hint}") from error
-        with replay_scope():
-            return await super().wrap_run(ctx, handler=handler)
+        unused: list[str] = []
+        # In a run that release 0.3.0 began, the steps inside an output function are stored under other names.
+        tokens = UNUSED.set(unused), _STORES_OUTPUT.set(isinstance(start, dict))
+        try:
+            with replay_scope():
+                return await super().wrap_run(ctx, handler=handler)
+        except UnexpectedModelBehavior as error:
+            scope.journal.blame(error, unused)
+            raise
+        finally:
+            UNUSED.reset(tokens[0])
+            _STORES_OUTPUT.reset(tokens[1])
+
+    async def wrap_output_process(
+        self,
+        ctx: RunContext[AgentDepsT],
+        *,
+        output_context: OutputContext,
+        output: Any,
+        handler: WrapOutputProcessHandler,
+    ) -> Any:
+        """Run an output function as a step, unless it is given a part of a streamed answer."""
+        if not (output_context.has_function and _STORES_OUTPUT.get()) or ctx.partial_output:
+            return await handler(output)
+        call = output_context.tool_call
+        name = self._step_name("output" if call is None else f"output@{digest(call.tool_call_id)}")
+        return await output_step(name, partial(handler, output), ctx)
 
     async def durable_sleep(self, seconds: float) -> None:
         """Wait between two polls of a provider's job."""
@@ -93,35 +124,6 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
 
     def _step_name(self, what: str) -> str:
         return f"{_scope().prefix}{self.name}__{what}"
-
-
-class _Steps(JournalCallableOperationBackend[dict[str, Any]]):
-    def execution_attempt(self) -> int:
-        return _scope().context.attempt
-
-    async def execute(
-        self,
-        *,
-        operation_id: DurableOperationId,  # noqa: ARG002  # `name` is derived from it
-        name: str,
-        body: Callable[[], Awaitable[object]],
-        cache_key: tuple[object, ...],
-        config: dict[str, Any],  # noqa: ARG002  # steps have no options
-    ) -> object:
-        scope, executed = _scope(), False
-
-        async def run() -> Any:
-            nonlocal executed
-            executed = True
-            return await body()
-
-        # Tool calls run at the same time, and may start in another order after a restart.
-        call_id = next(filter(None, (getattr(each, "tool_call_id", None) for each in cache_key)), None)
-        suffix = "" if call_id is None else f"@{digest(call_id)}"
-        try:
-            return await scope.context.step(f"{scope.prefix}{name}{suffix}", run)
-        finally:
-            record_durable_unit(executed=executed)
 
 
 class _Signals(ExternalEventWaiter):
@@ -148,6 +150,10 @@ class _Signals(ExternalEventWaiter):
 
 def _scope() -> Scope:
     return current_scope("Durability")
+
+
+async def _start() -> Any:
+    return {"at": await _now()}
 
 
 async def _now() -> datetime:

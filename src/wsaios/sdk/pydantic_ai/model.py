@@ -17,7 +17,7 @@ from wsaios.inference.formats.responses import error_response
 from wsaios.kernel.durable import MAX_COST_REACHED
 from wsaios.kernel.errors import TaskFailed
 from wsaios.kernel.task import MODEL
-from wsaios.sdk.pydantic_ai.scope import current_scope
+from wsaios.sdk.pydantic_ai.scope import INSIDE, current_scope
 
 _CONNECTION_SETTINGS: Final = ("timeout", "extra_headers", "max_retries")
 
@@ -70,6 +70,8 @@ class _ChildTasks(AsyncOpenAI):
             raise UserError(f"ScheduledModel answers only chat requests, not {options.url}")
         scope, body = current_scope("ScheduledModel"), {**options.json_data, **(options.extra_json or {})}
         model = options.json_data["model"]
+        if not INSIDE.get():
+            scope.warn(f"an agent without Durability() asks the model {model!r} inside durable()")
         try:
             response = await scope.context.call(scope.prefix + model, MODEL + model, {"url": CHAT, "body": body})
         except TaskFailed as error:

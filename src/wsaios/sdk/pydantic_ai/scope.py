@@ -1,24 +1,47 @@
 """Connect the agents that a handler runs to that handler's steps."""
 
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import dataclass
 from hashlib import blake2b
-from typing import Final, NamedTuple
+from typing import Final
 
 from pydantic_ai.exceptions import UserError
 
 from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.durable.journal import Journal
 from wsaios.kernel.errors import InvalidInput
 
 
-class Scope(NamedTuple):
-    """A handler's context, and how the names of its agents' steps begin."""
+@dataclass
+class Scope:
+    """One `durable` block.
+
+    Attributes:
+        prefix: How the names of its agents' steps begin.
+        checked: An agent with `Durability` has run in it, or a warning has said that one lacks it.
+    """
 
     context: Context
     prefix: str
+    checked: bool = False
+
+    @property
+    def journal(self) -> Journal:
+        """The steps of the handler."""
+        return self.context._steps()  # noqa: SLF001  # not part of its public API
+
+    def warn(self, problem: str) -> None:
+        """Warn about an agent that lacks `Durability`."""
+        self.checked = True
+        advice = "Without it, an agent's tools run again each time the function starts again"
+        warnings.warn(f"{problem}; add Durability() to the agent's capabilities. {advice}", stacklevel=4)
 
 
+INSIDE: Final[ContextVar[tuple[str, ...]]] = ContextVar("wsaios_agent_steps", default=())
+"""The stored names of the agents' steps that the current code runs in, outermost first."""
 SCOPE: Final[ContextVar[Scope | None]] = ContextVar("wsaios_agent_scope", default=None)
 
 
@@ -30,9 +53,14 @@ def durable(context: Context, name: str = "") -> Iterator[None]:
     """
     if not isinstance(context, Context):
         raise InvalidInput("context", f"must be the Context of a handler, not {type(context).__name__}")
-    token = SCOPE.set(Scope(context, "" if name == "" else f"{name}:"))
+    if (outer := SCOPE.get()) is not None:
+        outer.checked = True
+    scope = Scope(context, "" if name == "" else f"{name}:", checked=bool(INSIDE.get()))
+    token = SCOPE.set(scope)
     try:
         yield
+        if not scope.checked:
+            scope.warn("no agent with Durability() ran inside durable()")
     finally:
         SCOPE.reset(token)
 

@@ -78,10 +78,11 @@ async def _delete_batch(caller: Caller, request: requests.BatchDelete) -> Any:
     return deleted
 
 
-async def _signal_task(caller: Caller, request: requests.SignalTask) -> None:
+async def _signal_task(caller: Caller, request: requests.SignalTask) -> Any:
     await caller.check_task(request.task)
-    size_bytes, scoped = len(msgspec.json.encode(request.data)), replace(request, token=caller.token(request.token))
-    await caller.quotas.charge(caller.identity.tenant, 0, size_bytes, caller.forward, scoped)
+    scoped = replace(request, token=caller.token(request.token), sender=caller.identity.subject)
+    size_bytes = len(msgspec.json.encode(request.data))
+    return await caller.quotas.charge(caller.identity.tenant, 0, size_bytes, caller.forward, scoped)
 
 
 async def _lock(caller: Caller, request: requests.LockAct) -> Any:
@@ -136,6 +137,8 @@ RULES: Final[dict[type, Rule]] = {
     requests.AwaitStep: NEVER,
     requests.StopAwaiting: NEVER,
     requests.SuspendCall: NEVER,
+    requests.ParkCall: NEVER,
+    requests.ResumeCall: NEVER,
     requests.FollowOpen: Rule(Role.VIEWER, tasks.open_stream),
     requests.FollowNext: Rule(Role.VIEWER, tasks.read_stream),
     requests.FollowEnd: Rule(Role.VIEWER, tasks.close_stream),

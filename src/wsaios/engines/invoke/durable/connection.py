@@ -1,7 +1,9 @@
 """Send the requests of a durable function, and have it suspended when all it does is wait."""
 
 import asyncio
-from collections.abc import Awaitable, Iterator, Sequence
+import time
+from collections import Counter
+from collections.abc import Awaitable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Final, NoReturn, Protocol
 
@@ -11,7 +13,7 @@ from wsaios.engines.invoke.owner import Owner
 from wsaios.kernel.durable import StepRecord
 from wsaios.kernel.errors import Fenced, Interrupted, LedgerUnavailable, NotPossible, NotRunning, Unacknowledged
 from wsaios.kernel.ports.engine import Attempt
-from wsaios.scheduler.api.requests import AwaitStep, Request, StopAwaiting, SuspendCall
+from wsaios.scheduler.api.requests import AwaitStep, ParkCall, Request, ResumeCall, StopAwaiting, SuspendCall
 
 SETTLE_S: Final = 0.1
 """How long a function must have done nothing but wait before it is suspended."""
@@ -20,6 +22,10 @@ _CANCEL_S: Final = 0.5
 _MAX_WITHOUT_SLOT: Final = 100
 _without_slot: Final[set[tuple[int, int, str]]] = set()
 """The task, fence and name of the steps in this process that wait without a slot."""
+_MAX_PARKED: Final = 1000
+_PARK_AGAIN_S: Final = 2.0
+"""How often a parked call asks whether it may stay, so that it does not delay a shutdown for long."""
+_parked: Final[set["Connection"]] = set()
 _TRANSIENT: Final = (Unacknowledged, LedgerUnavailable, Interrupted)
 
 
@@ -35,28 +41,36 @@ class Connection:
     The function never sees that the ledger is away, because it could catch such an error and take another path. When
     the attempt is over, the function is cancelled.
 
+    A call that only waits for a child is first parked: it stays in memory, but gives up its concurrency key as well as
+    its slot, and its timeout stops.
+
     Attributes:
         over: The scheduler has said that the attempt is over.
-        suspend_after_s: As in `StepPage`.
+        suspended: It is over, or about to be, because the call asked to be suspended.
+        suspend_after_s, park_s: As in `StepPage`.
     """
 
     def __init__(self, owner: Owner, attempts: Sequence[Attempt], call: RunningCall) -> None:
         self._ref = attempts[0].task, attempts[0].fence
-        self.over = False
+        self.over = self.suspended = False
+        self.park_s = 0.0
         self.suspend_after_s: float | None = None
         self._owner = owner
         self._call = call
         self._attempts = attempts
-        self._working = 0
+        self._working: Counter[str] = Counter()
+        self._interruptible: Counter[str] = Counter()
         self._waiting: set[str] = set()
-        self._short_waits = 0
+        self._short_waits = self._children = 0
+        self._idle_since_s = 0.0
+        self._parking = asyncio.Lock()
         self._timer: asyncio.TimerHandle | None = None
         self._background: set[asyncio.Task[None]] = set()
 
     async def ask(self, request: Request[Any]) -> Any:
         """Return the answer to a request, which is repeated until there is one."""
-        answer = await self._answer(request)
-        return await self._end() if answer is None else answer
+        answer = await self.answer(request)
+        return await self.end() if answer is None else answer
 
     async def wait(self, request: AwaitStep) -> StepRecord:
         """Return a step when it has ended. The call may be suspended meanwhile."""
@@ -64,6 +78,7 @@ class Connection:
         short = wait.kind != "wait_for" and (wait.seconds is None or wait.seconds < after_s)
         self._waiting.add(wait.name)
         self._short_waits += short
+        self._children += (child := wait.kind in {"call", "call_many"})
         self._changed()
         # A call that is about to be suspended keeps its slot if many are, so that no more start than memory can hold.
         releases = short or self.suspend_after_s is None or len(_without_slot) < _MAX_WITHOUT_SLOT
@@ -76,25 +91,64 @@ class Connection:
                 self._start(self._stop_awaiting(wait.name))
             raise
         finally:
-            if releases:
-                self._release_slot(wait.name, released=False)
             self._waiting.remove(wait.name)
             self._short_waits -= short
-            self._changed()
+            self._children -= child
+            try:
+                await self.resume()
+            finally:
+                if releases:
+                    self._release_slot(wait.name, released=False)
+                self._changed()
         return step
 
+    async def resume(self) -> None:
+        """If the call is parked, return when it has its concurrency key again."""
+        if self not in _parked:
+            return
+        with self.working():
+            try:
+                async with self._parking:
+                    if self in _parked and not self._call.cancelled:
+                        await self.answer(ResumeCall(*self._ref))
+                    _parked.discard(self)
+            finally:
+                if self.over or self._call.cancelled:
+                    _parked.discard(self)
+
+    def close(self) -> None:
+        """Send no more requests, because the call has ended or is about to start again."""
+        self.over = True
+        _parked.discard(self)
+        self._changed()
+
     @contextmanager
-    def working(self) -> Iterator[None]:
+    def working(self, step: str = "") -> Iterator[None]:
         """Keep the call from being suspended."""
-        self._working += 1
+        with self._counted(self._working, [step]):
+            yield
+
+    @contextmanager
+    def interruptible(self, steps: Iterable[str]) -> Iterator[None]:
+        """Let the call be suspended although these steps are running. They then run again from their beginning."""
+        with self._counted(self._interruptible, list(steps)):
+            yield
+
+    @contextmanager
+    def _counted(self, counts: Counter[str], steps: list[str]) -> Iterator[None]:
+        counts.update(steps)
         self._changed()
         try:
             yield
         finally:
-            self._working -= 1
+            for step in steps:
+                counts[step] -= 1
+                if not counts[step]:
+                    del counts[step]
             self._changed()
 
-    async def _answer(self, request: Request[Any]) -> Any:
+    async def answer(self, request: Request[Any]) -> Any:
+        """Return the answer to a request, or None if the attempt is over."""
         while not self.over:
             try:
                 answer = await asyncio.wrap_future(self._owner.ask(self._attempts, request))
@@ -111,7 +165,8 @@ class Connection:
                 return answer
         return None
 
-    async def _end(self) -> NoReturn:
+    async def end(self) -> NoReturn:
+        """Wait for the cancellation of a call whose attempt is over."""
         # The engine is about to cancel the whole call, which `gather(return_exceptions=True)` cannot swallow either.
         await asyncio.sleep(_CANCEL_S)
         raise asyncio.CancelledError
@@ -122,13 +177,19 @@ class Connection:
             track_wait(self._call, waiting=released)
             (_without_slot.add if released else _without_slot.discard)((*self._ref, name))
 
+    def _only_waits(self) -> bool:
+        return bool(self._waiting) and not self.over and self._working.keys() <= self._interruptible.keys()
+
     def _changed(self) -> None:
+        self._idle_since_s = time.monotonic()
+        self._check_in(SETTLE_S)
+
+    def _check_in(self, delay_s: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if self._waiting and not self._working and not self.over and self.suspend_after_s is not None:
-            after_s = max(SETTLE_S, self.suspend_after_s if self._short_waits else 0.0)
-            self._timer = asyncio.get_running_loop().call_later(after_s, self._settled)
+        if self.suspend_after_s is not None and self._only_waits():
+            self._timer = asyncio.get_running_loop().call_later(delay_s, self._settled)
 
     def _settled(self) -> None:
         self._timer = None
@@ -141,14 +202,34 @@ class Connection:
 
     async def _suspend(self) -> None:
         await let_others_react()
-        # A call that keeps its slot while it waits for a child must be suspended, because the child may need that slot.
+        if self._timer is not None or not self._only_waits():
+            return
+        # A call in a thread or process must not stay as it is, because its child may need its slot.
         blocks_child = self._short_waits and not hasattr(getattr(self._call, "lane", None), "track_wait")
-        if self._timer is None and self._waiting and not self._working:
-            if blocks_child or not has_timer(self._call):
-                await self._answer(SuspendCall(*self._ref, sorted(self._waiting)))
-            self._changed()
+        since_s = self._idle_since_s
+        stays = not blocks_child and has_timer(self._call)
+        parked = not stays and await self._park()
+        if self._idle_since_s != since_s:
+            return
+        left_s = since_s + (self.suspend_after_s or 0.0) - time.monotonic() if self._short_waits else 0.0
+        if stays or parked or left_s > 0:
+            self._check_in(_PARK_AGAIN_S if parked else max(SETTLE_S, left_s))
+            return
+        self.suspended = True
+        self.suspended = await self.answer(SuspendCall(*self._ref, sorted(self._waiting))) is None
+        self._check_in(SETTLE_S)
+
+    async def _park(self) -> bool:
+        """Ask to stay in memory while a child runs, and return whether the call may."""
+        async with self._parking:
+            has_room = self in _parked or len(_parked) < _MAX_PARKED
+            in_time = time.monotonic() - self._idle_since_s < self.park_s
+            if not (self._children and has_room and in_time and self._only_waits()):
+                return False
+            _parked.add(self)
+            return bool(await self.answer(ParkCall(*self._ref)))
 
     async def _stop_awaiting(self, name: str) -> None:
         if name not in self._waiting:
             with suppress(NotPossible):
-                await self._answer(StopAwaiting(*self._ref, name))
+                await self.answer(StopAwaiting(*self._ref, name))

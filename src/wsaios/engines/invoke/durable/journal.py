@@ -4,21 +4,30 @@ import asyncio
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
+from functools import partial
 from hashlib import blake2b
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 import msgspec
 
+from wsaios.engines.invoke.call_log import CallLog
+from wsaios.engines.invoke.durable.chains import current_chain, moment
 from wsaios.engines.invoke.durable.connection import Connection, RunningCall
-from wsaios.engines.invoke.durable.errors import Origin, from_step, revived, stored
+from wsaios.engines.invoke.durable.errors import Origin, from_step
+from wsaios.engines.invoke.durable.exceptions import revived, stored
+from wsaios.engines.invoke.durable.loops import Loops, digest_of
 from wsaios.engines.invoke.durable.names import ENCLOSING, Enclosing, StepNames
-from wsaios.engines.invoke.durable.order import Order
-from wsaios.engines.invoke.durable.step_functions import as_type, call_step, result_of
+from wsaios.engines.invoke.durable.order import Order, let_others_react
+from wsaios.engines.invoke.durable.raised import RaisedErrors
+from wsaios.engines.invoke.durable.results import as_type, put_result, result_of
+from wsaios.engines.invoke.durable.running import Outcome, RunningSteps
+from wsaios.engines.invoke.durable.step_functions import StepCall
 from wsaios.engines.invoke.durable.timers import until_no_timer
 from wsaios.engines.invoke.owner import Owner
+from wsaios.kernel.blobs import RAISE_LIMIT
 from wsaios.kernel.codec.json_text import JsonWriter
-from wsaios.kernel.durable import MAX_COST_REACHED, StepError, StepKind, StepPage, StepRecord, StepWait
+from wsaios.kernel.durable import DISCARD, MAX_COST_REACHED, StepError, StepKind, StepPage, StepRecord, StepWait
 from wsaios.kernel.errors import InvalidInput, TaskFailed, UnknownLane
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt
@@ -35,21 +44,40 @@ _CANCELLED: Final = " (cancelled)"
 
 
 class Journal:
-    """Implements the durable methods of `Context`. Use it on one event loop at a time."""
+    """Implements the durable methods of `Context`. Use it on one event loop at a time.
+
+    Attributes:
+        restarts: The function is tested by starting it again after each step.
+        restarting: It is being stopped for that.
+        cleaning_up: It is handling the cancellation of its task.
+    """
 
     def __init__(self, owner: Owner, attempts: Sequence[Attempt], writer: JsonWriter, call: RunningCall) -> None:
+        self.restarts = self.restarting = self.cleaning_up = False
         self._names = StepNames()
-        self._connection = Connection(owner, attempts, call)
+        self._connect = partial(Connection, owner, attempts, call)
+        self._connection = self._first_connection = self._connect()
         self._ref = attempts[0].task, attempts[0].fence
+        self._task_id = encode(attempts[0].cleans or attempts[0].task)
+        self._only_cleans_up = bool(attempts[0].cleans)
         self._writer = writer
         self._call = call
         self._ended: dict[str, StepRecord] | None = None
+        self._begun: set[str] | None = None
         self._active: dict[str, StepKind] = {}
-        self._failing: set[str] = set()
+        self._running = RunningSteps()
         self._cancelled: list[str] = []
-        self._raised: list[Exception] = []
+        self._raised = RaisedErrors(self._ref[0])
         self._loading = asyncio.Lock()
         self._order: Order | None = None
+        self._loops: Loops | None = None
+        self._finishing = False
+        self._cancelled_at = 0
+
+    @property
+    def cancelled(self) -> bool:
+        """Whether the function should stop for good. It should not if it is only suspended."""
+        return self.cleaning_up or (self._call.cancelled and not self._connection.suspended)
 
     async def step(self, given: str, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         """Return the result of a function, which runs unless it has before."""
@@ -58,13 +86,24 @@ class Journal:
                 function.close()
             reason = f"pass the function and its arguments, without calling it; this is a {type(function).__name__}"
             raise self._final(InvalidInput("function", reason), "")
-        with self._named(given, "step") as name, self._connection.working():
-            step = await self._stored(name, "step") or await self._run(given, name, function, args, kwargs)
+        with self._named(given, "step") as name, self._connection.working(name):
+            bound = (*function.args, *function.keywords.values()) if isinstance(function, partial) else ()
+            digest = digest_of((*bound, *args, *kwargs.values()), self._task_id)
+            step = await self._stored(name, "step", digest)
+            if step is None:
+                if self._connection.over or (self._finishing and ENCLOSING.get() is None):
+                    raise asyncio.CancelledError
+                call, record = StepCall(function, args, kwargs), StepRecord(name, "step", "succeeded", arguments=digest)
+                outcome = await self._running.run(name, call, self._run(given, record, call))
+                await self._ended_here()
+                if isinstance(outcome, BaseException):
+                    raise self._raising(outcome, name) if isinstance(outcome, Exception) else outcome
+                step = outcome
         if step.error is None:
-            return result_of(function, step.result)
+            return self._converted(name, "its function's annotation", partial(result_of, function, step))
         if step.error.exception:
-            self._raised.append(error := from_step(revived(step.error), self._origin(name, final=False)))
-            raise error
+            error = from_step(revived(step.error, self._ref[0]), self._origin(name, final=False))
+            raise self._raising(error, name)
         raise self._final(InvalidInput(f"step {name!r}", step.error.message), name)
 
     async def call(
@@ -72,12 +111,14 @@ class Journal:
     ) -> Any:
         """Return the result of a child task, as the type `kind`."""
         with self._named(given, "call") as name:
-            step = await self._stored(name, "call") or await self._await(
-                StepWait(name, "call", check_name("handler", handler)), [_arguments(arguments)], options
+            data = _arguments(arguments)
+            digest = digest_of((handler, *(arguments or {}).values()), self._task_id)
+            step = await self._stored(name, "call", digest) or await self._await(
+                StepWait(name, "call", check_name("handler", handler), arguments=digest), [data], options
             )
         if step.error is not None:
             raise self._failed(step, step.error)
-        return self._converted(name, msgspec.json.decode(step.result), kind)
+        return self._as_type(name, msgspec.json.decode(step.result), kind)
 
     async def call_many(
         self, given: str, handler: str, rows: Iterable[Mapping[str, object]], kind: Any, options: dict[str, Any]
@@ -93,7 +134,7 @@ class Journal:
             if step.error is not None and step.error.kind == MAX_COST_REACHED:
                 raise self._failed(step, step.error)
             with self._connection.working():
-                return [self._converted(name, value, kind) for value in await self._results(step)]
+                return [self._as_type(name, value, kind) for value in await self._results(step)]
 
     async def sleep(self, given: str, duration_s: float) -> None:
         """Return when `duration_s` have passed since the step first began."""
@@ -110,66 +151,164 @@ class Journal:
                 step = await self._await(StepWait(name, "wait_for", event, limit_s, _json(_SHOW, show, "show")))
         if step.error is not None:
             raise self._final(TimeoutError(step.error.message), name)
-        return self._converted(name, msgspec.json.decode(step.result), kind)
+        return self._as_type(name, msgspec.json.decode(step.result), kind)
 
     def key(self, handler: str, given: str) -> str:
         """Return a step's idempotency key: 35 letters, digits, ``_`` and ``-``, which any service accepts."""
         digest = blake2b(f"{handler}\0{self._names.current(given)}".encode(), digest_size=8).hexdigest()
-        return f"{encode(self._ref[0])}-{digest}"
+        return f"{self._task_id}-{digest}"
+
+    def stored_name(self, given: str) -> str:
+        """Return the stored name of the step that has this name and is in progress, or else of the next one."""
+        return self._names.current(given)
+
+    def interruptible(self, steps: Iterable[str]) -> AbstractContextManager[None]:
+        """Return a context in which the function may be suspended although these steps are running."""
+        return self._connection.interruptible(steps)
+
+    def blame(self, error: Exception, steps: Iterable[str]) -> None:
+        """Have these steps and those inside them run again, although they succeeded, if `error` is not caught."""
+        self._raising(from_step(error, Origin(self._ref[0], [name + DISCARD for name in steps], final=False)))
+
+    async def finish_steps(self) -> None:
+        """Wait until the running steps are stored, and begin no others. The task's timeout ends the wait."""
+        self._finishing = True
+        with suppress(asyncio.CancelledError), self._connection.working():
+            await self._running.finish(self._contains_long_wait)
+            await (let_others_react() if self._order is None else self._order.new())
+        self._raised.spare_caught()
+
+    def close(self) -> None:
+        """Stop what the function has left running."""
+        self._running.cancel_all()
+        self._first_connection.close()
+        self._connection.close()
+
+    def _contains_long_wait(self, step: str) -> bool:
+        return any(kind in {"sleep", "wait_for"} and name.startswith(f"{step}/") for name, kind in self._active.items())
+
+    def _may_begin(self, chain: tuple[int, ...]) -> bool:
+        """Return whether a step may begin. In a cancelled function, only the code that handles the cancellation may."""
+        if self.restarting or (self._connection.suspended and (self._connection.over or self._call.cancelled)):
+            return False
+        if ENCLOSING.get() is None and self._finishing:
+            return False
+        if not (self.cancelled or self._connection.over):
+            return True
+        error = sys.exception()
+        while error is not None and not isinstance(error, asyncio.CancelledError):
+            error = error.__context__
+        if error is not None:
+            return True
+        # The tasks of `gather` do not see the exception that their creator is handling.
+        return chain[-1] > self._cancelled_at
 
     @contextmanager
     def _named(self, given: str, kind: StepKind) -> Iterator[str]:
-        # A cancelled call runs its `finally` blocks, and a step there could not be stored.
-        if self._connection.over or self._call.cancelled:
+        chain = current_chain()
+        self._raised.task_continues()
+        if not self._may_begin(chain):
             raise asyncio.CancelledError
+        if not (self.cancelled or self._connection.over):
+            self._cancelled_at = moment()
         try:
             base, name = self._names.begin(given)
         except InvalidInput as error:
             raise self._final(error, "") from None
-        # A step that follows an exception may undo earlier ones, and a retry would continue as if it had not.
-        follows = Origin(self._ref[0], tuple(self._cancelled), final=ENCLOSING.get() is None, handled=True)
-        if isinstance(handled := sys.exception(), Exception):
-            from_step(handled, follows)
-        # The tasks of `gather` do not see the exception that their creator is handling.
-        earlier = list(self._raised)
-        if self._failing:
-            self._failing = set()
         self._active[name] = kind
         try:
-            yield name
+            with self._raised.step(chain, self._cancelled, may_undo=not self._finishing):
+                yield name
         except asyncio.CancelledError:
             self._cancelled.append(name + _CANCELLED)
-            earlier = []
             raise
         finally:
-            if earlier:
-                marked = {id(from_step(each, follows)) for each in earlier}
-                self._raised = [each for each in self._raised if id(each) not in marked]
             del self._active[name]
             self._names.end(base)
 
-    async def _stored(self, name: str, kind: StepKind) -> StepRecord | None:
+    async def _stored(self, name: str, kind: StepKind, arguments: str = "") -> StepRecord | None:
+        """Return the stored outcome of a step when it is its turn, or None when the step may run."""
+        await self._prepare()
+        assert self._ended is not None  # noqa: S101  # they have been loaded
+        if self._begun is not None:
+            self._log().reached_step(again=name in self._ended or name in self._begun)
+        step = None
+        if self._order is not None:
+            step = await self._in_order(name, kind, self._order)
+        if self._loops is not None and self._loops.has_shifted(name, arguments, step):
+            reason = (
+                f"the step {name!r} has the arguments that another step of its loop had before the function started "
+                "again, so the items of the loop have moved. Name each step after its item, or get the items in a step"
+            )
+            raise self._final(InvalidInput("name", reason), "")
+        if step is None and self._only_cleans_up and not self.cleaning_up:
+            # The function was here when its task was cancelled.
+            self.cleaning_up, self._cancelled_at = True, moment()
+            await self._interrupt()
+        if step is None and self.cleaning_up and kind != "step":
+            reason = f"a cancelled function cannot use context.{kind}; do its clean-up with context.step"
+            await self._save(StepRecord(name + _CANCELLED, kind, "failed", error=StepError("InvalidInput", reason)))
+            raise self._final(InvalidInput(name, reason), "")
+        return step
+
+    async def _prepare(self) -> None:
+        """Load the stored steps if necessary, and settle what happened before this step."""
+        if (self._call.cancelled or self._connection.over) and not self.cleaning_up:
+            async with self._loading:
+                if not self.cleaning_up:
+                    await self._begin_clean_up()
         if self._ended is None:
             async with self._loading:
                 if self._ended is None:
                     self._ended = await self._load()
-                    self._order = Order() if self._ended else None
-        if self._cancelled:
-            await self._save_cancelled()
-        if self._order is None:
-            return None
-        if name + _CANCELLED in self._ended:
+                    if self._ended:
+                        self._order, self._loops = Order(), Loops(self._ended.values())
+        await self._connection.resume()
+        if self._cancelled and not self._finishing:
+            self._running.cancel_left()
+            if not self.cleaning_up:
+                await self._save_cancelled()
+
+    async def _begin_clean_up(self) -> None:
+        """Continue only if the task is cancelled. After a timeout, pause or shutdown the function will start again."""
+        connection = self._connect()
+        # Without `park_s`, no step has been loaded, or the scheduler is of release 0.3.0 and would misread the request.
+        if not self._connection.park_s or await connection.answer(LoadSteps(*self._ref, "", cancelled=True)) is None:
+            raise asyncio.CancelledError
+        self._connection, self.cleaning_up = connection, True
+
+    async def _in_order(self, name: str, kind: StepKind, order: Order) -> StepRecord | None:
+        ended = self._ended or {}
+        if name + _CANCELLED in ended:
             # The timeout that cancelled it must do so again, even if the step could succeed by now.
             with self._connection.working():
                 await until_no_timer(self._call)
-        step = self._ended.pop(name, None)
+        step = ended.pop(name, None)
         if step is None:
-            await self._order.new()
+            await order.new()
         else:
             with self._connection.working():
-                await self._order.stored(name, step.ended_us)
+                await order.stored(name, step.ended_us)
             self._check_kind(step, kind)
         return step
+
+    async def _ended_here(self) -> None:
+        """Note that a step has ended in this start of the function. In a test, start the function again."""
+        if self._begun is not None:
+            self._log().reached_step(again=False)
+        if self.restarts and not (self._running.tasks or self._finishing or self.cancelled or self.restarting):
+            self.restarting = True
+            self._connection.close()
+            await self._interrupt()
+
+    async def _interrupt(self) -> NoReturn:
+        """Cancel the whole function."""
+        if (root := getattr(self._call, "root", None)) is not None:
+            root.cancel()
+        await self._connection.end()
+
+    def _log(self) -> CallLog:
+        return getattr(self._call, "log", None) or CallLog()
 
     async def _save_cancelled(self) -> None:
         """Record the cancelled steps. That waits for the next step, because a timeout that is not caught is retried."""
@@ -178,7 +317,7 @@ class Journal:
         with self._connection.working():
             for name in names:
                 if name not in (self._ended or ()):
-                    await self._save(StepRecord(name, "step", "failed", error=error), time.monotonic())
+                    await self._save(StepRecord(name, "step", "failed", error=error))
 
     async def _load(self) -> dict[str, StepRecord]:
         ended: dict[str, StepRecord] = {}
@@ -186,35 +325,31 @@ class Journal:
         while True:
             page: StepPage = await self._connection.ask(LoadSteps(*self._ref, after))
             ended.update((step.name, step) for step in page.steps)
+            if page.begun is not None:
+                self._begun = (self._begun or set()).union(page.begun)
             if not (after := page.after):
-                self._connection.suspend_after_s = page.suspend_after_s
+                self._connection.suspend_after_s, self._connection.park_s = page.suspend_after_s, page.park_s
+                if page.result_bytes:
+                    self._writer = JsonWriter(page.result_bytes, RAISE_LIMIT)
                 return ended
 
-    async def _run(
-        self, given: str, name: str, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
-    ) -> StepRecord:
-        """Run a step and store its outcome. An exception is raised as it is, with its traceback."""
-        step, began_s = StepRecord(name, "step", "succeeded"), time.monotonic()
-        token = ENCLOSING.set(Enclosing(self._names, given, name))
+    async def _run(self, given: str, step: StepRecord, call: StepCall) -> Outcome:
+        """Run a step and store its outcome. An exception is returned as it is, with its traceback."""
+        began_s, outcome = time.monotonic(), None
+        ENCLOSING.set(Enclosing(self._names, given, step.name))
         try:
-            result = self._writer.write(await call_step(function, args, kwargs), "its result")
-        except Exception as error:
+            put_result(step, call.function, await call.run(), self._writer)
+        except Exception as error:  # noqa: BLE001  # `step` raises it
             step.state, step.error = "failed", stored(error)
-            from_step(error, self._origin(name, final=False))
-            await self._save(step, began_s)
-            self._raised.append(error)
-            raise
-        finally:
-            ENCLOSING.reset(token)
-        if isinstance(result, Failure):
-            step.state, step.error = "failed", StepError(result.kind, result.message)
-        else:
-            step.result = result
-        await self._save(step, began_s)
-        return step
+            outcome = from_step(error, self._origin(step.name, final=False))
+        except (SystemExit, KeyboardInterrupt) as error:
+            # In a task of its own, it would stop the event loop.
+            return error
+        await self._save(step, time.monotonic() - began_s)
+        return step if outcome is None else outcome
 
-    async def _save(self, step: StepRecord, began_s: float) -> None:
-        await self._connection.ask(SaveStep(*self._ref, step, int((time.monotonic() - began_s) * 1e6)))
+    async def _save(self, step: StepRecord, ran_s: float = 0.0) -> None:
+        await self._connection.ask(SaveStep(*self._ref, step, int(ran_s * 1e6), self.cleaning_up))
 
     async def _await(
         self, wait: StepWait, rows: list[bytes] | None = None, options: dict[str, Any] | None = None
@@ -227,6 +362,7 @@ class Journal:
         except (InvalidInput, UnknownLane) as error:
             raise self._final(error, "") from None
         self._check_kind(step, wait.kind)
+        await self._ended_here()
         return step
 
     async def _results(self, step: StepRecord) -> list[Any]:
@@ -242,12 +378,15 @@ class Journal:
                 results.append(msgspec.json.decode(row.result))
         return results
 
-    def _converted(self, name: str, value: Any, kind: Any) -> Any:
+    def _as_type(self, name: str, value: Any, kind: Any) -> Any:
+        return self._converted(name, "result_type", partial(as_type, value, kind))
+
+    def _converted(self, name: str, source: str, convert: Callable[[], Any]) -> Any:
         try:
-            return as_type(value, kind)
+            return convert()
         except Exception as error:  # a user's validator may raise anything
             reason = f"the result of the step {name!r} does not fit: {error}. To get another, replay from that step"
-            raise self._final(InvalidInput("result_type", reason), "") from error
+            raise self._final(InvalidInput(source, reason), "") from error
 
     def _check_kind(self, step: StepRecord, kind: StepKind) -> None:
         if step.kind != kind:
@@ -260,8 +399,13 @@ class Journal:
 
     def _final(self, error: Exception, name: str) -> Exception:
         """Mark an error that fails the task at once if it is not caught. A replay then runs the step `name` again."""
-        self._raised.append(error)
-        return from_step(error, self._origin(name, final=True) if name else Origin(self._ref[0], (), final=True))
+        origin = self._origin(name, final=True) if name else Origin(self._ref[0], (), final=True)
+        return self._raising(from_step(error, origin), name)
+
+    def _raising(self, error: Exception, step: str = "") -> Exception:
+        self._raised.add(error, step)
+        self._running.step_failed()
+        return error
 
     def _origin(self, name: str, *, final: bool) -> Origin:
         """Return the origin of a step's exception, which includes the steps that run beside it.
@@ -269,9 +413,8 @@ class Journal:
         `gather` raises only its first exception, so the function has not caught the others either. Children are left
         out unless the error is `final`: they have had their own attempts, and only a replay may give them more.
         """
-        self._failing.add(name)
-        self._failing.update(each for each, kind in self._active.items() if final or kind == "step")
-        return Origin(self._ref[0], self._failing, final)
+        beside = [each for each, kind in self._active.items() if final or kind == "step"]
+        return Origin(self._ref[0], self._raised.failing([name, *beside]), final)
 
 
 def _arguments(arguments: Mapping[str, object] | None, field: str = "arguments") -> bytes:

@@ -40,6 +40,8 @@ _STALL_S: Final = 0.01
 _WAKE_S: Final = 0.001
 _NO_PROGRESS_S: Final = 0.1
 _START_S: Final = 60.0
+_CLEAN_UP_S: Final = 60.0
+"""How long a durable function that is cancelled while it waits for a child may take for its clean-up."""
 _MAX_FAILED_STARTS: Final = 3
 _EXIT_WAIT_S: Final = 1.0
 """How long a worker may take to exit after its pipes close. Killing it at once would hide the cause of its death."""
@@ -228,7 +230,7 @@ class ProcessLane:
             self._return(worker.take_importing())
         if not run.closed:
             worker.cancel(run)
-            self._tracker.deadlines.arm(run, self._grace_s)
+            self._tracker.deadlines.arm(run, max(self._grace_s, _CLEAN_UP_S) if run.parked else self._grace_s)
 
     def _usual_us(self, run: Execution) -> float:
         return self._prefetch.usual_us(run.handler.name) * len(run.attempts)

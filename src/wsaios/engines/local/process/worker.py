@@ -202,6 +202,7 @@ class Worker:
                 each.saved,
                 each.traceparent,
                 each.gpus,
+                each.cleans,
             )
             for each in run.attempts
         ]

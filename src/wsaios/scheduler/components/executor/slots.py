@@ -94,8 +94,7 @@ class Slots:
         if self.reserved and lane in self.reserved:
             self._graded[lane][shard.grade] += 1
         if reservation.key:
-            self._keys[reservation.key] = self._keys.get(reservation.key, 0) + size
-            self._key_limits.setdefault(reservation.key, []).append(options.concurrency_limit)
+            self._count_key(reservation)
         for ref in refs:
             self._reservations[ref] = reservation
         if self.limiters.any:
@@ -152,6 +151,30 @@ class Slots:
         if reservation.lane in self.reserved:
             self._graded[reservation.lane][reservation.shard.grade] += step
 
+    def release_key(self, reservation: Reservation) -> str:
+        """Take its concurrency key from a call that has one row. Return the key, or "" if it holds none."""
+        key, reservation.key = reservation.key, ""
+        if key:
+            self._keys[key] -= 1
+            self._key_limits[key].remove(reservation.options.concurrency_limit)
+            if not self._keys[key]:
+                del self._keys[key], self._key_limits[key]
+        return key
+
+    def retake_key(self, reservation: Reservation) -> bool:
+        """Undo `release_key` if the key has room. Return whether the call may continue."""
+        key = reservation.shard.concurrency_key
+        if key and not reservation.key:
+            if self.key_room(key, reservation.options.concurrency_limit) <= 0:
+                return False
+            reservation.key = key
+            self._count_key(reservation)
+        return True
+
+    def _count_key(self, reservation: Reservation) -> None:
+        self._keys[reservation.key] = self._keys.get(reservation.key, 0) + reservation.left
+        self._key_limits.setdefault(reservation.key, []).append(reservation.options.concurrency_limit)
+
     def set_blocked(self, ref: Ref, *, blocked: bool) -> None:
         """Stop counting a call for its tenant while it awaits other tasks in its slot, or count it again."""
         reservation = self._reservations.get(ref)
@@ -182,8 +205,7 @@ class Slots:
             if reservation.turn is not None:
                 reservation.turn.asked_us = None
             if reservation.key:
-                self._keys[reservation.key] = self._keys.get(reservation.key, 0) + reservation.left
-                self._key_limits.setdefault(reservation.key, []).append(reservation.options.concurrency_limit)
+                self._count_key(reservation)
         if isinstance(old, Slots):
             self.limiters.inherit(old.limiters)
             self.timings.inherit(old.timings)

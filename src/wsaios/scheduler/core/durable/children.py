@@ -122,6 +122,7 @@ class Children:
         body = table.tasks[step.child].body
         durable = body.durable = body.durable or Durable()
         durable.parent, durable.step, durable.digest, durable.orphaned = request.task, key, digest, False
+        durable.arguments = request.wait.arguments
         if root is not None and (budget := budgets.budget_of(root)) is not None:
             durable.root, durable.counted = root.id, True
             budget.running += 1

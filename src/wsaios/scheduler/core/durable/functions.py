@@ -7,11 +7,13 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.durable import (
+    DISCARD,
     KEPT,
     LATE,
     NEVER_US,
     STEPS,
     StepPage,
+    StepRecord,
     StepWait,
     decode_step,
     end_of,
@@ -23,14 +25,16 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports import durable_events as ev
 from wsaios.kernel.ports.events import Act
-from wsaios.kernel.ports.ledger import Answer, IdempotencyOf, RecordsBetween
+from wsaios.kernel.ports.ledger import Answer, BatchById, IdempotencyOf, RecordsBetween
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, Flag, Task, lane_of
+from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, Flag, Outcome, Task, lane_of
 from wsaios.kernel.usage import Spend
 from wsaios.kernel.views import moment
 from wsaios.scheduler.core.durable.children import Children
+from wsaios.scheduler.core.durable.clean_ups import CleanUps, steps_of
 from wsaios.scheduler.core.durable.notices import Notices
+from wsaios.scheduler.core.durable.parked import ParkedCalls
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.waits import Waits
 from wsaios.scheduler.core.durable.watchers import Watcher, Watchers
@@ -40,11 +44,13 @@ from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.control import TaskControl, may_replay
 
 SUSPEND_AFTER_S: Final = 2.0
-"""How long a call waits in memory for a child before it is suspended.
+"""How long a call sleeps in memory, or waits there for a child without being parked, before it is suspended.
 
 This applies only if waiting costs nothing: the call releases its slot and has no timeout. Other calls that can be
 suspended are suspended at once.
 """
+PARK_S: Final = 60.0
+"""How long a call stays parked while it waits for a child, before it is suspended."""
 _PAGE_STEPS: Final = 200
 _PAGE_BYTES: Final = 2 << 20
 _BUDGET_CHECK_US: Final = 1_000_000
@@ -71,6 +77,9 @@ class Functions:
         self._notices = Notices(table, store, self.watchers, control)
         self._children = Children(table, admission, batches, control, self._watch)
         self._notices.budget_changed = self._children.release
+        self._clean_ups = CleanUps(table, store, admission)
+        self._notices.cancelled_while_waiting = self._clean_ups.start
+        self._parked = ParkedCalls(table, store)
         self._waits = Waits(table, store, self.watchers, self._children, self._notices.wake)
         self.handlers: dict[type, Callable[[Any], None]] = {
             ev.ReadSteps: self._read,
@@ -78,6 +87,7 @@ class Functions:
             ev.WatchStep: self._watch,
             ev.UnwatchStep: self._waits.unwatch,
             ev.Suspend: self._suspend,
+            ev.Park: self._parked.change,
             ev.DeliverSignal: self._waits.signal,
             ev.KeepSubtask: self._keep,
         }
@@ -99,6 +109,7 @@ class Functions:
             self._notices.task_ended(each)
         for request in self.watchers.due():
             self._watch(request)
+        self._parked.resume()
         return bool(ends)
 
     def settle(self) -> None:
@@ -117,7 +128,9 @@ class Functions:
             self._suspended = {ref for ref in self._suspended if self._table.executor.slots.reservation(ref)}
         self._seen = 0
         self._store.committed()
-        self._table.active.functions = bool(self._suspended) or self.watchers.next_us() is not None
+        self._table.active.functions = (
+            bool(self._suspended or self._parked.resuming) or self.watchers.next_us() is not None
+        )
 
     def add_usage(self, ref: tuple[int, int], spend: Spend) -> None:
         """Add an obsolete attempt's usage to its task, if the attempt ended because the function was suspended."""
@@ -151,9 +164,27 @@ class Functions:
 
     def _read(self, event: ev.ReadSteps) -> None:
         task = self._store.running(event.task, event.fence)
-        if task is None or task.body.durable is None or not task.body.durable.recorded:
-            self._table.reply(event.token, task and StepPage([], "", self._suspend_after_s(task)))
+        if event.cancelled:
+            self._clean_ups.if_cancelled(event, lambda _: self._table.reply(event.token, StepPage([], "", None)))
+        elif task is None or task.body.durable is None or not task.body.durable.recorded:
+            self._table.reply(event.token, task and StepPage([], "", self._suspend_after_s(task), PARK_S))
+        elif task.body.durable.cleans is not None:
+            self._table.ask(self._store.tasks([task.body.durable.cleans.task]), partial(self._read_cancelled, event))
+        else:
+            self._read_page(event, task)
+
+    def _read_cancelled(self, event: ev.ReadSteps, answer: Answer) -> None:
+        """Read the steps for a clean-up, unless its function has been replayed or deleted since it was cancelled."""
+        task = self._store.running(event.task, event.fence)
+        if task is not None and any(outcome.state == State.CANCELLED for outcome in answer.outcomes):
+            self._read_page(event, task)
             return
+        if task is not None:
+            self._control.cancel(task, "the task that it was to clean up is no longer cancelled")
+        self._table.reply(event.token)
+
+    def _read_page(self, event: ev.ReadSteps, task: Task) -> None:
+        assert task.body.durable is not None
         if not event.after:
             task.body.durable.waits, task.body.durable.waiting = [], ""
             for name, watcher in list(self.watchers.of(task.id).items()):
@@ -163,7 +194,7 @@ class Functions:
             if task.body.flags & Flag.REPLAYED:
                 late = self._store.under(LATE, prefix_of(task.id))
                 self._table.ask(late, partial(self._notices.take_late_usage, task.id))
-        prefix = step_key(task.id, len(task.body.then))
+        prefix = step_key(*steps_of(task))
         low = f"{event.after}\0" if event.after else prefix
         query = RecordsBetween(STEPS, low, end_of(prefix), _PAGE_STEPS, descending=False, now_us=0)
         self._table.ask(query, partial(self._page_loaded, event))
@@ -173,16 +204,27 @@ class Functions:
         if task is None:
             self._table.reply(event.token)
             return
-        retry, steps, size_bytes, after = self._store.enrol(task).retry, [], 0, ""
+        durable, size_bytes, after = self._store.enrol(task), 0, ""
+        steps: list[StepRecord] = []
+        begun: list[str] = []
+        discarded = tuple(name.removesuffix(DISCARD) + "/" for name in durable.retry if name.endswith(DISCARD))
         for count, record in enumerate(answer.records, start=1):
             step = decode_step(record.value)
-            if step.state == "succeeded" or (step.state == "failed" and step.name not in retry):
+            if f"{step.name}/".startswith(discarded):
+                self._store.put(STEPS, steps_of(task)[0], record.key, None)
+                begun.append(step.name)
+            elif step.state == "succeeded" or (step.state == "failed" and step.name not in durable.retry):
                 steps.append(step)
+            else:
+                begun.append(step.name)
             size_bytes += len(record.value)
             if count == _PAGE_STEPS or size_bytes > _PAGE_BYTES:
                 after = record.key
                 break
-        self._table.reply(event.token, StepPage(steps, after, self._suspend_after_s(task)))
+        if discarded and not after:
+            durable.retry = [name for name in durable.retry if not name.endswith(DISCARD)]
+            self._table.touch(task)
+        self._table.reply(event.token, StepPage(steps, after, self._suspend_after_s(task), PARK_S, begun))
 
     def _suspend_after_s(self, task: Task) -> float | None:
         executor, shard = self._table.executor, self._table.shards[task.shard]
@@ -195,6 +237,9 @@ class Functions:
     def _write(self, event: ev.WriteStep) -> None:
         table, step = self._table, event.step
         task = self._store.running(event.task, event.fence)
+        if task is None and event.cancelled:
+            self._clean_ups.if_cancelled(event, partial(self._store_step, event))
+            return
         if task is None:
             table.reply(event.token)
             return
@@ -204,16 +249,29 @@ class Functions:
             body.deaths = body.losses = body.worker_deaths = 0
             durable.retry = [name for name in durable.retry if name != step.name]
             table.touch(task)
-        step.started_us, step.ended_us = table.now_us - event.ran_us, table.now_us
-        self._store.put_step(task.id, step_key(task.id, len(body.then), step.name), step)
-        table.reply(event.token, value=True)
+        self._store_step(event, task)
+
+    def _store_step(self, event: ev.WriteStep, task: Task | Outcome) -> None:
+        step, now_us, (number, stages_left) = event.step, self._table.now_us, steps_of(task)
+        step.started_us, step.ended_us = now_us - event.ran_us, now_us
+        self._store.put_step(number, step_key(number, stages_left, step.name), step)
+        self._table.reply(event.token, value=True)
+
+    def _clean_up_later(self, event: ev.Suspend, outcome: Outcome) -> None:
+        """Start the clean-up of a call that takes its cancellation for the suspension which it has just asked for."""
+        batch = BatchById(self._table.shards[outcome.shard].batch)
+        self._table.ask(batch, partial(self._clean_ups.start, outcome))
+        self._table.reply(event.token)
 
     def _suspend(self, event: ev.Suspend) -> None:
         table, watchers = self._table, self.watchers.of(event.task)
         task = self._store.running(event.task, event.fence)
         held = {} if task is None else {each.wait.name: Watcher([each], None) for each in self._children.held_for(task)}
-        if task is None or not event.names or any(name not in watchers and name not in held for name in event.names):
-            table.reply(event.token, None if task is None else False)
+        if task is None:
+            self._clean_ups.if_cancelled(event, partial(self._clean_up_later, event))
+            return
+        if not event.names or any(name not in watchers and name not in held for name in event.names):
+            table.reply(event.token, value=False)
             return
         waiting = [watchers.get(name) or held[name] for name in event.names]
         waits = [each.requests[0].wait for each in waiting]

@@ -24,6 +24,7 @@ from wsaios.kernel.durable import (
     name_in,
     parent_of,
     prefix_of,
+    step_key,
 )
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Act, Closed, Scope
@@ -33,6 +34,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Codec, Failure, Outcome, Task
 from wsaios.kernel.usage import BY_BATCH, NOTHING, Spend, Subtotal
 from wsaios.scheduler.core.durable.budgets import budget_of, own_cost
+from wsaios.scheduler.core.durable.clean_ups import needs_clean_up
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -69,6 +71,7 @@ class Notices:
 
     Attributes:
         budget_changed: Called with a task whose budget may have room again.
+        cancelled_while_waiting: Called with the outcome and the batch of a function whose clean-up must run.
     """
 
     def __init__(self, table: TaskTable, store: Store, watchers: Watchers, control: TaskControl) -> None:
@@ -79,6 +82,7 @@ class Notices:
         self._stored = 0
         self._stopping: set[int] = set()
         self.budget_changed: Callable[[Task], None] = lambda _: None
+        self.cancelled_while_waiting: Callable[[Outcome, Answer], None] = lambda _outcome, _batch: None
 
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
         """Apply the notices that the previous owner left."""
@@ -146,7 +150,7 @@ class Notices:
     def _child_ended(self, closed: Closed, durable: Durable) -> None:
         outcome, body = closed.outcome, closed.outcome.body
         step = StepRecord(name_in(durable.step), "call", "succeeded", body.accepted_us, outcome.ended_us, closed.result)
-        step.child, step.spend = outcome.id, body.spend
+        step.child, step.spend, step.arguments = outcome.id, body.spend, durable.arguments
         if outcome.state == State.SUCCEEDED:
             # An agent sends the whole conversation each turn, so keeping the arguments would take quadratic space.
             self._table.commit.erased.append(Payload(outcome.id, Codec.JSON, b"{}"))
@@ -276,25 +280,31 @@ class Notices:
             return
         outcome = found.outcomes[0]
         reason = f"its parent {encode(number)} is {State(outcome.state).word}"
-        for step_key, value in store.records_in(steps, STEPS, number, prefix_of(number)):
+        waited, stage = False, step_key(number, len(outcome.body.then))
+        for each, value in store.records_in(steps, STEPS, number, prefix_of(number)):
             step = decode_step(value)
             if step.state != "waiting":
                 continue
+            waited |= each.startswith(stage)
             if step.kind == "call":
                 children.append(step.child)
             elif step.kind == "wait_for":
-                store.put(APPROVALS, number, approval_key(self._table.shards[outcome.shard].tenant, step_key), None)
+                store.put(APPROVALS, number, approval_key(self._table.shards[outcome.shard].tenant, each), None)
             elif step.kind == "call_many":
                 step.state = "cancelled"
-                store.put_step(number, step_key, step)
+                store.put_step(number, each, step)
                 self._control.act(Act(None, "cancel", Scope("batch", step.child), reason))
-        if children:
-            store.ask([store.tasks(children)], partial(self._cancel_children, key, reason))
+        cleans = outcome if needs_clean_up(outcome, has_open_wait=waited) else None
+        queries = store.tasks(children), BatchById(self._table.shards[outcome.shard].batch)
+        if children or cleans is not None:
+            store.ask(queries, partial(self._cancel_children, key, reason, cleans))
         else:
             self._done(key)
 
-    def _cancel_children(self, key: str, reason: str, answer: Answer) -> None:
+    def _cancel_children(self, key: str, reason: str, cleans: Outcome | None, answer: Answer, batch: Answer) -> None:
         self._done(key)
+        if cleans is not None:
+            self.cancelled_while_waiting(cleans, batch)
         for child in self._table.adopt(answer.tasks):
             assert child.body.durable is not None
             child.body.durable.orphaned = True

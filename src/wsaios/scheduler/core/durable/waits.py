@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from functools import partial
+from hashlib import blake2b
 from typing import Final
 
 import msgspec
@@ -10,17 +11,19 @@ from wsaios.kernel.durable import (
     APPROVALS,
     MAX_SIGNALS,
     SIGNALS,
+    SignalReceipt,
     StepError,
     StepRecord,
+    StepWait,
     WaitView,
     approval_key,
     prefix_of,
     step_key,
 )
-from wsaios.kernel.errors import NotPossible, UnknownTask
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.durable_events import DeliverSignal, UnwatchStep, WatchStep
-from wsaios.kernel.ports.ledger import Answer, BatchById, IdempotencyOf, IdempotencyRow, Query
+from wsaios.kernel.ports.ledger import Answer, BatchById, IdempotencyOf, IdempotencyRow, Query, RecordsByKey
 from wsaios.kernel.retry import wait_us
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
@@ -32,8 +35,16 @@ from wsaios.scheduler.core.durable.watchers import Watchers
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT, CLIENT_WINDOW_US
 
-_SIGNAL: Final = msgspec.msgpack.Decoder(tuple[int, bytes])
-"""When an event arrived, and its data."""
+
+class _Signal(msgspec.Struct, array_like=True):
+    """An event that no step has taken yet."""
+
+    at_us: int
+    data: bytes
+    sender: str = ""
+
+
+_SIGNAL: Final = msgspec.msgpack.Decoder(_Signal)
 
 
 class Waits:
@@ -88,7 +99,7 @@ class Waits:
         """Store an event for a task, and wake the task if it is waiting for that event."""
         sent = IdempotencyOf(((CLIENT, event.client_token),) if event.again else (), self._table.now_us)
         store = self._store
-        queries: list[Query] = [store.tasks([event.task]), sent]
+        queries: list[Query] = [store.tasks([event.task]), sent, RecordsByKey(SIGNALS, (_key_of(event),), 0)]
         if event.since is not None:
             queries.append(store.under(APPROVALS, approval_key(event.tenant, prefix_of(event.task))))
             queries.append(store.under(SIGNALS, _signal_prefix(event.task, event.event), 1))
@@ -213,9 +224,9 @@ class Waits:
         An event that arrived after the step's timeout does not count.
         """
         for key, value in self._store.records_in(answer, SIGNALS, task.id, _signal_prefix(task.id, event))[:1]:
-            at_us, data = _SIGNAL.decode(value)
-            if step.wake_us is None or at_us <= step.wake_us:
-                step.state, step.result = "succeeded", data
+            signal = _SIGNAL.decode(value)
+            if step.wake_us is None or signal.at_us <= step.wake_us:
+                step.state, step.result, step.sender = "succeeded", signal.data, signal.sender
                 self._store.put(SIGNALS, task.id, key, None)
                 self._store.enrol(task).signals -= 1
                 self._table.touch(task)
@@ -235,11 +246,18 @@ class Waits:
         key = approval_key(shard.tenant, step_key(task.id, len(task.body.then), name))
         self._store.put(APPROVALS, task.id, key, value)
 
-    def _deliver(self, event: DeliverSignal, found: Answer, sent: Answer, *waiting: Answer) -> None:
+    def _deliver(self, event: DeliverSignal, found: Answer, sent: Answer, keyed: Answer, *waiting: Answer) -> None:
         table, task, name = self._table, self._store.live(found, event.task), encode(event.task)
         ended = found.outcomes[0].state if found.outcomes else table.ended_now.get(event.task)
-        if sent.keys or (event.again and any(row.key == event.client_token for row in table.commit.keys)):
-            table.reply(event.token)
+        waits = [] if task is None else self._event_waits(task)
+        events, key = sorted({wait.subject for wait in waits}), _key_of(event)
+        digest = blake2b(msgspec.json.encode(msgspec.json.decode(event.data), order="sorted"), digest_size=16).digest()
+        earlier = dict(self._store.records_in(keyed, SIGNALS, event.task, key)).get(key)
+        if earlier not in {None, digest}:
+            reason = f"{event.key!r} was already used to send {event.event!r} to {name} with other data"
+            table.reply(event.token, error=InvalidInput("idempotency_key", reason))
+        elif earlier or sent.keys or (event.again and any(row.key == event.client_token for row in table.commit.keys)):
+            table.reply(event.token, SignalReceipt(awaited=False, waits_for=events, repeated=True))
         elif task is None and ended is None:
             table.reply(event.token, error=UnknownTask(name))
         elif task is None:
@@ -251,8 +269,19 @@ class Waits:
             hint = f"it has {MAX_SIGNALS} events that it has not waited for"
             table.reply(event.token, error=NotPossible("signal", name, State(task.state).word, hint))
         else:
-            self._keep_signal(event, task)
-            table.reply(event.token)
+            if event.key:
+                self._store.put(SIGNALS, task.id, key, digest)
+            if event.event not in events:
+                # The list of steps shows a repeated or nested wait under a longer name than that of its event.
+                event.event = next((wait.subject for wait in waits if wait.name == event.event), event.event)
+            self._keep_signal(event, task, waits)
+            table.reply(event.token, SignalReceipt(event.event in events, events))
+
+    def _event_waits(self, task: Task) -> list[StepWait]:
+        """Return the steps of a task that wait for events, whether it is suspended or not."""
+        suspended = [] if task.body.durable is None else task.body.durable.waits
+        in_memory = (each.requests[0].wait for each in self._watchers.of(task.id).values())
+        return [wait for wait in (*suspended, *in_memory) if wait.kind == "wait_for"]
 
     def _is_unanswered(self, event: DeliverSignal, waits: Answer, signals: Answer) -> bool:
         """Return whether the wait that began at `event.since` would take this event.
@@ -268,23 +297,28 @@ class Waits:
             for wait in (msgspec.json.decode(value, type=WaitView) for _, value in listed)
         )
 
-    def _keep_signal(self, event: DeliverSignal, task: Task) -> None:
+    def _keep_signal(self, event: DeliverSignal, task: Task, waits: list[StepWait]) -> None:
         table, durable = self._table, self._store.enrol(task)
         self._signals += 1
         key = f"{_signal_prefix(task.id, event.event)}{table.now_us:019d}.{table.epoch:012d}.{self._signals:012d}"
-        self._store.put(SIGNALS, task.id, key, msgspec.msgpack.encode((table.now_us, event.data)))
+        self._store.put(SIGNALS, task.id, key, msgspec.msgpack.encode(_Signal(table.now_us, event.data, event.sender)))
         durable.signals += 1
         table.touch(task)
         if event.client_token:
             table.commit.keys.append(
                 IdempotencyRow(CLIENT, event.client_token, task.id, "", table.now_us + CLIENT_WINDOW_US)
             )
-        for wait in [*durable.waits, *(each.requests[0].wait for each in self._watchers.of(task.id).values())]:
-            if wait.kind == "wait_for" and wait.subject == event.event:
+        for wait in waits:
+            if wait.subject == event.event:
                 self._list_wait(task, wait.name, None)
                 self._wake(task, f"event {event.event!r} has arrived")
                 for request in self._watchers.take(task.id, wait.name):
                     self.watch(request)
+
+
+def _key_of(event: DeliverSignal) -> str:
+    """Return the record key of an event's idempotency key. No event has such a name, because names are printable."""
+    return f"{prefix_of(event.task)}\x1e{event.event}\x1f{event.key}"
 
 
 def _signal_prefix(task: int, event: str) -> str:

@@ -7,6 +7,7 @@ import msgspec
 
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, STOP, definition_of
 from wsaios.kernel.cascade import is_held
+from wsaios.kernel.durable import CleanUp
 from wsaios.kernel.errors import IllegalTransition
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Resumed
@@ -129,6 +130,9 @@ class TaskTable(WorkingSet):
             dirty[number] = task
             if task.expires_us is not None:
                 self.executor.expiring.leave(task)
+            if body.durable is not None and body.durable.cleans is not None:
+                attempts.append(self._clean_up_attempt(task, body.durable.cleans, tenant))
+                continue
             payload = new_payloads.get(number)
             if payload is None:
                 fetch.append(number)
@@ -144,6 +148,14 @@ class TaskTable(WorkingSet):
             ):
                 self.effects.definitions[batch] = definition
         return attempts
+
+    def _clean_up_attempt(self, task: Task, cleans: CleanUp, tenant: str) -> Attempt:
+        """Return an attempt that gets the arguments and the checkpoint of the cancelled task that it cleans up."""
+        self.commit.fetch.append(cleans.task)
+        if cleans.meta is not None:
+            self.effects.definitions[cleans.batch] = definition_of(cleans.meta)
+        number, traceparent = task.body.attempts, task.body.traceparent
+        return Attempt(task.id, task.fence, number, -1, b"", tenant, cleans.batch, None, traceparent, (), cleans.task)
 
     def pass_on(self, task: Task, shard: Shard, result: bytes) -> Task:
         """Move a running task to its next stage, with `result` as the argument, and return its new ready record.

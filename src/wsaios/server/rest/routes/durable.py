@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from wsaios.kernel.codec.json_value import checked
-from wsaios.kernel.durable import TaskStep, WaitView
+from wsaios.kernel.durable import SignalReceipt, TaskStep, WaitView
 from wsaios.scheduler.api import requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.models import Body
@@ -41,10 +41,17 @@ class TaskSignal(Body):
 
 
 class Delivered(msgspec.Struct):
-    """The task that now has the event."""
+    """The task that now has the event.
+
+    `awaited` is false if the task does not wait for it now, and `waits_for` has the events that it does wait for.
+    `repeated` is true if this request had been made before with the same Idempotency-Key.
+    """
 
     id: str
     event: str
+    awaited: bool
+    waits_for: list[str]
+    repeated: bool
 
 
 @routes.add("GET", "/tasks/{task_id}/steps", Role.VIEWER)
@@ -59,8 +66,12 @@ async def signal_task(call: Call, task_id: str, body: TaskSignal) -> Delivered:
     token = token_of(call, "signal", task_id, body)
     number = number_in_path(task_id, "task")
     data = checked(body.data, "data")
-    await call.guard.ask(requests.SignalTask(number, body.event, data, token, again=bool(token), since=body.since))
-    return Delivered(task_id, body.event)
+    receipt = await call.guard.ask(
+        requests.SignalTask(number, body.event, data, token, bool(token), body.since, key=token, receipt=True)
+    )
+    # A leader of release 0.3.0 gives no receipt.
+    receipt = receipt or SignalReceipt(awaited=True, waits_for=[])
+    return Delivered(task_id, body.event, receipt.awaited, receipt.waits_for, receipt.repeated)
 
 
 @routes.add("GET", "/waits", Role.VIEWER)

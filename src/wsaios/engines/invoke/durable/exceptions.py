@@ -1,0 +1,184 @@
+"""Store the exception of a step, and create it again with the attributes that it had."""
+
+from contextlib import suppress
+from functools import partial
+from types import MemberDescriptorType
+from typing import Any, Final, NoReturn
+
+import msgspec
+
+from wsaios.engines.invoke.durable.errors import ORIGIN, Origin, from_step
+from wsaios.engines.invoke.durable.values import class_named, packed, unpacked
+from wsaios.engines.invoke.failures import failure_of, message_of
+from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.durable import StepError
+from wsaios.kernel.errors import InvalidInput
+
+_WRITER: Final = JsonWriter(64_000)
+_CREDENTIALS: Final = ("headers", "authorization", "api-key", "cookie")
+_MAX_DEPTH: Final = 5
+
+
+class _Stored(msgspec.Struct, array_like=True):
+    """An exception.
+
+    Attributes:
+        classes: The (module, qualified name) of its class and then of each base class.
+        args, attributes: Plain JSON, which is all that release 0.3.0 writes and reads.
+        members: The exceptions of a group.
+        numbers: For an attribute that is an HTTP response, its public numbers, such as ``status_code``.
+        exact: The attributes, including ``args``, as `packed` returns them.
+        errors: The attributes that are exceptions, including ``__cause__``.
+        missing: The attributes that could not be stored.
+        details: What ``errors()`` of pydantic's ``ValidationError`` returns.
+    """
+
+    classes: list[tuple[str, str]]
+    args: list[Any]
+    attributes: dict[str, Any]
+    members: "list[_Stored]"
+    numbers: dict[str, dict[str, Any]] = {}
+    exact: dict[str, Any] = {}
+    errors: "dict[str, _Stored]" = {}
+    missing: list[str] = []
+    message: str = ""
+    details: list[dict[str, Any]] = []
+
+
+class _Response(str):  # noqa: SLOT000  # it takes attributes
+    """Stands for an HTTP response, of which only the text form and the numbers were stored."""
+
+    refuse: Any
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return self.refuse(name)
+
+
+def stored(error: Exception) -> StepError:
+    """Return what to store of an exception."""
+    failure = failure_of(error)
+    return StepError(failure.kind, failure.message, failure.traceback, exception=msgspec.json.encode(_stored(error)))
+
+
+def revived(error: StepError, task: int) -> Exception:
+    """Return a stored exception as its own class or, if the code no longer has that, as its nearest base class.
+
+    If an attribute could not be stored, the class is a subclass with the same name, on which reading it raises.
+    """
+    return _revived(msgspec.json.decode(error.exception, type=_Stored), task)
+
+
+def _stored(error: BaseException, depth: int = 0) -> _Stored:
+    classes = [(kind.__module__, kind.__qualname__) for kind in type(error).__mro__ if issubclass(kind, Exception)]
+    was = _Stored(classes, [message_of(error)], {}, [], message=message_of(error))
+    if isinstance(error, ExceptionGroup):
+        was.args, was.members = [error.message], [_stored(each, depth) for each in error.exceptions]
+    for name, value in _attributes(error).items():
+        if isinstance(value, Exception) and depth < _MAX_DEPTH:
+            was.errors[name] = _stored(value, depth + 1)
+        elif (data := _exact(name, value)) is not None:
+            was.exact[name] = data
+            if isinstance(plain := _WRITER.write(value), bytes):
+                was.attributes[name] = msgspec.json.decode(plain)
+        elif numbers := _numbers(value):
+            was.attributes[name], was.numbers[name] = f"<{type(value).__name__}>", numbers
+        elif name != "__cause__":
+            was.missing.append(name)
+    was.args = was.attributes.pop("args", was.args)
+    if hasattr(error, "from_exception_data"):
+        was.attributes["title"], was.details = _details(error)
+    return was
+
+
+def _attributes(error: BaseException) -> dict[str, Any]:
+    """Return an exception's attributes, including those in slots, such as `errno`."""
+    found = {name: value for name, value in vars(error).items() if name != ORIGIN}
+    if error.__cause__ is not None:
+        found["__cause__"] = error.__cause__
+    if isinstance(error, ExceptionGroup):
+        return found
+    for kind in type(error).__mro__:
+        for name, slot in vars(kind).items():
+            if isinstance(slot, MemberDescriptorType) and not name.startswith("__"):
+                # An OSError prints a `filename` that was set to None.
+                with suppress(AttributeError):
+                    if (value := slot.__get__(error)) is not None or kind is not OSError:
+                        found[name] = value
+    with suppress(InvalidInput):  # this exception was stored before, without them
+        found["args"] = error.args
+    return found
+
+
+def _exact(name: str, value: object) -> msgspec.Raw | None:
+    if value is None or not name.lower().endswith(_CREDENTIALS):
+        with suppress(Exception):  # the value's class is user code
+            data = _WRITER.write(packed(value, _CREDENTIALS))
+            return msgspec.Raw(data) if isinstance(data, bytes) else None
+    return None
+
+
+def _numbers(value: object) -> dict[str, Any]:
+    fields = getattr(value, "__dict__", {})
+    numbers = {name: each for name, each in fields.items() if type(each) in {int, bool} and name[:1] != "_"}
+    return numbers if "status_code" in numbers or "status" in numbers else {}
+
+
+def _details(error: Any) -> tuple[str, list[dict[str, Any]]]:
+    details = error.errors(include_url=False, include_context=False)
+    return error.title, [each | {"input": _exact("input", each["input"])} for each in details]
+
+
+def _revived(was: _Stored, task: int) -> Exception:
+    def refuse(path: str, *names: object) -> NoReturn:
+        path = ".".join([path, *(each for each in names if isinstance(each, str))])
+        reason = (
+            "this attribute could not be stored, and the function has started again since the step raised the "
+            "exception. Catch the exception inside the step, and return what you need from it"
+        )
+        raise from_step(InvalidInput(f"{was.classes[0][1]}.{path}", reason), Origin(task, (), final=True))
+
+    attributes, missing = was.attributes | {name: _revived(each, task) for name, each in was.errors.items()}, []
+    for name, numbers in was.numbers.items():
+        if numbers:
+            attributes[name] = response = _Response(attributes[name])
+            vars(response).update(numbers, refuse=partial(refuse, name))
+    for name, data in was.exact.items():
+        try:
+            attributes[name] = unpacked(data)
+        except Exception:  # noqa: BLE001  # its class has changed or is gone
+            missing.append(name)
+    unreadable = {name: property(partial(refuse, name)) for name in (*was.missing, *missing)}
+    for module, name in was.classes:
+        # A class may refuse to be created like this, and then its base class is the best there is.
+        with suppress(Exception):
+            kind = class_named(module, name, Exception)
+            if unreadable:
+                same = {"__module__": module, "__qualname__": name, "__str__": lambda _: was.message}
+                kind = type(kind)(kind.__name__, (kind,), unreadable | same)
+            error = _blank(kind, was, task)
+            for attribute, value in attributes.items():
+                with suppress(Exception):
+                    object.__setattr__(error, attribute, value)
+            return error
+    return Exception(*was.args)
+
+
+def _blank(kind: Any, was: _Stored, task: int) -> Exception:
+    """Create an exception without its constructor, whose parameters are unknown."""
+    error: Exception
+    if was.members:
+        error = kind.__new__(kind, was.args[0], [_revived(each, task) for each in was.members])
+    elif hasattr(kind, "from_exception_data"):
+        # The only way to create pydantic's ValidationError.
+        custom = class_named("pydantic_core", "PydanticCustomError", Exception)
+        lines = [
+            {"type": custom(each["type"], each["msg"]), "loc": tuple(each["loc"]), "input": unpacked(each["input"])}
+            for each in was.details
+        ]
+        error = kind.from_exception_data(was.attributes.get("title", kind.__name__), lines)
+    else:
+        error = kind.__new__(kind)
+        BaseException.__init__(error, *was.args)
+    return error

@@ -1,0 +1,62 @@
+"""The steps whose functions are running. Each has an asyncio task, so that it can outlast the code that awaits it."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+from wsaios.engines.invoke.durable.order import let_others_react
+from wsaios.engines.invoke.durable.step_functions import StepCall
+from wsaios.kernel.durable import StepRecord
+
+Outcome = StepRecord | BaseException
+_CHECK_S: Final = 0.1
+
+
+class RunningSteps:
+    """Lets steps finish and be stored when the attempt fails beside them.
+
+    A `TaskGroup` cancels its other tasks when one fails, and a thread cannot be cancelled at all. Such a step is left
+    running until it is known whether the function fails or continues without it.
+
+    Attributes:
+        tasks: The task of each running step, by name.
+    """
+
+    def __init__(self) -> None:
+        self.tasks: dict[str, asyncio.Task[Outcome]] = {}
+        self._left: list[asyncio.Task[Outcome]] = []
+        self._failures: set[asyncio.Task[None]] = set()
+
+    async def run(self, name: str, call: StepCall, work: Coroutine[Any, Any, Outcome]) -> Outcome:
+        """Await `work`, which makes the call and stores its outcome."""
+        self.tasks[name] = task = asyncio.create_task(work)
+        task.add_done_callback(lambda _: self.tasks.pop(name))
+        try:
+            return await asyncio.shield(task)
+        except asyncio.CancelledError:
+            call.cancelled = not self._failures
+            if task.done() or self._failures or not call.interruptible:
+                self._left.append(task)
+                raise
+        task.cancel()
+        return await task
+
+    def step_failed(self) -> None:
+        """Note that a step raises an exception, so that the cancellations which follow at once are caused by it."""
+        self._failures.add(task := asyncio.create_task(let_others_react()))
+        task.add_done_callback(self._failures.discard)
+
+    def cancel_left(self) -> None:
+        """Cancel the steps that were left running, because the function continues without them."""
+        while self._left:
+            self._left.pop().cancel()
+
+    async def finish(self, waits_long: Callable[[str], bool]) -> None:
+        """Wait for the running steps, except those that contain a sleep or a wait for an event."""
+        while tasks := [task for name, task in self.tasks.items() if not waits_long(name)]:
+            await asyncio.wait(tasks, timeout=_CHECK_S)
+
+    def cancel_all(self) -> None:
+        """Cancel the steps that are still running when the call ends."""
+        for task in self.tasks.values():
+            task.cancel()

@@ -1,0 +1,121 @@
+"""Store a value together with its types, for where no annotation says what it was.
+
+A JSON scalar stands for itself. Any other value is a list of the module and name of its class, and its content.
+"""
+
+import dataclasses
+import importlib
+import math
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from pathlib import PurePath
+from typing import Any, Final
+from uuid import UUID
+
+import msgspec
+
+from wsaios.kernel.codec.library_values import is_pydantic_model
+
+_MAIN: Final = frozenset({"__main__", "__mp_main__"})
+_COLLECTIONS: Final = (list, tuple, set, frozenset)
+_AS_TEXT: Final = (bytes, bytearray, datetime, date, time, timedelta, Decimal, UUID)
+
+
+def packed(value: Any, refused_keys: tuple[str, ...] = ()) -> Any:
+    """Return the JSON form of a value.
+
+    Raises:
+        TypeError: the value could not be rebuilt, or has a key or field whose name ends in one of `refused_keys`.
+    """
+    kind = type(value)
+    if value is None or kind in {bool, int, str} or (kind is float and math.isfinite(value)):
+        return value
+    if kind is dict:
+        if any(isinstance(key, str) and key.lower().endswith(refused_keys) for key in value):
+            raise TypeError("it may hold credentials")
+        content: Any = [[packed(part, refused_keys) for part in item] for item in value.items()]
+    elif kind in _COLLECTIONS:
+        content = [packed(item, refused_keys) for item in value]
+    elif kind in _AS_TEXT:
+        content = msgspec.to_builtins(value)
+    elif kind is float or isinstance(value, PurePath):
+        content = str(value)
+    else:
+        content = packed(value.value if isinstance(value, Enum) else _state(value), refused_keys)
+    return [kind.__module__, kind.__qualname__, content]
+
+
+def unpacked(data: Any) -> Any:
+    """Rebuild the value that `packed` was given. Raises if the code no longer has one of its classes."""
+    if not isinstance(data, list):
+        return data
+    kind, content = class_named(data[0], data[1], object), data[2]
+    if kind is dict:
+        return {unpacked(key): unpacked(item) for key, item in content}
+    if kind in _COLLECTIONS:
+        return kind(map(unpacked, content))
+    if kind in _AS_TEXT:
+        return msgspec.convert(content, kind)
+    return kind(unpacked(content)) if issubclass(kind, float | PurePath | Enum) else _built(kind, unpacked(content))
+
+
+def fields_of(value: Any) -> dict[str, Any] | None:
+    """Return the fields of a dataclass, a Struct or a model of pydantic, or None for any other value."""
+    if is_pydantic_model(type(value)):
+        return dict(iter(value))
+    if isinstance(value, msgspec.Struct):
+        return msgspec.structs.asdict(value)
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    return None
+
+
+def is_secret(value: object) -> bool:
+    """Return whether this is one of pydantic's secrets, which are written to JSON as asterisks."""
+    return hasattr(type(value), "get_secret_value")
+
+
+def class_named(module: str, name: str, base: type) -> Any:
+    """Find a class by its names. One that is defined inside a function is found among the subclasses of `base`."""
+    with suppress(ImportError, AttributeError):
+        found: Any = sys.modules["__main__"] if module in _MAIN else importlib.import_module(module)
+        for part in name.split("."):
+            found = getattr(found, part)
+        if isinstance(found, type) and issubclass(found, base):
+            return found
+    named = [kind for kind in _subclasses(base) if kind.__qualname__ == name]
+    return [kind for kind in named if kind.__module__ == module or module in _MAIN][-1]
+
+
+def _state(value: Any) -> dict[str, Any]:
+    if is_pydantic_model(type(value)):
+        return dict(value.__getstate__())
+    if isinstance(value, tuple) and hasattr(value, "_asdict"):
+        return dict(value._asdict())
+    if is_secret(value) or (fields := fields_of(value)) is None:
+        raise TypeError(f"a value of type {type(value).__name__} cannot be stored")
+    return getattr(value, "__dict__", {}) | fields
+
+
+def _built(kind: Any, state: dict[str, Any]) -> Any:
+    """Create an object from its `_state`. Where possible its constructor is not run, because it may change fields."""
+    if issubclass(kind, msgspec.Struct | tuple):
+        return kind(**state)
+    value = object.__new__(kind)
+    if is_pydantic_model(kind):
+        value.__setstate__(state)
+    else:
+        for name, each in state.items():
+            object.__setattr__(value, name, each)
+    return value
+
+
+def _subclasses(kind: type) -> Iterator[type]:
+    each: type
+    for each in type.__subclasses__(kind):
+        yield each
+        yield from _subclasses(each)

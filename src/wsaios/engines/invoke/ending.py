@@ -1,0 +1,63 @@
+"""Await a handler that may be a durable function, and decide how its call ends."""
+
+import asyncio
+import inspect
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import wraps
+from typing import Any, ParamSpec, TypeVar
+
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.durable.chains import current_chain
+from wsaios.engines.invoke.execution import Execution
+from wsaios.engines.invoke.verdicts import RetryAfter
+from wsaios.kernel.errors import InvalidInput
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+async def supervised(call: Awaitable[Any], run: Execution) -> Any:
+    """Return the result of a handler's coroutine. If it fails, its running steps finish first."""
+    run.root = asyncio.current_task()
+    current_chain()
+    try:
+        value = await call
+        if run.journal is None or not run.journal.restarting:
+            return value
+    except (Exception, asyncio.CancelledError) as error:
+        journal = run.journal
+        if journal is None or run.cancelled:
+            raise
+        if not journal.restarting:
+            if journal.cleaning_up and isinstance(error, asyncio.CancelledError):
+                return None
+            await journal.finish_steps()
+            raise
+    finally:
+        if run.journal is not None:
+            run.journal.close()
+        run.root = run.journal = None
+    raise RetryAfter(0, "it is tested with restart_after_each_step")
+
+
+def restart_after_each_step(function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+    """Wrap a durable function for a test, so that it starts again from its first line after each step and wait.
+
+    A correct function has the same result and the same effects with this wrapper as without it. Steps that run at the
+    same time cause one restart, after the last of them. The restarts use up no attempts.
+
+    Raises:
+        InvalidInput: `function` is not a coroutine function.
+    """
+    if not inspect.iscoroutinefunction(function):
+        raise InvalidInput("function", "must be a handler that is defined with `async def`")
+
+    @wraps(function)
+    async def restarting(*args: P.args, **kwargs: P.kwargs) -> T:
+        for value in (*args, *kwargs.values()):
+            if isinstance(value, Context):
+                value._steps().restarts = True  # noqa: SLF001  # not part of its public API
+        result: T = await function(*args, **kwargs)
+        return result
+
+    return restarting

@@ -1,0 +1,54 @@
+"""Notice that a tool has changed an agent's `deps`."""
+
+import sys
+from collections import deque
+from collections.abc import Mapping
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from functools import cache
+from pathlib import PurePath
+from types import SimpleNamespace
+from typing import Any, Final
+from uuid import UUID
+
+from wsaios.engines.invoke.durable.values import fields_of
+
+_PLAIN: Final = (str, bytes, bytearray, int, float, type(None), Decimal, date, time, timedelta, UUID, PurePath, Enum)
+
+
+def snapshot(deps: object) -> list[object]:
+    """Return a list that is equal for two states of `deps` if their data is the same.
+
+    It covers containers, dataclasses, models and the objects of the program's own classes. An object of a library, such
+    as an HTTP client, counts only by its class, because using it changes its inner state.
+    """
+    found: list[object] = []
+    seen: dict[int, object] = {}
+    left = [deps]
+    while left:
+        value = left.pop()
+        if isinstance(value, _PLAIN):
+            found.append(value if isinstance(value, str | bytes) else repr(value))
+        elif id(value) not in seen:
+            seen[id(value)] = value
+            parts = _parts(value)
+            found.append((type(value), len(parts)))
+            left += parts
+    return found
+
+
+def _parts(value: Any) -> list[object]:
+    if isinstance(value, list | tuple | set | frozenset | deque):
+        return list(value)
+    fields: Mapping[Any, Any] | None = value if isinstance(value, dict) else fields_of(value)
+    if fields is None and (isinstance(value, SimpleNamespace) or _is_own(type(value).__module__)):
+        slots = {name: getattr(value, name, None) for name in getattr(value, "__slots__", ())}
+        fields = slots | dict(getattr(value, "__dict__", {}))
+    return [part for item in list((fields or {}).items()) for part in item]
+
+
+@cache
+def _is_own(module: str) -> bool:
+    package, path = module.partition(".")[0], getattr(sys.modules.get(module), "__file__", None) or ""
+    return package != "wsaios" and package not in sys.stdlib_module_names and "-packages" not in path

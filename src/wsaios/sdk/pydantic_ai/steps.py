@@ -1,0 +1,135 @@
+"""Run the model requests, tool calls and output functions of an agent as steps."""
+
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from copy import copy
+from typing import Any, Final
+
+from pydantic import ValidationError
+from pydantic_ai import ModelRetry, RunContext, RunUsage
+from pydantic_ai.durable_exec import (
+    DurableOperationId,
+    JournalCallableOperationBackend,
+    ModelRequestId,
+    ToolsetCallToolId,
+    record_durable_unit,
+)
+from pydantic_ai.exceptions import ToolRetryError
+
+from wsaios.engines.invoke.durable.exceptions import revived, stored
+from wsaios.engines.invoke.durable.values import packed, unpacked
+from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.kernel.durable import StepError
+from wsaios.kernel.ids import decode
+from wsaios.sdk.pydantic_ai.deps import snapshot
+from wsaios.sdk.pydantic_ai.scope import INSIDE, current_scope, digest
+
+Body = Callable[[], Awaitable[Any]]
+UNUSED: Final[ContextVar[list[str]]] = ContextVar("wsaios_agent_unused")
+"""The steps of the current run since a tool last had an effect. They run again if the model's answers are unusable."""
+_USAGE: Final = "wsaios_usage"
+_CHANGED_DEPS: Final = "wsaios_changed_deps"
+_ASKS_AGAIN: Final = frozenset({"model_retry", "validation_error"})
+
+
+class Steps(JournalCallableOperationBackend[dict[str, Any]]):
+    """The backend through which Pydantic AI runs its operations."""
+
+    def execution_attempt(self) -> int:
+        """Return the number of the task's attempt."""
+        return current_scope("Durability").context.attempt
+
+    async def execute(
+        self,
+        *,
+        operation_id: DurableOperationId,
+        name: str,
+        body: Body,
+        cache_key: tuple[object, ...],
+        config: dict[str, Any],  # noqa: ARG002  # steps have no options
+    ) -> object:
+        """Run an operation as a step."""
+        # Tool calls run at the same time, and may start in another order after a restart.
+        call_id = next(filter(None, (getattr(each, "tool_call_id", None) for each in cache_key)), None)
+        name = current_scope("Durability").prefix + name + ("" if call_id is None else f"@{digest(call_id)}")
+        run = next((each for each in cache_key if isinstance(each, RunContext)), None)
+        if isinstance(operation_id, ToolsetCallToolId) and run is not None:
+            return await _tool_step(name, body, run)
+        stored_name, _, result = await _step(name, body)
+        if isinstance(operation_id, ModelRequestId):
+            UNUSED.get([]).append(stored_name)
+        return result
+
+
+async def output_step(name: str, function: Body, run: RunContext[Any]) -> Any:
+    """Run an output function as a step. Its result keeps its type, and so does its request for another answer."""
+
+    async def body() -> dict[str, Any]:
+        try:
+            value = await function()
+        except (ModelRetry, ToolRetryError, ValidationError) as error:
+            return {"kind": "model_retry", "error": stored(error).exception.decode()}
+        try:
+            return {"kind": "output", "value": packed(value)}
+        except TypeError as error:
+            message = f"the result of the output function in the step {name!r} must be stored, but {error}"
+            raise GiveUp(message) from None
+
+    result = await _tool_step(name, body, run)
+    if "error" in result:
+        task = decode(current_scope("Durability").context.task_id)
+        raise revived(StepError("", "", exception=result["error"].encode()), task)
+    return unpacked(result["value"])
+
+
+async def _tool_step(name: str, body: Body, run: RunContext[Any]) -> Any:
+    """Run user code as a step, and store what it added to the run's usage and whether it changed `deps`."""
+
+    async def watched() -> Any:
+        # With a copy, the usage of the tools that run beside this one is not counted as its own.
+        shared, before, deps = run.usage, copy(run.usage), snapshot(run.deps)
+        run.usage = own = copy(shared)
+        try:
+            result = await body()
+        finally:
+            run.usage, used = shared, own - before
+            shared.incr(used)
+        if used != RunUsage():
+            result[_USAGE] = packed(used)
+        if snapshot(run.deps) != deps:
+            result[_CHANGED_DEPS] = True
+        return result
+
+    stored_name, executed, result = await _step(name, watched)
+    usage, changed_deps = result.pop(_USAGE, None), result.pop(_CHANGED_DEPS, False)
+    if changed_deps and not executed:
+        message = (
+            f"the step {stored_name!r} changed the agent's deps, which are not stored, so the change was lost when the "
+            "function started again. Have the tool return its data, or keep the data in a database"
+        )
+        raise GiveUp(message)
+    if usage is not None and not executed:
+        run.usage.incr(unpacked(usage))
+    if result.get("kind") in _ASKS_AGAIN:
+        UNUSED.get([]).append(stored_name)
+    else:
+        UNUSED.get([]).clear()
+    return result
+
+
+async def _step(name: str, body: Body) -> tuple[str, bool, Any]:
+    """Run a step. Return its stored name, whether it ran now, and its result."""
+    scope, executed = current_scope("Durability"), False
+    stored_name = scope.journal.stored_name(name)
+
+    async def run() -> Any:
+        nonlocal executed
+        executed = True
+        INSIDE.set((*INSIDE.get(), stored_name))
+        return await body()
+
+    try:
+        result = await scope.context.step(name, run)
+    finally:
+        record_durable_unit(executed=executed)
+    return stored_name, executed, result

@@ -1,0 +1,37 @@
+"""Build the request that sends an event to a task, and read its answer."""
+
+import getpass
+import logging
+from contextlib import suppress
+from hashlib import sha256
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.durable import SignalReceipt
+from wsaios.kernel.ids import encode
+from wsaios.scheduler.api.requests import SignalTask
+from wsaios.scheduler.planning.calls import check_name
+
+_LOG: Final = logging.getLogger("wsaios")
+
+
+def signal_request(task: int, event: str, data: Any, idempotency_key: str | None) -> SignalTask:
+    """Return the request. The service replaces its sender with the caller's credential."""
+    event, data, key, token, sender = check_name("event", event), checked(data, "data"), "", "", ""
+    if idempotency_key is not None:
+        key = check_name("idempotency_key", idempotency_key)
+        # A scheduler of release 0.3.0 ignores the key, but recognises this token for an hour.
+        token = "signal:" + sha256(msgspec.json.encode([task, event, key, data], order="sorted")).hexdigest()
+    with suppress(KeyError, OSError):  # a container may run as a user without a name
+        sender = f"user:{getpass.getuser()}"
+    return SignalTask(task, event, data, token, bool(token), key=key, sender=sender, receipt=True)
+
+
+def receipt_of(request: SignalTask, answer: SignalReceipt | None) -> SignalReceipt:
+    """Return the receipt, and warn if the task waits only for other events. Release 0.3.0 answers None."""
+    receipt = answer or SignalReceipt(awaited=True, waits_for=[])
+    if receipt.waits_for and not (receipt.awaited or receipt.repeated):
+        _LOG.warning("%s", receipt.describe(encode(request.task), request.event))
+    return receipt

@@ -1,0 +1,302 @@
+"""A function that starts again sees what it saw the first time, or fails with a message that says what to change."""
+
+import asyncio
+import dataclasses
+import enum
+import logging
+import random
+from collections import Counter
+from datetime import date
+from decimal import Decimal
+
+import httpx
+import pydantic
+import pytest
+
+from tests.integration.durable.conftest import LIMIT_S, suspended
+from tests.integration.durable.test_steps import run, twice, validation_error
+from wsaios import Context, errors, restart_after_each_step
+from wsaios.engines.invoke.durable.exceptions import revived, stored
+from wsaios.engines.invoke.durable.results import result_of
+from wsaios.kernel.durable import StepRecord
+
+
+class Reason(enum.Enum):
+    FRAUD = "fraud"
+
+
+class Payment(pydantic.BaseModel):
+    amount: int
+
+
+class CardPayment(Payment):
+    card: str
+
+
+class Aliased(pydantic.BaseModel):
+    amount: int = pydantic.Field(serialization_alias="sum")
+
+
+class Login(pydantic.BaseModel):
+    token: pydantic.SecretStr
+
+
+LOGIN = Login.model_validate({"token": "t"})
+
+
+@dataclasses.dataclass(frozen=True)
+class Line:
+    price: Decimal
+    tags: frozenset[str]
+
+
+def returning(value, annotation=None):
+    def function():
+        return value
+
+    function.__annotations__ = {} if annotation is None else {"return": annotation}
+    return function
+
+
+async def in_group(*steps):
+    async with asyncio.TaskGroup() as group:
+        for step in steps:
+            group.create_task(step)
+
+
+@pytest.mark.parametrize("together", [asyncio.gather, in_group])
+async def test_a_step_beside_one_that_fails_is_stored_before_the_retry(scheduler, together):
+    ran, began, failed = Counter(), asyncio.Event(), asyncio.Event()
+
+    async def mail():
+        ran["mail"] += 1
+        began.set()
+        await failed.wait()
+        await asyncio.sleep(0.05)
+
+    async def look_up():
+        await began.wait()
+        ran["look up"] += 1
+        if ran["look up"] == 1:
+            raise ConnectionError
+
+    @scheduler.handler(backoff_initial_s=0)
+    async def both(context: Context):
+        try:
+            await together(context.step("mail", mail), context.step("look up", look_up))
+        finally:
+            failed.set()
+
+    await run(scheduler, "both")
+    assert ran == {"mail": 1, "look up": 2}
+
+
+async def test_the_timeout_ends_the_wait_for_a_step_beside_one_that_failed(scheduler):
+    @scheduler.handler(timeout_s=0.5, max_attempts=2, backoff_initial_s=0)
+    async def both(context: Context):
+        hang = asyncio.Event().wait if context.attempt == 1 else int
+        return await asyncio.gather(context.step("hang", hang), context.step("a", lambda: 1 // (context.attempt - 1)))
+
+    assert await run(scheduler, "both") == [0, 1]
+
+
+async def test_an_error_in_one_chain_is_retried_although_another_chain_went_on(scheduler):
+    @scheduler.handler(backoff_initial_s=0)
+    async def chains(context: Context):
+        async def long_chain():
+            return [await context.step("b", int) for _ in range(4)]
+
+        failing = context.step("a", lambda: 1 // (context.attempt - 1))
+        first, second = await asyncio.gather(failing, long_chain(), return_exceptions=True)
+        if isinstance(first, Exception):
+            raise first
+        return first, second
+
+    assert await run(scheduler, "chains") == [1, [0] * 4]
+
+
+@pytest.mark.parametrize(
+    "value, annotation, words",
+    [
+        (LOGIN, Login, "is a secret"),
+        ({"logins": [LOGIN]}, None, "is a secret"),
+        ([CardPayment(amount=1, card="visa")], list[Payment], "would come back as a Payment"),
+        ({"file": b"hi"}, dict, "is bytes"),
+        (Aliased(amount=1), Aliased, "would come back as a dict"),
+    ],
+)
+async def test_a_result_that_would_change_fails_the_task_without_a_retry(scheduler, value, annotation, words):
+    twice(scheduler, lambda context: context.step("make", returning(value, annotation)))
+    task = await scheduler.submit("twice")
+    with pytest.raises(errors.TaskFailed, match=words):
+        await task.result(LIMIT_S)
+    assert (await task.status()).attempt == 1
+
+
+async def test_plain_json_forms_annotated_bytes_and_large_results_are_stored(scheduler):
+    large = "x" * (2 << 20)
+    cases = [((1, 2), None), (Payment(amount=1), None), (b"hi", bytes), ("no number", int), (large, str)]
+
+    async def function(context):
+        return [await context.step("make", returning(*case)) for case in cases]
+
+    seen = twice(scheduler, function)
+    await run(scheduler, "twice")
+    assert seen == [[[1, 2], {"amount": 1}, b"hi", "no number", large]] * 2
+
+
+async def test_a_stored_result_that_no_longer_fits_is_an_error_unless_an_earlier_release_stored_it(scheduler):
+    kinds = iter([Payment, CardPayment])
+    twice(scheduler, lambda context: context.step("pay", returning(Payment(amount=1), next(kinds))))
+    with pytest.raises(errors.TaskFailed, match="the result of the step 'pay' does not fit"):
+        await run(scheduler, "twice")
+    old = StepRecord("pay", "step", "succeeded", result=b'{"amount":1}')
+    assert result_of(returning(None, CardPayment), old) == {"amount": 1}
+
+
+def test_an_exception_keeps_the_types_of_its_attributes():
+    error = LookupError(Reason.FRAUD, (1, b"\xff"))
+    error.__cause__ = OSError(2, "gone", "a.txt")
+    vars(error).update(day={3: date(2030, 1, 2)}, paid=CardPayment(amount=1, card="v"))
+    vars(error).update(line=Line(Decimal("1.10"), frozenset("a")))
+    back = revived(stored(error), 1)
+    assert (type(back), back.args, vars(back)) == (LookupError, error.args, vars(error))
+    assert (type(back.__cause__), str(back.__cause__)) == (FileNotFoundError, str(error.__cause__))
+    invalid = validation_error()
+    assert revived(stored(invalid), 1).errors() == invalid.errors(include_url=False)
+
+
+def test_an_attribute_that_was_not_stored_raises_and_no_header_is_stored():
+    request = httpx.Request("GET", "http://127.0.0.1/", headers={"Authorization": "Bearer k-123"})
+    error = httpx.HTTPStatusError("refused", request=request, response=httpx.Response(404, request=request))
+    vars(error).update(headers=dict(request.headers), options={"headers": dict(request.headers)})
+    kept = stored(error)
+    back = revived(kept, 1)
+    assert b"k-123" not in kept.exception
+    assert (isinstance(back, httpx.HTTPStatusError), str(back), back.response.status_code) == (True, "refused", 404)
+    for read in (lambda: back.request, lambda: back.response.text, lambda: getattr(back, "headers", None)):
+        with pytest.raises(errors.InvalidInput, match="could not be stored"):
+            read()
+
+
+@pytest.mark.parametrize("kind", ["step", "call"])
+@pytest.mark.parametrize(
+    "before, after, fails", [("ab", "xab", True), ("abc", "bc", True), ("a", "xa", True), ("aa", "xyz", False)]
+)
+async def test_a_loop_fails_if_its_items_have_moved(scheduler, kind, before, after, fails):
+    lists, mails = iter([before, after]), []
+
+    @scheduler.handler()
+    async def mail(person, key):
+        mails.append(person)
+
+    async def function(context):
+        for person in next(lists):
+            arguments = {"person": person, "key": context.key("mail")}
+            await (
+                context.step("mail", mail, **arguments) if kind == "step" else context.call("mail", "mail", arguments)
+            )
+
+    twice(scheduler, function)
+    if fails:
+        with pytest.raises(errors.TaskFailed, match="items of the loop have moved"):
+            await run(scheduler, "twice")
+    else:
+        await run(scheduler, "twice")
+    assert "".join(mails) == (before if fails else "aaz")
+
+
+async def test_the_lines_of_an_earlier_start_are_not_stored_again(scheduler):
+    log = logging.getLogger("shop")
+
+    @scheduler.handler()
+    async def chatty(context: Context):
+        log.warning("begun")
+        await context.step("work", log.warning, "working")
+        log.warning("asking")
+        await context.wait_for("go")
+        log.warning("answered")
+
+    task = await scheduler.submit("chatty")
+    await suspended(task)
+    await task.signal("go")
+    await task.result(LIMIT_S)
+    assert [line.message for line in await task.logs()] == ["begun", "working", "asking", "answered"]
+
+
+async def test_the_test_mode_shows_an_effect_outside_a_step(scheduler):
+    starts = []
+
+    async def careless(context: Context):
+        starts.append(context.attempt)
+        await context.step("a", int)
+        await context.sleep("b", 0)
+
+    scheduler.add_handler("careless", restart_after_each_step(careless), max_attempts=1)
+    await run(scheduler, "careless")
+    assert starts == [1, 1, 1]
+
+
+def generated(rng, name="f", depth=0):
+    """Return a tree of (kind, name, parts)."""
+    leaves = ["step", "thread", "caught", "flaky", "sleep", "event", "call"]
+    kind = rng.choice(["sequence", "gather", "loop"] if depth == 0 else leaves + ["gather", "loop"] * (3 - depth))
+    count = 0 if kind in leaves else rng.randint(2, 3)
+    return kind, name, [generated(rng, f"{name}.{number}", depth + 1) for number in range(count)]
+
+
+class Interpreter:
+    """Runs a generated tree as a durable function, and counts its effects."""
+
+    def __init__(self, scheduler):
+        self.scheduler, self.effects = scheduler, Counter()
+
+    def effect(self, name, failures=0) -> tuple[str, Reason]:
+        self.effects[name] += 1
+        if self.effects[name] <= failures:
+            raise LookupError(Reason.FRAUD, name)
+        return name, Reason.FRAUD
+
+    async def child(self, name):
+        return self.effect(name)[0]
+
+    async def evaluate(self, context, kind, name, parts):
+        if kind == "gather":
+            return await asyncio.gather(*(self.evaluate(context, *part) for part in parts))
+        if parts:
+            return [await self.evaluate(context, *part) for part in parts * (2 if kind == "loop" else 1)]
+        if kind == "event":
+            await context.step(f"send {name}", self.send, context.task_id, name)
+            return await context.wait_for(name)
+        if kind == "caught":
+            try:
+                return await context.step(name, self.effect, name, 1000)
+            except LookupError as error:
+                return repr(error.args)
+        steps = {
+            "sleep": lambda: context.sleep(name, 0),
+            "call": lambda: context.call(name, "child", {"name": name}),
+            "step": lambda: context.step(name, self.child, name),
+        }
+        return repr(await steps.get(kind, lambda: context.step(name, self.effect, name, int(kind == "flaky")))())
+
+    async def send(self, task, event):
+        await self.scheduler.signal_task(task, event, event)
+
+
+@pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 12))])
+async def test_generated_functions_do_the_same_with_and_without_restarts(scheduler, seed):
+    tree, interpreter, starts = generated(random.Random(seed)), Interpreter(scheduler), Counter()
+
+    async def function(context: Context):
+        starts[context.task_id] += 1
+        return await interpreter.evaluate(context, *tree)
+
+    scheduler.add_handler("child", interpreter.child)
+    outcomes = []
+    for name, handler in [("plain", function), ("restarted", restart_after_each_step(function))]:
+        interpreter.effects.clear()
+        scheduler.add_handler(name, handler, max_attempts=100, backoff_initial_s=0)
+        outcomes.append((await run(scheduler, name), dict(interpreter.effects)))
+    assert outcomes[0] == outcomes[1]
+    assert list(starts.values())[-1] > 1
