@@ -80,3 +80,11 @@ async def test_a_waiting_function_continues_and_repeats_no_step(scheduler, servi
     await scheduler.signal_task(ids["function"], "approval", {"by": "me"})
     assert await scheduler.result(ids["function"], timeout_s=60) == [{"price": 7}, "FUNCTION", {"by": "me"}]
     assert (workload.steps_run, online(service)) == (["ship"], [])
+
+
+async def test_a_new_batch_takes_the_answers_that_the_provider_owes_to_a_released_one(scheduler, service, ids):
+    old = await scheduler.batch_status(ids["provider_batch"])
+    rows = [{"prompt": f"provider {n}"} for n in range(4)]
+    new = await scheduler.submit_many(old.handler, rows, reuse=True, provider_batch=True)
+    assert (await scheduler.wait(new.id, timeout_s=60)).reused == 4
+    assert (len(service.jobs), len(service.batched), service.online) == (1, 4, [])

@@ -1,6 +1,7 @@
 """``batch run`` and `map` pay only for the rows that have changed, and an unedited output file is updated."""
 
 import asyncio
+import signal
 import threading
 
 import pytest
@@ -160,3 +161,13 @@ def test_map_pays_only_for_an_added_row_unless_it_is_fresh(service, tmp_path, mo
     assert service.prompts == list("abc")
     mapped("ca", fresh=True)
     assert service.prompts == list("aabcc")
+
+
+@pytest.mark.slow
+def test_a_kill_while_an_answer_is_indexed_repeats_only_that_call(folder, service, run):
+    folder.write("in.csv", "word\na\na\na")
+    killed = folder.run(*RUN, "--running", "1", WSAIOS_FAILPOINT="ledger.entries@3", **service.environment)
+    assert (killed.status, len(service.requests)) == (-signal.SIGKILL, 2)
+    assert run("aaa").status == 0
+    assert run("aaab", "--json").summary["reused"] == 3
+    assert len(service.requests) == 5

@@ -1,0 +1,74 @@
+"""A standby of this release takes over from a leader of 0.3.0, which then refuses the ledger. It needs Git's history."""
+
+import asyncio
+import io
+import subprocess
+import sys
+import uuid
+import zipfile
+from collections import Counter
+
+import pytest
+
+from tests.acceptance.model_service import model_service
+from tests.servers.wsaios_serve import ROOT, Served
+from wsaios import Scheduler
+
+pytestmark = pytest.mark.slow
+PREVIOUS = "80aa3af3"
+ROWS = [{"prompt": f"row {number}"} for number in range(12)]
+
+
+@pytest.fixture(scope="module")
+def previous(tmp_path_factory):
+    """The variables with which a process runs the previous release."""
+    folder = tmp_path_factory.mktemp("previous")
+    command = ["git", "archive", "--format=zip", PREVIOUS, "src"]
+    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"this checkout lacks the commit {PREVIOUS}")
+    with zipfile.ZipFile(io.BytesIO(archive.stdout)) as files:
+        files.extractall(folder)
+    return {"PYTHONPATH": str(folder / "src")}
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def ledger(request, tmp_path):
+    if request.param == "sqlite":
+        return f"sqlite:///{tmp_path}/work.db"
+    return f"{request.getfixturevalue('postgres').url()}?schema=upgrade_{uuid.uuid4().hex}"
+
+
+@pytest.fixture
+def service(tmp_path, monkeypatch):
+    with model_service() as running:
+        for name, value in running.environment.items():
+            monkeypatch.setenv(name, value)
+        monkeypatch.chdir(tmp_path)
+        (tmp_path / "wsaios.toml").write_text(f'[models.chat]\nbase_url = "{running.url}"\nrunning = 1\n')
+        yield running
+
+
+async def test_a_new_standby_finishes_the_old_leaders_work_and_pays_for_nothing_twice(
+    previous, ledger, service, tmp_path
+):
+    with Served(tmp_path, "--ledger", ledger, env=previous) as old:
+        body = {"handler": "model/chat", "rows": ROWS, "token_budget": 30}
+        batch = old.http.post("/batches", json=body).raise_for_status().json()["id"]
+        while not old.http.get(f"/batches/{batch}").json()["stopped"]:  # noqa: ASYNC110  # a stop has no wait of its own
+            await asyncio.sleep(0.02)
+        async with Scheduler(ledger, standby=True) as new:
+            assert await asyncio.to_thread(old.stop) == 0
+            while new.on_standby:  # noqa: ASYNC110  # a takeover has no wait of its own
+                await asyncio.sleep(0.02)
+            paid = (await new.batch_status(batch)).done
+            assert 0 < paid < len(ROWS)
+            await new.update_batch(batch, token_budget=10_000)
+            await new.resume(batch)
+            assert (await new.wait(batch)).ended == {"succeeded": len(ROWS)}
+            again = await new.submit_many("model/chat", ROWS, reuse=True)
+            assert (await new.wait(again.id)).reused == len(ROWS)
+    assert Counter(service.prompts) == Counter(row["prompt"] for row in ROWS)
+    command = [sys.executable, "-m", "wsaios", "serve", "--port", "0", "--ledger", ledger]
+    refused = await asyncio.to_thread(subprocess.run, command, env=previous, capture_output=True, text=True, timeout=50)
+    assert (refused.returncode != 0, "supports only up to" in refused.stderr) == (True, True), refused.stderr
