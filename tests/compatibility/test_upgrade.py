@@ -1,4 +1,4 @@
-"""A standby of this release takes over from a leader of 0.3.0, which then refuses the ledger. It needs Git's history."""
+"""A standby of this release takes over from a leader of 0.3.0, which then refuses the ledger. It needs Git."""
 
 import asyncio
 import io
