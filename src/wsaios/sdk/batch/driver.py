@@ -225,7 +225,8 @@ class BatchDriver:
             accepted = await self._host.submit(plan.request.callee, rows, options, plan.key, plan.meta())
         except (Unacknowledged, Interrupted) as error:
             # Whether or not the batch was accepted, the next run finds out by its key.
-            reason = f"{error.reason or 'it was briefly unavailable'}; nothing is lost, so run this again"
+            again = "this" if plan.files is None else "the same command"
+            reason = f"{error.reason or 'it was briefly unavailable'}; nothing is lost, so run {again} again"
             raise LedgerUnavailable("the ledger", reason) from error
         # The core counts outcomes in its own record before they are committed.
         return replace(accepted, ended=dict(accepted.ended))
