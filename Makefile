@@ -22,7 +22,7 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-setup lint lint-js types arch pins reference generated proto check format
+.PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-outside test-setup lint lint-js types arch pins reference generated proto check format
 .PHONY: crash chaos simulate bench soak growth docs site clean FORCE
 
 help: ## show this list
@@ -91,6 +91,9 @@ test-all: test test-slow ## run both, with every case on the back ends where the
 test-install: $(DEMO_READY) ## install outside the checkout, with the newest and the lowest dependencies, and run it
 	@tools/apt_install.sh redis-server
 	$(PY) -m tools.install_check
+
+test-outside: $(READY) ## run a batch and a sample of LangChain's tests on real llama.cpp and Ollama servers; ALL=1 for every test
+	$(PY) -m tests.outside $(if $(ALL),--all)
 
 lint: $(READY) ## check rules and formatting with ruff
 	$(PY) -m ruff check $(CODE)

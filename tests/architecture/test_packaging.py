@@ -86,7 +86,7 @@ def test_pins_must_be_exact_versions_of_required_packages(line: str) -> None:
 
 def test_constraint_files_hold_no_address() -> None:
     texts = {path.name: path.read_text(encoding="utf-8") for path in (ROOT / "constraints").glob("*.txt")}
-    assert set(texts) == {"versions.txt", "peers.txt", "curator.txt"}
+    assert set(texts) == {"versions.txt", "peers.txt", "curator.txt", "outside.txt"}
     assert not [name for name, text in texts.items() if "://" in text or "index-url" in text]
 
 

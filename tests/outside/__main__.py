@@ -1,0 +1,146 @@
+"""Run `wsaios batch run` and LangChain's tests against real servers. What passes directly must pass through WSAIOS.
+
+Usage: ``python -m tests.outside [--all] [--server NAME]``
+"""
+
+import argparse
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from operator import contains
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+from tests.outside import servers
+from tests.outside.servers import MODEL
+from tests.servers.wsaios_serve import ADMIN_KEY, Served
+
+SERVERS = {"llama.cpp": servers.llama_cpp, "ollama": servers.ollama}
+SAMPLE = ("test_invoke", "test_stream", "test_conversation", "test_usage_metadata", "test_usage_metadata_streaming")
+"""These hold whatever words the model writes, so they must pass on every route."""
+BASELINES = {"passed_on": ["direct"], "translated": ["direct", "direct_responses"], "anthropic": ["direct"]}
+"""The routes through WSAIOS, each with those on which a test must have passed for it to count."""
+_CONFIG = """
+[models.passed_on]
+model = "{model}"
+base_url = "{url}"
+[models.translated]
+model = "{model}"
+base_url = "{url}"
+responses_api = false
+[models.anthropic]
+backend = "anthropic"
+model = "{model}"
+base_url = "{url}"
+"""
+_FOREIGN = ("WSAIOS_", "OPENAI_", "ANTHROPIC_", "LANGCHAIN_", "LANGSMITH_")
+
+
+def batch_problems(folder):
+    """Run a small batch on each backend, and return what is wrong with the results."""
+    capitals, problems = {"France": "Paris", "Japan": "Tokyo", "Italy": "Rome"}, []
+    (folder / "in.csv").write_text("\n".join(["country", *capitals]))
+    for model in ("passed_on", "anthropic"):
+        command = [
+            sys.executable,
+            "-m",
+            "wsaios",
+            "batch",
+            "run",
+            "in.csv",
+            "--model",
+            model,
+            "--out",
+            f"{model}.jsonl",
+        ]
+        command += [
+            "--prompt",
+            "What is the capital of {country}?",
+            "--param",
+            "max_tokens=10",
+            "--param",
+            "temperature=0",
+        ]
+        done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+        lines = (folder / f"{model}.jsonl").read_text().splitlines() if done.returncode == 0 else []
+        answers = [json.loads(each)["result"] for each in lines]
+        print(f"  batch run, {model}: {answers}", flush=True)
+        if len(answers) != len(capitals) or not all(map(contains, answers, capitals.values())):
+            problems.append(f"batch run with the model {model} did not name every capital:\n{done.stderr}")
+    return problems
+
+
+def langchain_results(name, folder, url, *, whole):
+    """Return the outcome of each test that ran, by route: None if it passed, and otherwise the failure's message."""
+    with Served(folder) as gateway:
+        routes = {each: {"base_url": url, "model": MODEL} for each in ("direct", "direct_responses")}
+        routes |= {each: {"base_url": f"{gateway.url}/v1", "model": each} for each in BASELINES}
+        for route, settings in routes.items():
+            settings |= {"api_key": ADMIN_KEY, "use_responses_api": route in {"direct_responses", "translated"}}
+        suite, report = f"{servers.HERE / 'langchain_suite.py'}::TestChat", folder / "report.xml"
+        command = [servers.PYTHON, "-m", "pytest", "-c", os.devnull, "--noconftest", "-p", "no:cacheprovider", "-q"]
+        command += ["--asyncio-mode=auto", "--tb=line", f"--junitxml={report}", f"--rootdir={servers.HERE}"]
+        command += [suite] if whole else [f"{suite}::{each}" for each in SAMPLE]
+        variables = os.environ | {"OUTSIDE_ROUTES": json.dumps(routes), "OUTSIDE_SERVER": name}
+        variables |= {} if whole else {"OUTSIDE_TOKENS": "4"}
+        done = subprocess.run(command, cwd=folder, env=variables, capture_output=True, text=True, check=False)
+    if done.returncode > 1:
+        raise RuntimeError(f"the tests did not run:\n{done.stdout}{done.stderr}")
+    results = {route: {} for route in routes}
+    for case in ET.parse(report).iter("testcase"):  # noqa: S314  # pytest has just written it
+        test, _, ids = case.get("name").removesuffix("]").partition("[")
+        route, *others = sorted(ids.split("-"), key=lambda each: each not in routes)
+        if route in routes and case.find("skipped") is None:
+            failures = [each.get("message", "") for each in case if each.tag in {"failure", "error"}]
+            results[route][" ".join([test, *others])] = failures[0][:500] if failures else None
+    return results
+
+
+def suite_problems(results, *, whole):
+    """Print the counts, and return the failures that count."""
+    problems = []
+    for route, outcomes in results.items():
+        failed = {test: message for test, message in outcomes.items() if message is not None}
+        print(f"  langchain-tests, {route}: {len(outcomes) - len(failed)} of {len(outcomes)} pass", flush=True)
+        if len(failed) == len(outcomes):
+            problems.append(f"no test passed on the route {route}")
+        for test, message in failed.items():
+            passed_directly = route in BASELINES and all(
+                results[each].get(test, "") is None for each in BASELINES[route]
+            )
+            if passed_directly or not whole:
+                problems.append(f"{test} fails on the route {route}: {message}")
+    return problems
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--all", action="store_true", help="run every test, not only the sample")
+    parser.add_argument("--server", choices=SERVERS, help="use only this server")
+    arguments = parser.parse_args()
+    if shutil.which("micromamba") is None:
+        print("The outside suite is skipped, because it needs micromamba to install llama.cpp and Ollama.")
+        return 0
+    servers.install()
+    for name in [each for each in os.environ if each.startswith(_FOREIGN) or each.lower().endswith("_proxy")]:
+        del os.environ[name]
+    problems = []
+    for name in [arguments.server] if arguments.server else SERVERS:
+        print(name, flush=True)
+        begun_s = time.monotonic()
+        with tempfile.TemporaryDirectory() as temporary, SERVERS[name](folder := Path(temporary)) as url:
+            (folder / "wsaios.toml").write_text(_CONFIG.format(model=MODEL, url=url))
+            found = batch_problems(folder)
+            found += suite_problems(langchain_results(name, folder, url, whole=arguments.all), whole=arguments.all)
+        problems += [f"{name}: {each}" for each in found]
+        print(f"  {time.monotonic() - begun_s:.0f} s", flush=True)
+    print("\n".join(problems) or "Everything that passes directly also passes through WSAIOS.")
+    return int(bool(problems))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
