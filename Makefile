@@ -23,7 +23,7 @@ ONLY ?=
 export PYTHON
 
 .PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-outside test-setup lint lint-js types arch pins reference generated proto check format
-.PHONY: crash chaos simulate bench soak growth docs site clean FORCE
+.PHONY: crash reruns chaos simulate bench soak growth docs site clean FORCE
 
 help: ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1	/p' $(MAKEFILE_LIST) | expand -t 14
@@ -129,6 +129,9 @@ format: $(READY) ## apply the fixes and the formatting of ruff and Biome
 
 crash: $(READY) ## kill a scheduler ROUNDS times and look for lost or repeated work; LEDGER=sqlite or postgres
 	$(PY) -m tests.acceptance.crash --rounds $(ROUNDS) --ledger $(or $(LEDGER),sqlite)
+
+reruns: $(READY) ## run SEQUENCES seeded series of changed, killed and deleted batches, and check the bill; LEDGER=sqlite or postgres
+	$(PY) -m tests.acceptance.reruns --seeds $(or $(SEQUENCES),500) --ledger $(or $(LEDGER),sqlite)
 
 chaos: $(READY) ## inject server, network and process faults for MINUTES, then into a cluster; LEDGER=sqlite, postgres or both
 	$(PY) -m tests.acceptance.chaos --minutes $(or $(MINUTES),10) --ledger $(or $(LEDGER),both)

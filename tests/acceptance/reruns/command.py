@@ -1,0 +1,122 @@
+"""What a user asks for, how they change it, and which answers it must give."""
+
+from collections import Counter
+from dataclasses import dataclass, replace
+
+from tests.acceptance.reruns.provider import CHEAP, Question
+
+PROMPTS = ("Label {text}", "Classify {text}", "Rate {text}")
+THEN_PROMPT = "Check {text} against {result}."
+FUNCTION = "tests.acceptance.reruns.command:reverse"
+CHAINS = ((), ("model/judge",), (FUNCTION, "model/judge"))
+_CHOICES = {
+    "prompt": PROMPTS,
+    "model": ("big", "other"),
+    "system": (None, "Be brief."),
+    "temperature": (None, 0),
+    "max_tokens": (None, 4, 6, 50),
+    "limit": (None, 2, 3),
+    "then": CHAINS,
+    "cheap": (False, True),
+    "provider_batch": (False, True),
+}
+
+
+async def reverse(text):
+    return text[::-1]
+
+
+@dataclass(frozen=True)
+class Command:
+    """The rows and options of one run. `cap` is ``max_cost`` or ``token_budget`` with its amount."""
+
+    texts: tuple[str, ...]
+    prompt: str = PROMPTS[0]
+    model: str = "big"
+    system: str | None = None
+    temperature: float | None = None
+    max_tokens: int | None = None
+    limit: int | None = None
+    then: tuple[str, ...] = ()
+    cheap: bool = False
+    provider_batch: bool = False
+    cap: tuple[str, float] | None = None
+
+    @property
+    def rows(self):
+        """The texts of the rows that run."""
+        return self.texts[: self.limit]
+
+    @property
+    def options(self):
+        """The options that all front ends name alike."""
+        params = {"temperature": self.temperature, "max_tokens": self.max_tokens}
+        options = {
+            "prompt": self.prompt,
+            "system": self.system,
+            "params": {name: value for name, value in params.items() if value is not None},
+            "then": list(self.then),
+            "then_prompt": [THEN_PROMPT] if self.then else None,
+            "cheap_model": self.cheap and CHEAP,
+            "agreement": self.cheap and 0.6,
+            "provider_batch": self.provider_batch,
+        }
+        return {name: value for name, value in options.items() if value} | dict([self.cap] if self.cap else ())
+
+    def ways(self, text):
+        """Return each result that a row may have, with the (question, token limit) pairs that lead to it."""
+        found = {}
+        for model in (self.model, CHEAP) if self.cheap else (self.model,):
+            calls = [(Question(model, self.prompt.format(text=text), self.system, self.temperature), self.max_tokens)]
+            result = calls[0][0].answer(self.max_tokens)
+            if self.then:
+                given = result[::-1] if FUNCTION in self.then else result
+                calls.append((Question("judge", THEN_PROMPT.format(text=text, result=given)), None))
+                result = calls[1][0].answer(None)
+            found[result] = calls
+        return found
+
+    def possible_calls(self):
+        """Return how many rows may ask each (question, token limit)."""
+        return Counter(call for text in self.rows for calls in self.ways(text).values() for call in calls)
+
+
+def new_text(rng):
+    return f"row {rng.randrange(10**6)}" + rng.choice(("", "", " long"))
+
+
+def first_command(rng):
+    """Return a command with a few rows, or now and then with enough for a cheap model's answers to be kept."""
+    is_large = rng.random() < 0.1
+    command = Command(tuple(new_text(rng) for _ in range(40 if is_large else rng.randint(3, 6))), cheap=is_large)
+    for _ in range(rng.randrange(4)):
+        command = with_other_option(rng, command)
+    return command
+
+
+def with_other_option(rng, command):
+    name = rng.choice(list(_CHOICES))
+    return replace(command, **{name: rng.choice([each for each in _CHOICES[name] if each != getattr(command, name)])})
+
+
+def with_other_rows(rng, command):
+    texts, at = list(command.texts), rng.randrange(len(command.texts))
+    match rng.choice(("add", "edit", "remove", "shuffle", "copy")):
+        case "add":
+            texts.insert(at, new_text(rng))
+        case "edit":
+            texts[at] = new_text(rng)
+        case "remove" if len(texts) > 1:
+            del texts[at]
+        case "shuffle":
+            rng.shuffle(texts)
+        case _:
+            texts.append(texts[at])
+    return replace(command, texts=tuple(texts))
+
+
+def with_cap(rng, command):
+    """Return the command with a cap that a few calls reach, unless it would be refused for want of a token limit."""
+    if command.provider_batch and (command.max_tokens is None or command.then):
+        return command
+    return replace(command, cap=rng.choice((("max_cost", 0.005), ("max_cost", 0.02), ("token_budget", 12))))

@@ -1,0 +1,233 @@
+"""One seeded sequence of runs, changes, caps, kills, deletions and prunings on one ledger, checked after each step."""
+
+import json
+import multiprocessing
+import os
+import random
+import signal
+from collections import Counter
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.acceptance.reruns import front_ends
+from tests.acceptance.reruns.accounts import Accounts
+from tests.acceptance.reruns.command import first_command, new_text, with_cap, with_other_option, with_other_rows
+from tests.acceptance.reruns.provider import PRICES
+from tests.servers.wsaios_serve import ADMIN_KEY
+from wsaios import Client
+from wsaios.bootstrap.ledgers import ledger_of
+from wsaios.bootstrap.settings import Settings
+from wsaios.kernel.errors import NotPossible
+from wsaios.kernel.ids import IdRange, encode
+from wsaios.kernel.ports.filters import BatchFilter
+from wsaios.kernel.states import State
+from wsaios.kernel.task import BatchState
+from wsaios.sdk.admin.maintenance import prune, reading_of
+
+STEPS = 8
+RUNNING = 2
+_MODELS_AT_ONCE = 3
+_MODEL = "[models.{0}]\nrunning = {2}\nonline_reserved = 0\nprice = {{input = {1}, output = {1}}}\n"
+_FAILPOINTS = {
+    "ledger.before_commit": 14,
+    "ledger.after_commit": 14,
+    "driver.after_dispatch": 4,
+    "driver.on_report": 4,
+    "batch.before_rename": 1,
+}
+"""Where a run is killed, and at which hit at the latest."""
+_PROCESSES = multiprocessing.get_context("forkserver")
+_PROCESSES.set_forkserver_preload([__name__, "wsaios.cli.batch.run", "wsaios.sdk.map_function"])
+
+
+class Sequence:
+    """The steps of one seed.
+
+    Attributes:
+        log: What has been done so far, to explain a failure.
+        counts: How often each kind of step has happened.
+    """
+
+    def __init__(self, seed, provider, url):
+        self.log = []
+        self.counts = Counter()
+        self._rng = random.Random(seed)
+        self._provider = provider
+        self._url = url
+        self._accounts = Accounts()
+        self._commands = [first_command(self._rng)]
+        self._front_end = "batch run"
+        self._batches = {}
+        self._results = {}
+        self._owners = {}
+
+    def run(self):
+        self._run(self._commands[0])
+        steps = {self._change: 10, self._cap: 3, self._kill: 2, self._delete: 3, self._prune: 1}
+        for step in self._rng.choices(list(steps), list(steps.values()), k=STEPS - 1):
+            step()
+        ledger = ledger_of(self._url, Settings(only_client=True))
+        try:
+            assert ledger.check() == []
+        finally:
+            ledger.close()
+
+    def _note(self, kind, detail=""):
+        self.counts[kind] += 1
+        self.log.append(f"{kind} {detail}")
+
+    def _next_command(self):
+        """Return the last command, an earlier one, or the last one with other rows or another option."""
+        rng, last = self._rng, self._commands[-1]
+        options = [last, rng.choice(self._commands), with_other_rows(rng, last), with_other_option(rng, last)]
+        self._commands.append(rng.choices(options, (2, 2, 3, 5))[0])
+        return self._commands[-1]
+
+    def _change(self):
+        self._run(self._next_command())
+
+    def _cap(self):
+        self._run(with_cap(self._rng, self._next_command()))
+
+    def _run(self, command, front_end=None, killed=None):
+        """Run a command and check everything. `killed` is the command of a killed run that came just before."""
+        if front_end is None and self._rng.random() < 0.5:
+            self._front_end = self._rng.choice(["batch run", *front_ends.RUNS])
+        front_end = front_end or self._front_end
+        self._note(front_end, command)
+        results = front_ends.RUNS[front_end](command)
+        purchases = self._provider.take_purchases()
+        self._accounts.add_to_bill(purchases)
+        self._check_cost()
+        possible = command.possible_calls()
+        self._accounts.check_purchases(purchases, possible if killed is None else possible | killed.possible_calls())
+        if results is None:
+            self._note("stopped at a cap")
+            assert command.cap, "the batch stopped without a cap"
+        else:
+            assert len(results) == len(command.rows)
+            self._check_rows(command, dict(enumerate(results)))
+        self._record(command, purchases, killed)
+
+    def _kill(self):
+        """Kill a run with SIGKILL. Then repeat it, or, with ``batch run``, run it with one more row."""
+        rng, command = self._rng, self._next_command()
+        front_end, point = rng.choice(("batch run", "batch run", "map")), rng.choice(list(_FAILPOINTS))
+        failpoint = f"{point}@{rng.randint(1, _FAILPOINTS[point])}"
+        self._note("failpoint", f"{failpoint} in {front_end} {command}")
+        arguments = front_end, command, Path.cwd(), os.environ | {"WSAIOS_FAILPOINT": failpoint}
+        others, child = self._provider.connections, _PROCESSES.Process(target=front_ends.run_in_child, args=arguments)
+        child.start()
+        try:
+            child.join()
+        finally:
+            child.kill()
+        assert child.exitcode in {0, -signal.SIGKILL}
+        if child.exitcode:
+            self._note("killed")
+        self._provider.finish_calls(but=others)
+        purchases = self._provider.take_purchases()
+        self._accounts.add_to_bill(purchases, killed=bool(child.exitcode))
+        self._accounts.check_purchases(purchases, command.possible_calls())
+        self._record(command, purchases)
+        if rng.random() < 0.4 and front_end == "batch run":
+            self._commands.append(replace(command, texts=(*command.texts, new_text(rng))))
+        self._run(self._commands[-1], front_end, killed=command)
+
+    def _delete(self):
+        if not self._batches:
+            return
+        batch, way = self._rng.choice(sorted(self._batches)), self._rng.choice(list(front_ends.DELETIONS))
+        self._note("delete", f"{batch} by {way}")
+        if not _is_finished(self._batches[batch]):
+            with Client() as client:
+                with pytest.raises(NotPossible):
+                    client.delete_batch(batch)
+                client.cancel(batch)
+        front_ends.DELETIONS[way](batch)
+        self._check_only_gone({batch})
+
+    def _prune(self):
+        self._note("prune")
+        prune(self._url, 0)
+        self._check_only_gone({name for name, each in self._batches.items() if _is_finished(each) and not each.keep})
+
+    def _check_only_gone(self, gone):
+        """Check that these batches have gone, that all others have their results, and that the cost has stayed."""
+        staying = {name: results for name, results in self._results.items() if name not in gone}
+        self._read()
+        assert self._results == staying
+        for name in gone:
+            self._accounts.forget(name)
+        assert self._provider.take_purchases() == []
+        self._check_cost()
+
+    def _check_cost(self):
+        with Client() as client:
+            recorded = sum(each.cost or 0 for each in client.usage())
+        self._accounts.check_cost(round(recorded * 1e6), in_flight=RUNNING * _MODELS_AT_ONCE)
+
+    def _check_rows(self, command, results):
+        for row, result in results.items():
+            assert result in command.ways(command.rows[row]), f"row {row + 1} has the answer to another request"
+
+    def _record(self, command, purchases, killed=None):
+        """Check the stored results of all batches after a run, and note which answers each of them has."""
+        batches, before = self._batches, self._results
+        self._read()
+        assert before.keys() <= self._results.keys()
+        self._owners |= dict.fromkeys(self._batches.keys() - batches.keys(), command)
+        for name, results in self._results.items():
+            owner = self._owners[name]
+            assert before.get(name, {}).items() <= results.items(), f"{name} has lost results"
+            self._check_rows(owner, results)
+            calls = Counter(call for row, result in results.items() for call in owner.ways(owner.rows[row])[result])
+            # Which of several equal rows have been answered is unknown here, unless all have.
+            possible = owner.possible_calls()
+            self._accounts.hold(name, Counter({call: n for call, n in calls.items() if n == possible[call]}))
+        if killed not in {None, command}:
+            return  # the killed batch may have bought some of the answers
+        # The answers of earlier stages and of the cheap model belong to the batch that has bought them.
+        possible, bought = command.possible_calls(), {(each.question, each.limit) for each in purchases}
+        for name, batch in self._batches.items():
+            is_own = replace(self._owners[name], cap=None) == replace(command, cap=None)
+            if is_own and (name not in batches or batch.ended != batches[name].ended):
+                self._accounts.hold(name, Counter(call for call in bought if possible[call] == 1))
+
+    def _read(self):
+        """Read the accepted batches, and the results of their rows by position."""
+        with reading_of(self._url) as reads:
+            found = reads.batch_list(1000, BatchFilter(states=(int(BatchState.SEALED),)))
+            self._batches = {encode(each.id, "batch"): each for each in found}
+            self._results = {name: _results_of(reads, each) for name, each in self._batches.items()}
+
+
+def _is_finished(batch):
+    return sum(batch.ended.values()) == batch.rows
+
+
+def _results_of(reads, batch):
+    ids = [number for first, length in batch.ranges for number in IdRange(first, length).span(0, length)]
+    ends, _ = reads.ends(ids)
+    return {ids.index(each.id): json.loads(result) for each, result, _ in ends if each.state == State.SUCCEEDED}
+
+
+def run_sequence(seed, provider, folder, url=None):
+    """Run one seed in an empty folder, on SQLite unless `url` is given. Return how often each kind of step happened."""
+    url = url or f"sqlite:///{folder}/work.db"
+    (folder / "wsaios.toml").write_text("".join(_MODEL.format(*each, RUNNING) for each in PRICES.items()))
+    environment = provider.environment | {"no_proxy": "127.0.0.1", "WSAIOS_LEDGER": url, "WSAIOS_API_KEY": ADMIN_KEY}
+    provider.reset()
+    sequence = Sequence(seed, provider, url)
+    with pytest.MonkeyPatch.context() as patch, front_ends.short_waits():
+        patch.chdir(folder)
+        for name, value in environment.items():
+            patch.setenv(name, value)
+        try:
+            sequence.run()
+        except BaseException as error:
+            error.add_note("\n  ".join([f"The steps of seed {seed}:", *sequence.log]))
+            raise
+    return sequence.counts
