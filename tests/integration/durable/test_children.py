@@ -65,6 +65,26 @@ async def test_children_inherit_tenant_and_priority_and_their_usage_adds_up(sche
     assert sorted(paid) == [0, 1, 2, 9]
 
 
+async def test_a_child_batch_can_be_deleted_only_once_its_parent_has_finished(scheduler, paid):
+    @scheduler.handler()
+    async def parent(context: Context):
+        await context.call_many("many", "paid", [{"number": 1}])
+        await context.wait_for("go")
+
+    async def waiting():
+        return (await task.why()).waits_for == "event"
+
+    task = await scheduler.submit("parent")
+    await until(waiting)
+    (batch,) = await scheduler.batches()
+    with pytest.raises(errors.NotPossible, match=f"durable function {task.id}"):
+        await scheduler.delete_batch(batch.id)
+    await task.signal("go")
+    await task.result(LIMIT_S)
+    await scheduler.delete_batch(batch.id)
+    assert ([each.id for each in await scheduler.tasks()], paid) == ([task.id], [1])
+
+
 async def test_a_failed_child_fails_again_on_restart_and_only_a_replay_repeats_it(scheduler):
     calls = Counter()
 

@@ -21,7 +21,7 @@ from tests.integration.openai_api.batch_helpers import (
 )
 from tests.integration.service.helpers import ok
 from tests.servers.wsaios_serve import Served
-from wsaios import Scheduler, Settings
+from wsaios import Client, Scheduler, Settings
 
 pytestmark = pytest.mark.slow
 APP = ("--app", "tests.integration.openai_api.crashing_app:scheduler")
@@ -87,6 +87,16 @@ async def test_a_batch_survives_a_kill_at_every_step_and_its_results_survive_pru
     assert query(tmp_path, "SELECT count(*) FROM record WHERE collection = 'openai.chunks'") == [(3,)]
     with serving(tmp_path) as (server, client):
         check_complete(server, client, client.batches.retrieve(batch.id))
+
+
+def test_a_batch_whose_rows_are_deleted_before_its_files_are_written_is_cancelled(tmp_path):
+    with serving(tmp_path, CRASH_AT="BatchRunner._publish:1") as (_, client):
+        create(client, LINES[:3])
+    with Client(f"sqlite:///{tmp_path}/wsaios.db") as local:
+        local.delete_batch(local.batches()[0].id)
+    with serving(tmp_path) as (_, client):
+        batch = poll(client, client.batches.list().data[0])
+        assert (batch.status, batch.output_file_id) == ("cancelled", None)
 
 
 def test_a_kill_leaves_no_part_of_an_upload_and_does_not_undo_a_cancel(tmp_path):

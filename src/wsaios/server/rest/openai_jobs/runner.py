@@ -85,7 +85,8 @@ class BatchRunner:
         batch = job.batch
         if batch.status not in ENDED:
             if job.number:
-                await read_progress(self._responder, job)
+                with suppress(UnknownBatch):  # it has been deleted, and the job is about to end
+                    await read_progress(self._responder, job)
             if (asked_at := await self.jobs.cancelling_at(job)) is not None:
                 batch.enter("cancelling", asked_at)
         return batch
@@ -93,7 +94,8 @@ class BatchRunner:
     async def cancel_rows(self, job: Job) -> None:
         """Cancel the unfinished rows of a job, if it has any."""
         if job.number:
-            await self._responder.ask(requests.ActOn("cancel", Scope("batch", job.number), ""))
+            with suppress(UnknownBatch):
+                await self._responder.ask(requests.ActOn("cancel", Scope("batch", job.number), ""))
 
     async def _scan(self) -> None:
         """Find the jobs that other servers created or left, and the files that they left unfinished."""
