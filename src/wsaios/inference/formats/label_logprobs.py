@@ -1,6 +1,7 @@
 """Reduce the logprobs of an answer to those of its label."""
 
 import re
+from bisect import bisect_left, bisect_right
 from collections.abc import Collection
 from itertools import accumulate
 from typing import Any, Final
@@ -31,5 +32,7 @@ def label_logprobs(logprobs: Any, label: str, labels: Collection[str]) -> Any:
     # If a longer label begins with this one, the next token decides between them.
     end += any(each != label and each.casefold().startswith(label.casefold()) for each in labels)
     ends = list(accumulate(map(len, texts)))
-    own = slice(sum(each <= start for each in ends), sum(each < end for each in ends) + 1)
+    # A server may give no text for a token with the first bytes of a character, although that token makes the choice.
+    first = min(bisect_right(ends, start), bisect_left([0, *ends], start))
+    own = slice(first, bisect_left(ends, end) + 1)
     return {name: value[own] if isinstance(value, list) else value for name, value in logprobs.items()}

@@ -26,6 +26,7 @@ _QUOTES: Final = " \"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb\u300c\u3
 _FULL_STOPS: Final = ".\u3002\uff0e"
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 _FENCED: Final = re.compile(r"```\w*\n(.*)```", re.DOTALL)
+_BOLD: Final = re.compile(r"\*\*([^*]+)\*\*[.\u3002]?")
 
 
 def check_labels(field: str, value: object) -> dict[str, str]:
@@ -92,16 +93,19 @@ def label_instruction(labels: Mapping[str, str]) -> str:
 def find_label(text: str, labels: Sequence[str]) -> str | None:
     """Return the label that is the whole answer, apart from case, spaces, quotes and a full stop; None if none is.
 
-    The answer may also be a JSON string, or an object with only `LABEL_KEY`.
+    The answer may also be in Markdown's bold type, a JSON string, or an object with only `LABEL_KEY`.
     """
     text = text.strip()
     if fenced := _FENCED.fullmatch(text):
         text = fenced[1]
+    elif (bold := _BOLD.fullmatch(text)) and _folded(text) not in _by_folded_form(tuple(labels)):
+        text = bold[1]
     with suppress(msgspec.MsgspecError, ValueError, RecursionError):
         value = msgspec.json.decode(text)
         if isinstance(value, dict) and value.keys() == {LABEL_KEY}:
             value = value[LABEL_KEY]
-            text = msgspec.json.encode(value).decode()
+            # A number keeps its own digits, because 1.1 and 1.10 may be two labels.
+            text = bytes(msgspec.json.decode(text, type=dict[str, msgspec.Raw])[LABEL_KEY]).decode()
         if isinstance(value, str) and text not in labels:
             text = value
     return text if text in labels else _by_folded_form(tuple(labels)).get(_folded(text))

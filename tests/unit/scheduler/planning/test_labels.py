@@ -65,6 +65,15 @@ def test_no_object_is_enforced_that_the_token_limit_would_cut_off(params, root):
     assert (first["response_format"]["json_schema"]["schema"]["type"], last) == (root, {})
 
 
+@pytest.mark.parametrize(
+    "text, label",
+    [('{"label": 1.10}', "1.10"), ('{"label": 1.1 }', "1.1"), ("**Good**.", "good"), ("**B**", "**b**"), ("**", "**")],
+)
+def test_bold_type_and_unquoted_numbers_give_the_label_that_was_written(text, label):
+    schema = label_schema(dict.fromkeys(["1.1", "1.10", "good", "b", "**b**", "**"], ""))
+    assert parse_answer(text, schema, cut_off=False) == label
+
+
 def test_an_answer_that_was_cut_off_counts_unless_it_may_begin_a_longer_label():
     assert parse_answer("positive", SCHEMA, cut_off=True) == "Positive"
     with pytest.raises(Mismatch):
@@ -78,6 +87,7 @@ def test_an_answer_that_was_cut_off_counts_unless_it_may_begin_a_longer_label():
         ([" POS", "ITIVE", ".", "<|end|>"], "Positive", [" POS", "ITIVE"]),
         (['{"label":"', "C", '"', "}"], "C", ["C", '"']),
         (['{"label":"', "\\u597d", "\\u8bc4", '"}'], "好评", ["\\u597d", "\\u8bc4"]),
+        (['{"label":"', "", "好", "评", '"}'], "好评", ["", "好", "评"]),
         (["x", "y"], "Positive", ["x", "y"]),
     ],
 )
