@@ -13,7 +13,7 @@ from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.value_type import ValueType
-from wsaios.scheduler.planning.answer_text import json_values
+from wsaios.scheduler.planning.answer_text import Found, json_values
 from wsaios.scheduler.planning.labels import find_label, label_instruction, labels_in
 from wsaios.scheduler.planning.schema_cost import MAX_PARTS, SchemaCost, cost_of, pointed_at
 from wsaios.scheduler.planning.schema_types import foreign_object, type_of
@@ -25,9 +25,11 @@ _AUTOMATON_BYTES: Final = 10 << 20
 _ALL_AUTOMATA_BYTES: Final = 32 << 20
 _MAX_AUTOMATA: Final = 2000
 _COMBINATIONS: Final = ("allOf", "anyOf", "oneOf")
-_PROSE: Final = re.compile(r"\s*(?!true|false|null)[^\W\d]")
+_PROSE: Final = re.compile(r"\s*((?!true|false|null)[^\W\d]|[*#]|[<\[](?i:think|thought|reason))")
 _DATE: Final = r"\d{4}-\d\d-\d\d"
-_TIME: Final = r"\d\d:\d\d:\d\d(\.\d+)?(Z|[-+]\d\d:\d\d)?"
+_TIME: Final = r"\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[-+]\d\d:\d\d)?"
+_DURATION: Final = re.compile(r"-?P(?=.)(\d+Y)?(\d+M)?(\d+W)?(\d+D)?(T(?=.)(\d+H)?(\d+M)?(\d+(\.\d+)?S)?)?", re.ASCII)
+_URI: Final = re.compile(r'[A-Za-z][A-Za-z0-9+.-]*:[^\s<>"]+')
 _DECIMAL: Final = re.compile(r"[-+]?(\d+(\.\d*)?|\.\d+)([eE][-+]?\d+)?", re.ASCII)
 _SHOWN_ERRORS: Final = 3
 _ERROR_CHARS: Final = 300
@@ -41,11 +43,14 @@ def _is_moment(pattern: str, prefix: str, text: str) -> bool:
     return re.fullmatch(pattern, text, re.ASCII | re.IGNORECASE) is not None
 
 
-# Unlike RFC 3339, these allow a time without a zone, as Python's classes do. Otherwise a model has to invent one.
+# Like pydantic, and unlike the RFCs, these allow a time without seconds or a zone, a duration such as PT1.5S, and a URI
+# that is not percent-encoded. Otherwise a model has to invent or recode a part of a right answer.
 _FORMATS: Final = {
     "date": partial(_is_moment, _DATE, ""),
     "date-time": partial(_is_moment, f"{_DATE}[T ]{_TIME}", ""),
     "time": partial(_is_moment, _TIME, "2000-01-01T"),
+    "duration": lambda text: _DURATION.fullmatch(text) is not None,
+    "uri": lambda text: _URI.fullmatch(text) is not None,
     "decimal": lambda text: _DECIMAL.fullmatch(text) is not None,
 }
 
@@ -141,7 +146,7 @@ def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool, explain: b
     This has no limit on time or memory. Without `explain`, the error does not say what is wrong, which costs far less.
 
     Raises:
-        Mismatch: there is none.
+        Mismatch: there is none, or it is unclear whether the last one is an answer.
     """
     if (labels := labels_in(schema)) is not None:
         if (label := _whole_label(text, list(labels), cut_off=cut_off)) is None:
@@ -150,30 +155,44 @@ def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool, explain: b
     encoded = msgspec.json.encode(schema)
     validator, expected = _validator(encoded), _type(encoded)
     wrong: list[Any] = []
-    for value in _candidates(text, schema, cut_off=cut_off):
-        if validator.is_valid(value) and foreign_object(value, expected) is None:
+    doubtful: list[Any] = []
+    for value, may_be_prose in _candidates(text, schema, cut_off=cut_off):
+        if not validator.is_valid(value) or foreign_object(value, expected) is not None:
+            wrong = wrong or [value]
+        elif doubtful and value != doubtful[0]:
+            raise Mismatch("it contains several JSON values, and does not show which one is the answer")
+        elif may_be_prose:
+            doubtful = [value]
+        else:
             return value
-        wrong = wrong or [value]
+    if doubtful:
+        return doubtful[0]
     if not wrong:
         raise Mismatch("it contains no complete JSON value")
-    if (missed := foreign_object(wrong[0], expected)) is not None and validator.is_valid(wrong[0]):
-        raise Mismatch(f"an object has none of its fields, which are {listed(missed.fields)}")
+    raise Mismatch(_fault(wrong[0], validator, expected, explain=explain))
+
+
+def _fault(value: Any, validator: Any, expected: ValueType, *, explain: bool) -> str:
+    """Return why a value does not fit."""
+    if (missed := foreign_object(value, expected)) is not None and validator.is_valid(value):
+        return f"an object has none of its fields, which are {listed(missed.fields)}"
     if not explain:
-        raise Mismatch("a part of it does not fit the schema")
-    raise Mismatch("; ".join(map(_describe, islice(validator.iter_errors(wrong[0]), _SHOWN_ERRORS))))
+        return "a part of it does not fit the schema"
+    return "; ".join(map(_describe, islice(validator.iter_errors(value), _SHOWN_ERRORS)))
 
 
-def _candidates(text: str, schema: dict[str, Any], *, cut_off: bool) -> Iterator[Any]:
+def _candidates(text: str, schema: dict[str, Any], *, cut_off: bool) -> Iterator[Found]:
     """Yield the values that a text may mean, the likeliest first."""
     # Prose that was cut off may be thinking whose closing tag never came, and JSON in it only a draft.
-    for value in () if cut_off and _PROSE.match(text) else json_values(text):
+    for found in () if cut_off and _PROSE.match(text) else json_values(text):
+        value = found.value
         if isinstance(value, dict) and value.keys() == {WRAPPER_KEY} and schema.get("type") != "object":
-            yield value[WRAPPER_KEY]
+            yield Found(value[WRAPPER_KEY])
         elif not (cut_off and isinstance(value, int | float)):  # the start of a number is also a number
-            yield value
+            yield found
     choices = [each for each in schema.get("enum", ()) if isinstance(each, str)]
     if choices and (choice := _whole_label(text, choices, cut_off=cut_off)) is not None:
-        yield choice
+        yield Found(choice)
 
 
 def _whole_label(text: str, labels: list[str], *, cut_off: bool) -> str | None:

@@ -68,6 +68,41 @@ def test_the_last_value_that_fits_counts(text):
     assert parse_answer(text, SCHEMA, cut_off=False) == {"a": 1}
 
 
+@pytest.mark.parametrize(
+    "text",
+    ["[3, 4]\nWithout any, I would return [].", "```json\n[3, 4]\n```\nSee [1].", '{"a": 1}\nI use `{}` for none.'],
+)
+def test_brackets_in_a_later_sentence_do_not_replace_the_answer(text):
+    with pytest.raises(Mismatch, match="several JSON values"):
+        parse_answer(text, {"type": ["array", "object"]}, cut_off=False)
+
+
+@pytest.mark.parametrize(
+    "text", ["[3] No, wait: []", "[3] is wrong.\n[]", "[3] No. ```json []```", "It is [].", "[]\nI chose [] for none."]
+)
+def test_an_empty_answer_counts_if_it_is_set_apart_or_the_only_one(text):
+    assert parse_answer(text, {"type": "array"}, cut_off=False) == []
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"a": 0} No, wait: {"a": 1',
+        '{"a": 0} No, wait: {"a":',
+        '<thinking>Maybe {"a": 0} or',
+        '[THINK]{"a": 0} or',
+        '**Draft** {"a": 0} or',
+    ],
+)
+def test_a_draft_does_not_count_if_the_answer_after_it_was_cut_off(text):
+    with pytest.raises(Mismatch):
+        parse_answer(text, SCHEMA, cut_off=True)
+
+
+def test_an_answer_counts_if_only_its_repetition_was_cut_off():
+    assert parse_answer('{"a": [1]}\n{"a": [1]}\n{"a": [', SCHEMA, cut_off=True) == {"a": [1]}
+
+
 def test_a_value_does_not_count_if_a_later_one_cannot_be_read():
     with pytest.raises(Mismatch):
         parse_answer('{"a": 0} Sorry :-[ I meant {"a": 1}', SCHEMA, cut_off=False)
@@ -81,6 +116,11 @@ def test_a_value_does_not_count_if_a_later_one_cannot_be_read():
         ("date-time", "2026-02-28T09:00:00", "2026-02-28"),
         ("date-time", "2026-02-28T09:00:00.5+01:00", "tomorrow at 9"),
         ("time", "09:00:00", "25:00:00"),
+        ("time", "09:30", "9 am"),
+        ("duration", "PT1H1.5S", "PT"),
+        ("duration", "-P1Y2D", "2 days"),
+        ("uri", "https://example.com/wiki/中文?a[]=1", "Note: none given"),
+        ("uri", "mailto:a@example.com", "example.com"),
         ("email", "a@example.com", "none given"),
         ("uuid", "123e4567-e89b-12d3-a456-426614174000", "123"),
         ("decimal", "-1.10", "about 1"),
