@@ -11,6 +11,7 @@ from typing import Any, Final
 from wsaios.config.file import Config
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.cascade import describe_cascade
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
@@ -30,7 +31,7 @@ from wsaios.sdk.batch.tally import label_lines, warning_lines
 from wsaios.sdk.map.frames import DictRows, Frame
 from wsaios.sdk.map.inputs import frame_of
 from wsaios.sdk.map.options import parse
-from wsaios.sdk.map.results import Results, result_column
+from wsaios.sdk.map.results import Results, replaced_beside, result_column
 from wsaios.sdk.progress.displays import SilentProgress, progress_for
 from wsaios.sdk.progress.notebook import notebook_progress
 from wsaios.tables.options import TableOptions
@@ -125,6 +126,21 @@ class MapJob:
         elif into in names and into in self.plan.table.wanted:
             reason = f"the rows are read from the column {into!r}, so a second call would be given its own results"
             raise InvalidInput(option("into"), f"{reason}; name another column", code="conflict")
+        elif into is not None:
+            self._check_columns_beside(into)
+
+    def _check_columns_beside(self, into: str) -> None:
+        """Protect the user's columns whose names start with `into`, and name those that an earlier schema left."""
+        names, replaced = self._frame.names, replaced_beside(into, self.plan.layout)
+        is_repeated = f"{into}_error" in names
+        if own := [name for name in names if name in replaced and not is_repeated]:
+            reason = f"it would also replace {listed(own)}; drop or rename that first, or name another column"
+            raise InvalidInput(option("into"), reason, code="conflict")
+        if is_repeated and into in names:
+            results = (row.get(into) for row in self._frame.records([into]))
+            earlier = {f"{into}_{key}" for each in results if isinstance(each, dict) for key in each}
+            if stale := [name for name in names if name in earlier and name not in replaced]:
+                self.plan.warn(f"this call does not write {listed(stale)}, so the values there are of an earlier call")
 
     def preview(self, model_named: Callable[[str], ServedModel | None], reused: Container[int] = ()) -> Preview:
         """Return what the batch would send to its model. The rows with the 0-based numbers `reused` send nothing."""

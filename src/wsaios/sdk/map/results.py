@@ -86,6 +86,11 @@ def result_column(taken: Collection[str]) -> str:
     return free_name("result", taken, _PREFIX)
 
 
+def replaced_beside(into: str, layout: ResultLayout) -> set[str]:
+    """Return the other columns that a call with `into` writes or clears."""
+    return {f"{into}_{name}" for name in (*layout.fields, *_OPTIONAL, "error")}
+
+
 def _error(row: RowResult) -> str:
     kind, message = ("", "") if row.failure is None else (row.failure.kind, row.failure.message)
     return error_text(kind or row.state.capitalize(), message)

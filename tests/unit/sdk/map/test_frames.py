@@ -217,8 +217,21 @@ def test_a_second_call_says_where_its_results_are(capsys):
     assert "the new results are in 'result_result'" in capsys.readouterr().err
 
 
+def test_into_does_not_clear_a_column_of_the_user():
+    with pytest.raises(InvalidInput, match=r"would also replace .*car_model"):
+        run([{"n": 1, "car_model": "Golf"}], lambda n: n, into="car")
+
+
+def test_into_names_the_fields_that_an_earlier_call_left(capsys):
+    rows = [{"n": 1, "out": {"mood": "good"}, "out_mood": "good", "out_note": "mine", "out_error": None}]
+    assert run(rows, lambda n: n, into="out")[0]["out_mood"] == "good"
+    warning = capsys.readouterr().err
+    assert "out_mood" in warning
+    assert "out_note" not in warning
+
+
 def test_into_replaces_the_columns_of_an_earlier_call():
-    rows = [{"n": 1, "twice_truncated": True}]
+    rows = [{"n": 1, "twice_error": None, "twice_truncated": True}]
     for factor in (2, 3):
         rows = run(rows, lambda n, factor=factor: factor * n, into="twice")
     assert rows == [{"n": 1, "twice": 3, "twice_error": None, "twice_truncated": None}]
