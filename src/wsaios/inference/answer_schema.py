@@ -2,7 +2,9 @@
 
 import dataclasses
 import sys
-from collections.abc import Mapping
+import warnings
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any, Final, is_typeddict
 
 import msgspec
@@ -10,6 +12,7 @@ import msgspec
 from wsaios.engines.invoke.schema import type_schema
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.codec.library_values import is_pydantic_model
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.planning.json_schema import check_schema
 
@@ -33,7 +36,32 @@ def answer_schema(given: object, field: str = "schema") -> dict[str, Any]:
     except Exception as error:  # this evaluates the annotations of the user's classes
         reason = f"{type(error).__name__}: {error}".partition("\n")[0]
         raise InvalidInput(field, f"{given.__name__} cannot be described as a JSON Schema ({reason})") from error
+    _warn_of_unchecked_times(given)
     return check_schema(field, checked(_with_object_at_root(schema), field))
+
+
+def _warn_of_unchecked_times(kind: type) -> None:
+    """Name the times to which msgspec gives no format. Adding one would change requests that users have paid for."""
+    if hasattr(kind, "__pydantic_core_schema__"):
+        return
+    with suppress(TypeError):  # msgspec cannot inspect every class that has a schema
+        if names := list(dict.fromkeys(_unchecked_times(msgspec.inspect.type_info(kind), "", set()))):
+            problem = f"{kind.__name__} accepts any text as a time in {listed(names)}"
+            warnings.warn(f"{problem}; use a pydantic class to have times checked", stacklevel=1)
+
+
+def _unchecked_times(part: object, name: str, seen: set[int]) -> Iterator[str]:
+    """Yield the names of the fields that hold a time without a required zone, in a part of msgspec's type info."""
+    if isinstance(part, msgspec.inspect.DateTimeType | msgspec.inspect.TimeType):
+        if not part.tz:
+            yield name
+    elif isinstance(part, tuple):
+        for each in part:
+            yield from _unchecked_times(each, name, seen)
+    elif isinstance(part, msgspec.Struct) and id(part) not in seen:
+        seen.add(id(part))
+        inner = part.name if isinstance(part, msgspec.inspect.Field) else name
+        yield from _unchecked_times(msgspec.structs.astuple(part), inner, seen)
 
 
 def _has_fields(kind: type) -> bool:

@@ -2,6 +2,7 @@
 
 import json
 import sys
+from dataclasses import dataclass
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from pathlib import Path
@@ -18,6 +19,7 @@ from tests.acceptance.two_models import PRICES, is_hard, number_in
 from tests.unit.sdk.batches import Listener, request_with
 from tests.unit.sdk.read_back import read_back
 from wsaios import Scheduler
+from wsaios.kernel.errors import InputError
 from wsaios.sdk.batch.export import BatchExport
 from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.run import BatchRun
@@ -50,6 +52,25 @@ async def test_each_result_is_a_label_or_fails_and_the_summary_counts_them(servi
     body = service.requests[0].body
     assert body["messages"][0]["content"].endswith("nothing else:\n- Good: Praise\n- Bad\n- Other")
     assert body["response_format"]["json_schema"]["schema"]["properties"]["label"]["enum"] == ["Good", "Bad", "Other"]
+
+
+def test_a_warning_names_the_times_that_a_dataclass_cannot_check(service):
+    @dataclass
+    class Visit:
+        day: date
+        start: datetime | None
+        breaks: list[time]
+
+    with pytest.warns(UserWarning, match="any text as a time in 'start', 'breaks';"):
+        mapped(service, [{"text": "a"}], schema=Visit, dry_run=True)
+
+
+def test_changed_labels_are_not_called_a_changed_schema(service, capsys):
+    service.script = lambda _: chat("good")
+    for labels in (["good", "bad"], ["bad", "good"]):
+        wsaios.map([{"text": "a"}], model="m", base_url=service.url, prompt="{text}", labels=labels)
+    (line,) = (each for each in capsys.readouterr().err.splitlines() if each.startswith("changed since"))
+    assert (line.partition(": ")[2], len(service.bill)) == ("labels", 2)
 
 
 def test_a_list_works_on_a_server_that_takes_only_objects(service):
@@ -152,6 +173,14 @@ async def test_kept_excel_dates_stay_dates(service):
     for out in ("r.xlsx", "r.parquet"):
         await run(service, "in.xlsx", out, keep_columns=True)
         assert [row[2:] for row in read_back(Path(out))[1:]] == rows
+
+
+@pytest.mark.parametrize("mode", ["F", "I", "I;16B"])
+def test_an_image_whose_pixels_would_be_clipped_is_refused(service, monkeypatch, mode):
+    monkeypatch.setitem(sys.modules, "PIL.Image", SimpleNamespace(Image=SimpleNamespace))
+    with pytest.raises(InputError, match=f"row 1.*has the mode {mode}, "):
+        mapped(service, [{"text": "a", "scan": SimpleNamespace(mode=mode)}], attach="scan")
+    assert not service.requests
 
 
 def test_pillow_images_are_attached(service, monkeypatch):

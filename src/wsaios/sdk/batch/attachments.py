@@ -217,12 +217,19 @@ class Attachments:
 
 
 def with_image_bytes(cell: Any) -> Any:
-    """Return a cell with each Pillow image in it encoded: as JPEG if it was read from one, and otherwise as PNG."""
+    """Return a cell with each Pillow image in it encoded: as JPEG if it was read from one, and otherwise as PNG.
+
+    Raises:
+        ValueError: the pixels of an image are numbers without a fixed range.
+    """
     if isinstance(cell, list | tuple):
         return [with_image_bytes(each) for each in cell]
     # Pillow is no dependency, but it is loaded if the cell is one of its images.
     if (pillow := sys.modules.get("PIL.Image")) is None or not isinstance(cell, pillow.Image):
         return cell
+    if cell.mode not in _PNG_MODES and cell.mode.startswith(("I", "F")):
+        reason = f"it has the mode {cell.mode}, whose pixels would be clipped to white or black"
+        raise ValueError(f"{reason}; scale them to 0-255, and convert it to the mode L")
     file = io.BytesIO()
     # The orientation of a photo is in its EXIF data. The rest of it, such as the location, is not sent.
     upright = import_module("PIL.ImageOps").exif_transpose(cell) if getattr(cell, "info", {}).get("exif") else cell

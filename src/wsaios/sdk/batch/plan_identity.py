@@ -29,7 +29,7 @@ def revisions_of(handlers: Handlers) -> dict[str, str]:
 
 def schema_order(prompts: Prompts | None) -> dict[str, str]:
     """Return a revision for the order in which a model writes the schema's fields, which the batch's key ignores."""
-    schema = None if prompts is None else prompts.shared.get("schema")
+    schema = None if prompts is None or prompts.labels is not None else prompts.shared.get("schema")
     return (
         {} if schema is None else {"the schema's fields": f"order:{fingerprint(msgspec.json.encode(schema).decode())}"}
     )
