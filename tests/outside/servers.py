@@ -22,15 +22,24 @@ _LLAMA, _OLLAMA = "llama.cpp=9222", "ollama=0.24.0"
 _START_S = 120
 
 
+class Unavailable(Exception):
+    """A server or the model cannot be had on this machine."""
+
+
 def install():
-    """Install whatever is missing."""
+    """Install whatever is missing. Raises `Unavailable`."""
     subprocess.run([ROOT / "tools/peers.sh", sys.executable, ".venv-outside", "constraints/outside.txt"], check=True)
     for package, program in ((_LLAMA, "llama-server"), (_OLLAMA, "ollama")):
         if not _program(package, program).exists():
             place = ["--prefix", _program(package, program).parents[1], "--override-channels", "-c", "conda-forge"]
-            subprocess.run(["micromamba", "create", "-q", "-y", *place, f"{package}=cpu*"], check=True)  # noqa: S607
+            _obtain(package, ["micromamba", "create", "-q", "-y", *place, f"{package}=cpu*"])
     if not _GGUF.exists():
-        subprocess.run([PYTHON, HERE / "write_gguf.py", _GGUF], check=True)
+        _obtain("the model", [PYTHON, HERE / "write_gguf.py", _GGUF])
+
+
+def _obtain(what, command):
+    if subprocess.run(command, check=False).returncode:
+        raise Unavailable(f"{what} could not be installed")
 
 
 @contextmanager
