@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import json
+import sys
 
 import pytest
 from hypothesis import given, settings
@@ -12,21 +13,25 @@ from wsaios.inference.anthropic.prompt_cache import PromptCache
 from wsaios.inference.anthropic.requests import translate
 from wsaios.inference.anthropic.responses import chat_response
 from wsaios.inference.anthropic.rules import RULES, rules_of
-from wsaios.inference.conversation_memory import ConversationMemory
+from wsaios.inference.conversation_memory import ConversationMemory, current_caller
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.requests import RESPONSES, as_chat
-from wsaios.kernel.ports.model import ApiRequest
+from wsaios.inference.formats.responses_api.output import Output
+from wsaios.inference.serving.conversations import Conversations
+from wsaios.kernel.ports.model import ApiRequest, ModelInput
 
 ASKED = {"role": "user", "content": "Hi"}
 TOOLS = [{"type": "function", "function": {"name": "f"}}]
 HOUR = {"cache_control": {"type": "ephemeral", "ttl": "1h"}}
 CALL = {"id": "c", "type": "function", "function": {"name": "f", "arguments": "{}"}}
+SMALL = {"type": "object", "properties": {"a": {"type": "integer", "maximum": 3}}, "required": ["a"]}
 texts = st.sampled_from(["Hi", "Shared line.\n" * 50 + "one", "Shared line.\n" * 50 + "two"])
 steps = st.tuples(
     st.lists(st.tuples(st.sampled_from(["user", "system", "developer"]), texts), max_size=2),
     st.sampled_from(["auto", "required"]),
     st.lists(st.sampled_from(["thinking", "redacted_thinking", "text", "tool_use"]), max_size=5),
     st.booleans(),
+    st.sampled_from([None, {"type": "json_object"}]),
 )
 
 
@@ -52,10 +57,11 @@ def block_of(kind, name):
 @given(texts, st.lists(steps, min_size=2, max_size=4), texts)
 def test_a_conversation_that_only_grows_is_translated_into_one_that_only_grows(first, turns, other):
     history, before, memory, cache = [{"role": "user", "content": first}], [], {}, PromptCache()
-    for number, (added, choice, kinds, standard) in enumerate(turns):
+    for number, (added, choice, kinds, standard, wanted) in enumerate(turns):
         history += [{"role": role, "content": text} for role, text in added]
         original = copy.deepcopy(history)
-        translation = translate({"messages": history, "tools": TOOLS, "tool_choice": choice}, "claude-new", memory.get)
+        body = {"messages": history, "tools": TOOLS, "tool_choice": choice, "response_format": wanted}
+        translation = translate(body, "claude-new", memory.get)
         cache.mark(sent("new", messages=[{"role": "user", "content": other}], tools=TOOLS), may_divide=True)
         cache.mark(translation.request, may_divide=not translation.conversation)
         assert (flat(translation.request)[: len(before)], history) == (before, original)
@@ -181,3 +187,60 @@ async def test_the_memory_is_bounded_in_size_and_time_and_a_busy_tenant_displace
     assert memory.get("quiet", "key", 0) == "kept"
     await asyncio.sleep(0.001)
     assert memory.get("quiet", "key", 60) is None
+
+
+def test_an_id_that_another_provider_used_in_several_turns_becomes_unique():
+    turn = [{"role": "assistant", "tool_calls": [CALL | {"id": "f:0"}]}, {"role": "tool", "tool_call_id": "f:0"}]
+    shorter, longer = (flat(sent("new", messages=[ASKED, *turn * count])) for count in (2, 3))
+    ids = [block.get("id") or block["tool_use_id"] for _, block in longer[1:]]
+    assert (ids[::2], len(set(ids)), longer[: len(shorter)]) == (ids[1::2], 3, shorter)
+
+
+def test_our_instruction_does_not_become_part_of_an_answer_that_the_caller_began():
+    history = [ASKED, {"role": "assistant", "content": "{"}]
+    asked, begun = sent("haiku-4-5", messages=history, tools=TOOLS, response_format={"type": "json_object"})["messages"]
+    assert "only with JSON" in asked["content"][-1]["text"]
+    assert begun["content"] == [{"type": "text", "text": "{"}]
+
+
+def test_strict_tools_that_nothing_could_check_are_refused(monkeypatch):
+    tools = [
+        {"type": "function", "function": {"name": f"f{at}", "strict": True, "parameters": SMALL}} for at in range(21)
+    ]
+    monkeypatch.setitem(sys.modules, "jsonschema_rs", None)
+    assert len(sent("new", tools=tools[:20])["tools"]) == 20
+    with pytest.raises(InvalidRequest, match=r"'strict' tools.*jsonschema-rs"):
+        sent("new", tools=tools)
+
+
+async def mismatch_of(text, schema):
+    async def call(_inputs):
+        return [await current_caller.get().mismatch_of(text, schema)]
+
+    (found,) = await Conversations(None, 0).answer(call, ["tenant"], [ModelInput([ASKED])])
+    return found
+
+
+@pytest.mark.parametrize("text, fits", [('"yes"', True), ('"Yes."', False), ('"maybe"', False)])
+async def test_an_answer_must_fit_its_schema_as_the_caller_gets_it(text, fits):
+    assert (await mismatch_of(text, {"type": "string", "enum": ["yes", "no"]}) is None) == fits
+
+
+async def test_an_answer_that_could_not_be_checked_is_logged(monkeypatch, caplog):
+    monkeypatch.setitem(sys.modules, "jsonschema_rs", None)
+    assert await mismatch_of("{}", SMALL | {"title": "Not compiled by another test"}) is None
+    assert "not checked against its schema: jsonschema-rs" in caplog.text
+
+
+@pytest.mark.parametrize("status, expected", [("completed", "{}"), ("incomplete", "")])
+def test_a_whole_call_without_arguments_has_an_empty_object(status, expected):
+    events = []
+    output = Output(lambda _, fields: events.append(fields.get("delta", "")), "id")
+    output.add_choice({"delta": {"tool_calls": [{"id": "c", "function": {"name": "f", "arguments": ""}}]}})
+    output.close(status)
+    assert (output.items[0]["arguments"], "".join(events)) == (expected, expected)
+
+
+def test_a_detailed_summary_of_the_reasoning_can_be_asked_for():
+    body = {"input": "Hi", "reasoning": {"effort": "low", "summary": "detailed"}}
+    assert as_chat(ApiRequest(RESPONSES, body), {}).body["reasoning_effort"] == "low"

@@ -15,6 +15,7 @@ class Demands(msgspec.Struct):
         allowed: The only tools that may be called; None allows all.
         arguments: The schemas of the strict tools, by name.
         answer: The schema of the text.
+        format_instruction: The words that stand for ``response_format``, unless they are in the system text.
         over_limit: Whether a tool was sent without ``strict`` because of the model's limits.
     """
 
@@ -22,10 +23,16 @@ class Demands(msgspec.Struct):
     allowed: list[str] | None = None
     arguments: dict[str, Any] = {}
     answer: dict[str, Any] | None = None
+    format_instruction: str = ""
     over_limit: bool = False
 
     @property
     def instruction(self) -> str:
+        """All words that we add to the end of the conversation."""
+        return " ".join(filter(None, (self.tool_instruction, self.format_instruction)))
+
+    @property
+    def tool_instruction(self) -> str:
         """The words that stand for ``tool_choice``; empty if the API enforces it."""
         tools = "a tool" if self.allowed is None else f"the tool {' or '.join(self.allowed)}"
         if self.call:

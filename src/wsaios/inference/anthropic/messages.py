@@ -1,6 +1,7 @@
 """Translate the messages of a chat request into the system text and the turns of the Messages API."""
 
 import re
+from collections import Counter
 from typing import Any, Final
 
 import msgspec
@@ -47,7 +48,21 @@ def conversation_of(messages: list[dict[str, Any]]) -> tuple[list[Block], list[d
     for turn in turns:
         # The API wants the results first, even if another message came between them.
         turn["content"].sort(key=lambda block: block["type"] != "tool_result")
+    _rename_repeated_ids(turns)
     return system, turns
+
+
+def _rename_repeated_ids(turns: list[dict[str, Any]]) -> None:
+    """Number the later uses of a call's id. The API refuses them, and other providers count from 0 in each turn."""
+    uses = Counter[str]()
+    unanswered: dict[str, list[str]] = {}
+    for block in (each for turn in turns for each in turn["content"]):
+        if block["type"] == "tool_use" and isinstance(given := block.get("id"), str):
+            uses[given] += 1
+            block["id"] = given if uses[given] == 1 else f"{given}-use-{uses[given]}"
+            unanswered.setdefault(given, []).append(block["id"])
+        elif block["type"] == "tool_result" and (waiting := unanswered.get(str(block.get("tool_use_id")))):
+            block["tool_use_id"] = waiting.pop(0)
 
 
 def add_marker(blocks: list[Block], owner: dict[str, Any]) -> None:

@@ -12,6 +12,8 @@ from wsaios.inference.anthropic.schemas import StrictSchemas, enforceable
 from wsaios.inference.anthropic.signed_turns import Recall, keys_of, restore_turns
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.neutral_params import effective_params, neutral_value
+from wsaios.kernel.errors import MissingExtra
+from wsaios.scheduler.planning.json_schema import compile_schema
 
 MAX_TOKENS: Final = 8192
 """The limit on an answer if the request has none, since the API requires one. A thinking budget is added to it."""
@@ -66,13 +68,16 @@ def translate(body: Mapping[str, Any], model: str, recall: Recall = lambda _: No
     request["messages"], schemas, binds = turns, StrictSchemas(rules), rules is not None and rules.binds_thinking
     try:
         _translate_limits(request, body.get("reasoning_effort"), model, rules)
-        if instruction := _translate_format(request, schemas, demands):
-            system.append({"type": "text", "text": instruction})
+        with_tools = "tools" in request or any(each.get("tool_calls") for each in body["messages"])
+        if (wanted := _translate_format(request, schemas, demands)) and with_tools:
+            # The format may change between requests, and the thinking before a call is bound to the system text.
+            demands.format_instruction = f"In this response, unless you call a tool, answer {wanted}"
+        elif wanted:
+            system.append({"type": "text", "text": f"Answer {wanted}"})
         if "tools" in request:
             request["tools"] = [_tool(each, schemas, demands) for each in request["tools"]]
         _translate_tool_choice(request, rules, demands)
         request |= {"system": system} if system else {}
-        with_tools = "tools" in request or any(each.get("tool_calls") for each in body["messages"])
         conversation = restore_turns(request, recall, binds=binds) if with_tools else b""
     except (KeyError, TypeError, AttributeError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else "a field has the wrong type"
@@ -80,9 +85,21 @@ def translate(body: Mapping[str, Any], model: str, recall: Recall = lambda _: No
     if turns[-1]["role"] == "assistant" and rules is not None and (not rules.prefill or thinks(request, rules)):
         when = " while it thinks" if rules.prefill else ""
         raise InvalidRequest(f"{model} cannot continue an assistant's message{when}; end 'messages' with a user's")
+    if demands.over_limit:
+        _require_validator(model)
     if demands.instruction:
-        turns[-1]["content"].append({"type": "text", "text": demands.instruction})
+        # An assistant's message at the end is the start of the answer, so the words go before it.
+        last = next((each for each in reversed(turns) if each["role"] == "user"), turns[-1])
+        last["content"].append({"type": "text", "text": demands.instruction})
     return Translation(request | _account_fields(body), demands, conversation, binds)
+
+
+def _require_validator(model: str) -> None:
+    try:
+        compile_schema({})
+    except MissingExtra as error:
+        cause = f"{model} cannot enforce all these 'strict' tools, so their arguments must be checked"
+        raise InvalidRequest(f"{cause}: {error}") from None
 
 
 def _translate_limits(request: dict[str, Any], effort: str | None, model: str, rules: Rules | None) -> None:
@@ -105,7 +122,7 @@ def _translate_limits(request: dict[str, Any], effort: str | None, model: str, r
 
 
 def _translate_format(request: dict[str, Any], schemas: StrictSchemas, demands: Demands) -> str:
-    """Set ``output_config.format``. Returns the instruction for a format that the model cannot enforce, or nothing."""
+    """Set ``output_config.format``. Returns how to answer, in words, if the model cannot enforce the format."""
     if not (wanted := request.pop("response_format", None)):
         return ""
     if wanted["type"] not in {"json_schema", "json_object"}:
@@ -119,7 +136,7 @@ def _translate_format(request: dict[str, Any], schemas: StrictSchemas, demands: 
         return ""
     demands.answer = schema or {}
     shape = f" It must match this schema: {json.dumps(schema, ensure_ascii=False)}" if schema else ""
-    return f"Answer only with JSON, without a code fence.{shape}"
+    return f"only with JSON, without a code fence.{shape}"
 
 
 def _translate_tool_choice(request: dict[str, Any], rules: Rules | None, demands: Demands) -> None:
@@ -135,7 +152,7 @@ def _translate_tool_choice(request: dict[str, Any], rules: Rules | None, demands
         demands.call, demands.allowed = True, [chosen["name"]] if "name" in chosen else demands.allowed
         chosen = {name: each for name, each in chosen.items() if name != "name"} | {"type": "auto"}
     names = {each.get("name") for each in request.get("tools", ())}
-    if demands.instruction and not (names and names.issuperset(demands.allowed or ())):
+    if demands.tool_instruction and not (names and names.issuperset(demands.allowed or ())):
         raise InvalidRequest("'tool_choice' demands a tool that is not among the 'tools'")
     one_call = not parallel and chosen["type"] != "none"
     request["tool_choice"] = chosen | {"disable_parallel_tool_use": True} if one_call else chosen

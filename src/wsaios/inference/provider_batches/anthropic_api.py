@@ -50,8 +50,8 @@ class AnthropicBatches:
             raise InvalidRequest(f"a model of the anthropic backend answers chat requests, but not /v1{path}")
         params, demands, conversation, _ = translate(body, self.server.model)
         # The results are read without their requests, so nothing could check them.
-        if demands.instruction or demands.over_limit:
-            what = "this 'tool_choice'" if demands.instruction else "all these 'strict' tools"
+        if demands.tool_instruction or demands.over_limit:
+            what = "this 'tool_choice'" if demands.tool_instruction else "all these 'strict' tools"
             raise InvalidRequest(f"{self.server.model} cannot enforce {what} in a provider's batch; call it directly")
         self._prompt_cache.mark(params, may_divide=not conversation)
         return {"params": {"model": self.server.model, **params}}

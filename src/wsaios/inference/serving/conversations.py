@@ -1,8 +1,9 @@
 """Give a model's requests their tenant's part of the memory, and continue translated responses from it."""
 
 import asyncio
+import logging
 from collections.abc import Sequence
-from contextlib import suppress
+from functools import lru_cache
 from typing import Any
 
 import msgspec
@@ -91,15 +92,23 @@ class Conversations:
 
 async def _mismatch_of(text: str, schema: dict[str, Any]) -> str | None:
     try:
-        msgspec.json.decode(text)
+        given = msgspec.json.decode(text)
+        # The check also accepts a value that is wrapped or spelled differently, but the caller gets the text as it is.
+        if await checked_answer(text, check_schema("schema", schema), cut_off=False) != given:
+            return "it is not exactly a value that the schema allows"
+    except (InvalidInput, MissingExtra, TooCostly) as error:
         # A schema that our validator cannot use says nothing against an answer that is paid for.
-        with suppress(InvalidInput, MissingExtra, TooCostly):
-            await checked_answer(text, check_schema("schema", schema), cut_off=False)
+        _warn_once(str(error))
     except msgspec.MsgspecError:
         return "it is not JSON"
     except Mismatch as mismatch:
         return str(mismatch)
     return None
+
+
+@lru_cache(maxsize=64)
+def _warn_once(reason: str) -> None:
+    logging.getLogger("wsaios").warning("an answer was not checked against its schema: %s", reason)
 
 
 def _responses_body(row: object) -> dict[str, Any]:

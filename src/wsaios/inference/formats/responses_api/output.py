@@ -115,6 +115,10 @@ class Output:
                 # Its text is inside JSON, so it is known only now.
                 item["input"] = text_of(item["input"])
                 _add_to_call(self._emit, at, item, item["input"])
+            elif item["type"] == "function_call" and status == "completed" and not item["arguments"]:
+                # Some servers send nothing for a tool without parameters, but clients parse this field as JSON.
+                item["arguments"] = "{}"
+                _add_to_call(self._emit, at, item, "{}")
             if item["type"] in _CALLS:
                 item["status"] = status
                 _end_call(self._emit, at, item)

@@ -96,7 +96,8 @@ def _text(body: dict[str, Any]) -> dict[str, Any]:
 def _reasoning(body: dict[str, Any]) -> dict[str, Any]:
     reasoning = optional("reasoning", body.get("reasoning"), dict)
     for name, value in reasoning.items():
-        if name != "effort" and value not in (None, "auto"):
+        # The summary of a translated response is the whole text of the thinking.
+        if name != "effort" and value not in (None, "auto") and (name, value) != ("summary", "detailed"):
             raise untranslatable(f"reasoning.{name:.80}", f"the value {value!r:.80}")
     return without_nulls({"reasoning_effort": reasoning.get("effort")})
 
