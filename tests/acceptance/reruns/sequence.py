@@ -186,7 +186,9 @@ class Sequence:
             calls = Counter(call for row, result in results.items() for call in owner.ways(owner.rows[row])[result])
             # Which of several equal rows have been answered is unknown here, unless all have.
             possible = owner.possible_calls()
-            self._accounts.hold(name, Counter({call: n for call, n in calls.items() if n == possible[call]}))
+            known = {call: n for call, n in calls.items() if n == possible[call]}
+            # A cheap answer takes the spelling of an equal row's expensive one, so it does not show who gave it.
+            self._accounts.hold(name, Counter({call: n for call, n in known.items() if n == 1 or not owner.cheap}))
         if killed not in {None, command}:
             return  # the killed batch may have bought some of the answers
         # The answers of earlier stages and of the cheap model belong to the batch that has bought them.
