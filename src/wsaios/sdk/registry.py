@@ -21,6 +21,7 @@ from wsaios.inference.serving.registry import Models, completed, declaration, is
 from wsaios.inference.weights import MINILM
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import MAX_BATCH_SIZE, MAX_PAYLOAD_BYTES, MODEL, HandlerSpec, LaneSpec, ModelSpec
 from wsaios.scheduler.api.records import Records
@@ -162,6 +163,11 @@ class Registry:
         self.models.reprice()
         for spec in self._model_specs.outdated(self.specs):
             self.publish(spec)
+
+    def check_params(self, handler: str, params: Mapping[str, Any]) -> None:
+        """Raise `InvalidInput` if the handler is a model that would refuse every request with these parameters."""
+        if handler.startswith(MODEL) and (model := self.models.served.get(handler.removeprefix(MODEL))) is not None:
+            model.backend.check_params(option("params"), params)
 
     def take_offer(self, offered: HandlerSpec) -> HandlerSpec:
         """Take note of what workers say about a handler, and return its spec on this scheduler's terms."""

@@ -10,9 +10,11 @@ from wsaios import Scheduler
 from wsaios.bootstrap.log import StderrLog
 from wsaios.config.file import parse_config
 from wsaios.inference.provider_batches.http import BatchHttp
+from wsaios.kernel.config_version import ModelUpdate
 from wsaios.kernel.errors import InputError, InvalidInput, ModelUnavailable
 from wsaios.sdk.reload.follower import Follower
 from wsaios.sdk.reload.sources import Change
+from wsaios.sdk.reload.worker import with_update
 
 OLD, NEW = "token-0123456789-old", "token-0123456789-new"
 
@@ -88,3 +90,19 @@ def test_a_keys_source_cannot_be_set_over_the_network(tmp_path, table, source):
     follower.check(Change({"models": {"m": own | {"running": 2}}}, source=source))
     with pytest.raises(InputError, match="api_key_f"):
         follower.check(Change({"models": {"m": table}}, source=source))
+
+
+async def test_a_renewal_that_fails_stops_the_batch_as_an_account_error(service):
+    accept_only(service, NEW)
+    async with Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("m", base_url=service.url, api_key_function=[OLD].pop, running=1)
+        batch = await scheduler.submit_many("model/m", [{"prompt": f"row {n}"} for n in range(20)], keep=True)
+        await batch.wait()
+        stop = (await scheduler.batch_status(batch.id)).stopped
+    assert (stop.reason, "api_key_function failed" in str(stop), len(service.requests) < 20) == ("account", True, True)
+
+
+def test_an_unsigned_update_cannot_take_a_workers_key_file_away():
+    own, update = {"models": {"m": {"api_key_file": "token"}}}, ModelUpdate(1, {"m": {}}, {"m": ["api_key_file"]})
+    with pytest.raises(InvalidInput, match="only by signed messages"):
+        with_update(own, update, ["m"], signed=False)

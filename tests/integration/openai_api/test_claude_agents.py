@@ -12,6 +12,7 @@ from tests.integration.service.helpers import unique
 from tests.servers.anthropic_service import anthropic_service, events_of, stream
 from tests.servers.claude_service import CALLS, ClaudeService
 from tests.servers.wsaios_serve import ADMIN_KEY, ROOT, Served
+from wsaios import Scheduler
 
 CONFIG = """
 [models.newest]
@@ -199,6 +200,26 @@ def test_allowed_tools_do_not_change_the_list_to_which_thinking_is_bound(http):
         history += response["output"] + results_for(response)
     answer = http.post("/responses", json={"model": "newest", "input": "Hi", "tools": tools, "tool_choice": only[1]})
     assert "does not allow" in answer.json()["error"]["message"]
+
+
+def test_a_batch_with_parameters_that_exclude_each_other_is_refused_as_a_whole(server, http, claude):
+    batch = {"handler": "model/haiku", "rows": [{"prompt": "Hi"}], "params": {"temperature": 0}}
+    answer = http.post(f"{server.url}/api/v1/batches", json=batch)
+    assert (answer.status_code, "'temperature' together with" in answer.text, claude.requests) == (422, True, [])
+
+
+async def test_a_fallback_keeps_nothing_for_a_model_without_memory(claude, tmp_path, monkeypatch):
+    claude.reset()
+    for name, value in (claude.environment | {"no_proxy": "127.0.0.1"}).items():
+        monkeypatch.setenv(name, value)
+    async with Scheduler(f"sqlite:///{tmp_path}/work.db") as scheduler:
+        for name, seconds in (("private", 0), ("spare", 60)):
+            scheduler.add_model(name, "anthropic", model="claude-opus-5", conversation_memory_s=seconds)
+        served = scheduler._registry.models.served  # noqa: SLF001  # otherwise only an alert sets a fallback
+        served["private"].fallback = served["spare"]
+        row = {"url": "/v1/responses", "body": {"input": "Hi", "store": True}}
+        batch = await scheduler.submit_many("model/private", [row])
+        assert ((await batch.wait()).ended, claude.requests) == ({"failed": 1}, [])
 
 
 def test_any_number_of_strict_tools_is_answered(http, claude):

@@ -241,3 +241,18 @@ async def test_rows_wait_until_the_provider_confirms_the_cancellation(provider, 
         provider.honours_cancel = True
         await finished(scheduler, batch)
     assert sorted(provider.billed_prompts.values()) == [1] * 6
+
+
+async def test_key_function_that_fails_before_the_creation_leaves_no_batch_to_look_for(anthropic):
+    calls = []
+
+    def key():
+        calls.append(True)
+        if len(calls) == 1:
+            raise OSError("no token yet")
+        return anthropic.environment["ANTHROPIC_API_KEY"]
+
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_model("m", "anthropic", api_key_function=key)
+        batch = await scheduler.submit_many("model/m", [{"prompt": "row n1"}], provider_batch=True)
+        assert ((await batch.wait()).ended, anthropic.steps[0]) == ({"succeeded": 1}, "create")

@@ -244,3 +244,23 @@ def test_a_whole_call_without_arguments_has_an_empty_object(status, expected):
 def test_a_detailed_summary_of_the_reasoning_can_be_asked_for():
     body = {"input": "Hi", "reasoning": {"effort": "low", "summary": "detailed"}}
     assert as_chat(ApiRequest(RESPONSES, body), {}).body["reasoning_effort"] == "low"
+
+
+@pytest.mark.parametrize("call_id, found", [("functions.f:0", False), ("toolu_01A09q90qw90lq917835lq9x", True)])
+def test_thinking_is_found_by_its_calls_alone_only_if_their_ids_are_random(call_id, found):
+    thinking = [{"type": "thinking", "thinking": "Secret.", "signature": "s"}]
+    first = translate({"messages": [ASKED], "tools": TOOLS}, "kimi-k2")
+    memory = dict.fromkeys(first.keys_of([{"id": call_id, "name": "f"}]), thinking)
+    turn = [{"role": "assistant", "tool_calls": [CALL | {"id": call_id}]}]
+    turn.append({"role": "tool", "tool_call_id": call_id, "content": "ok"})
+    for start, expected in ((ASKED, True), ({"role": "user", "content": "Another"}, found)):
+        request = translate({"messages": [start, *turn], "tools": TOOLS}, "kimi-k2", memory.get).request
+        assert ("Secret." in json.dumps(request)) == expected
+
+
+def test_only_the_latest_markers_in_messages_are_sent_beyond_anthropics_limit():
+    history = [{"role": "system", "content": "Be kind."} | HOUR, *(ASKED | HOUR for _ in range(5))]
+    request = sent("opus-5", messages=history, tools=[TOOLS[0] | HOUR])
+    PromptCache().mark(request, may_divide=False)
+    blocks = [*request["tools"], *request["system"], *(b for each in request["messages"] for b in each["content"])]
+    assert ["cache_control" in each for each in blocks] == [True, True, False, False, False, True, True]

@@ -6,7 +6,7 @@ requests, so this works however the rows were submitted.
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from os.path import commonprefix
 from typing import Any, Final, NamedTuple
@@ -26,6 +26,7 @@ _UNSHARED_SYSTEMS: Final = 3
 _WORTH_WAITING_CHARS: Final = 2000
 _WAIT_S: Final = 5.0
 _REMEMBERED_WRITES: Final = 1000
+_MAX_MARKERS: Final = 4
 
 
 class _Shared(NamedTuple):
@@ -64,7 +65,11 @@ class PromptCache:
             return None
         places = list(_places(request))
         owners = (request, *request.get("tools", ()), *(blocks[at] for _, blocks, at in places))
-        if any(map(_has_marker, owners)):
+        if marked := list(_marked(owners)):
+            # A conversation that is continued by id collects markers, which its client cannot take back.
+            in_messages = list(_marked(blocks[at] for role, blocks, at in places if role != "system"))
+            for block in in_messages[:-1][: max(0, len(marked) - _MAX_MARKERS)]:
+                del block["cache_control"]
             return None
         markers = self._markers(request, places, may_divide=may_divide)
         for marker in reversed(markers):
@@ -136,12 +141,13 @@ class PromptCache:
         return None if before is None else shared
 
 
-def _has_marker(owner: object) -> bool:
-    """Return whether a block, or one inside it, has a marker."""
-    if not isinstance(owner, dict):
-        return False
-    inner = owner.get("content")
-    return bool(owner.get("cache_control")) or (isinstance(inner, list) and any(map(_has_marker, inner)))
+def _marked(owners: Iterable[object]) -> Iterator[Block]:
+    """Yield the blocks that have a marker, also those inside other blocks."""
+    for owner in (each for each in owners if isinstance(each, dict)):
+        if isinstance(inner := owner.get("content"), list):
+            yield from _marked(inner)
+        if owner.get("cache_control"):
+            yield owner
 
 
 def _places(request: dict[str, Any]) -> Iterator[tuple[str, list[Block], int]]:

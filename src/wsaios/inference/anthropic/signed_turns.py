@@ -5,6 +5,7 @@ the type ``position`` if the blocks had an unusual order, and an ``instruction``
 """
 
 import hashlib
+import re
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
@@ -15,6 +16,7 @@ from wsaios.inference.anthropic.messages import THINKING, Block, add_marker
 Recall = Callable[[str], list[Block] | None]
 """Returns the ``thinking_blocks`` that are kept under a key."""
 _CARRIED: Final = (*THINKING, "position", "instruction")
+_RANDOM_ID: Final = re.compile(r"[A-Za-z0-9]{20,}")
 
 
 def thinking_blocks(content: list[Block], instruction: str) -> list[Block]:
@@ -49,10 +51,14 @@ def restore_turns(request: dict[str, Any], recall: Recall, *, binds: bool) -> by
 def keys_of(conversation: bytes, calls: Iterable[Block], *, binds: bool) -> list[str]:
     """Return the keys of a turn in the memory, the best first.
 
-    A model that `binds` its thinking would refuse it in an edited conversation, so it is not found there.
+    A model that `binds` its thinking would refuse it in an edited conversation, so it is not found there. Nor is a turn
+    from a server that numbers its calls, because other conversations have the same ids. The translation may change
+    such an id, so the call's arguments stand for it.
     """
-    made = msgspec.json.encode([(each["id"], each["name"]) for each in calls])
-    return [hashlib.sha256(each + made).hexdigest() for each in ((conversation,) if binds else (conversation, b""))]
+    made = [(each["name"], _RANDOM_ID.findall(str(each["id"])), each.get("input") or {}) for each in calls]
+    scopes = (conversation, b"") if not binds and all(ids for _, ids, _ in made) else (conversation,)
+    encoded = msgspec.json.encode([(name, ids or arguments) for name, ids, arguments in made], order="sorted")
+    return [hashlib.sha256(each + encoded).hexdigest() for each in scopes]
 
 
 def _arranged(content: list[Block]) -> list[Block]:

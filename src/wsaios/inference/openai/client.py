@@ -18,12 +18,14 @@ from wsaios.inference.backend import OnAllowance
 from wsaios.inference.openai.allowance import allowance_of
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.errors import (
+    ApiError,
     ConnectionDropped,
     ConnectionFailed,
     ConnectTimeout,
     ResponseTimeout,
 )
 from wsaios.inference.openai.server import Server
+from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.trace_context import current_trace
 from wsaios.kernel.version import __version__
 
@@ -122,7 +124,13 @@ class HttpClient:
         if response.status == HTTPStatus.UNAUTHORIZED:
             # Reading the body frees the connection.
             await response.read()
-            if await server.key.refresh(used):
+            try:
+                renewed = await server.key.refresh(used)
+            except ModelUnavailable as error:
+                # It stays an account error, which stops a batch instead of failing one row after the other.
+                message = f"{server.label} answered 401, and the key could not be renewed: {error}"
+                raise ApiError(message, response.status, {}, {"message": message}) from None
+            if renewed:
                 return await send(server.key.headers)
         return response
 

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
 from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Final, TypeVar
@@ -13,7 +12,6 @@ from wsaios.engines.health.probe import Target
 from wsaios.inference.openai.balancer import Balancer
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.openai.server import Server
-from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import ModelInput
 
@@ -85,9 +83,6 @@ class Failover:
             self._balancer.started(index)
             try:
                 result = await send(self._servers[index])
-            except ModelUnavailable as error:  # its key cannot be renewed
-                self._balancer.failed(index)
-                errors.setdefault(Cause.ACCOUNT, error)
             except (ApiError, ConnectionError, TimeoutError) as error:
                 cause = self._cause_of(error)
                 if _is_request_error(error, cause):
@@ -112,8 +107,7 @@ class Failover:
         unhealthy = [index for index, problem in self.checker.verdicts.items() if problem]
         for index in unhealthy:
             # Its checks may fail only because its key has expired.
-            with suppress(ModelUnavailable):
-                await self._servers[index].key.refresh()
+            await self._servers[index].key.refresh()
         return unhealthy if len(unhealthy) < len(self._servers) else []
 
     def _health_changed(self, index: int, problem: str) -> None:

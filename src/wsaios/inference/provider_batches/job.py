@@ -19,7 +19,7 @@ from wsaios.inference.provider_batches.queue_quota import is_too_large
 from wsaios.inference.provider_batches.results import JobResults
 from wsaios.inference.provider_batches.rows import Line, SentRows, attempt_of, sent_rows
 from wsaios.inference.serving.meter import safe_name
-from wsaios.kernel.errors import NotRunning
+from wsaios.kernel.errors import ModelUnavailable, NotRunning
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Cause, Report, Returned
 from wsaios.kernel.ports.job_actions import UpdateJob
@@ -144,7 +144,10 @@ class RunningJob:
             status = await api.create(self.job, path, encoded)
         except Exception as error:  # noqa: BLE001  # the sender decides what follows
             self._error = error
-            if isinstance(error, ConnectionFailed) or getattr(error, "status_code", 0) in _NOT_CREATED:
+            if (
+                isinstance(error, ConnectionFailed | ModelUnavailable)
+                or getattr(error, "status_code", 0) in _NOT_CREATED
+            ):
                 await self._update(state=PREPARING)
             return None
         await self._save(status)

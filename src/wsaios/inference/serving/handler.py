@@ -114,12 +114,13 @@ class ServedModel:
         for each in {self, model}:
             each.calls += 1
         try:
-            return await model._results(rows, context, self.config)  # noqa: SLF001  # the same class
+            return await model._results(rows, context, self)  # noqa: SLF001  # the same class
         finally:
             for each in {self, model}:
                 each.calls -= 1
 
-    async def _results(self, rows: list[object], context: Context, asked: ModelConfig) -> list[Any]:
+    async def _results(self, rows: list[object], context: Context, asked: "ServedModel") -> list[Any]:
+        """Answer rows for the model that was `asked`, whose settings also decide what stays in memory."""
         if not self.backend.found:
             try:
                 await asyncio.to_thread(self.backend.find)
@@ -135,7 +136,7 @@ class ServedModel:
         ask = partial(self._answer, partial(self._call, meter, online, context))
         with_responses = any(map(is_responses, inputs))
         if with_responses or (self.backend.remote and not self.embeds):
-            ask = partial(self.conversations.answer, ask, context.tenants)
+            ask = partial(asked.conversations.answer, ask, context.tenants)
         if with_responses and self.backend.remote:
             ask = partial(self.stored.answer, ask, context.tenants, has_api=self.backend.stores_responses())
         cache = None if online.streamed else self.cache
@@ -143,10 +144,10 @@ class ServedModel:
         for given, answer in zip(inputs, outputs, strict=True):
             self._unknown_reasons.check(answer)
             row = online.rows[given.row]
-            output = self.conversations.marked(row, answer, online=given.at_most_once) if with_responses else answer
+            output = asked.conversations.marked(row, answer, online=given.at_most_once) if with_responses else answer
             result = with_thinking(online.result(given.row, result_of(output)), output)
             if with_responses and isinstance(output, ModelOutput):
-                self.conversations.keep(row, context.tenants[given.row], online.response(given.row, output.value))
+                asked.conversations.keep(row, context.tenants[given.row], online.response(given.row, output.value))
             results[given.row] = meter.metered(given.row, output, result)
         return results
 
@@ -173,12 +174,12 @@ class ServedModel:
         check = partial(checked_answer, from_provider=self.backend.remote)
         return [check(given, each, online=given.row in online) for given, each in zip(inputs, outputs, strict=True)]
 
-    def _checked(self, row: object, at: int, asked: ModelConfig, context: Context) -> ModelInput | Exception:
+    def _checked(self, row: object, at: int, asked: "ServedModel", context: Context) -> ModelInput | Exception:
         once = context.at_most_once
         try:
             if is_request(row):
-                row = self.conversations.continued(row, context.tenants[at], remote=self.backend.remote)
-            given = self.input_of(row, asked)
+                row = asked.conversations.continued(row, context.tenants[at], remote=self.backend.remote)
+            given = self.input_of(row, asked.config)
         except InvalidField as error:
             return error
         except (InvalidInput, MissingExtra) as error:

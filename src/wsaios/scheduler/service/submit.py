@@ -91,6 +91,7 @@ class SubmitService:
     Attributes:
         keyed: accepts a task through the intake, where other processes can claim its idempotency key too. None if
             only this process accepts tasks.
+        check_params: raises `InvalidInput` if a handler's model would refuse every row with these parameters.
     """
 
     def __init__(
@@ -114,6 +115,7 @@ class SubmitService:
         self._spec = specs.get
         self._signs = signs_callbacks
         self.keyed: Keyed | None = None
+        self.check_params: Callable[[str, Mapping[str, Any]], None] = lambda _handler, _params: None
         self._keyed_rows = self._keyed_bytes = 0
 
     async def submit(
@@ -260,6 +262,8 @@ class SubmitService:
         self._check_lane(template)
         refuse_unsigned(template.callback, signs=self._signs)
         kept = with_definition(move_callback_to_batch(template, kept), own, template, self._spec)
+        if params := own.get("params"):
+            self.check_params(template.handler, params)
         batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)
         definition, check = definition_of(kept), None
         if (definition.renders or template.then or definition.provider_batch) and not checked:

@@ -174,6 +174,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         registry, wiring = self._registry, self._wiring
         registry.connect(wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
         wiring.follow_workers(registry.take_offer)
+        wiring.service.submissions.check_params = registry.check_params
         connect_provider_batches(wiring, registry.handlers, registry.models.served)
         if registry.traces is not None:
             trace_loop(wiring.loop, registry.traces)
