@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.integration.durable.conftest import LIMIT_S, suspended, until
+from tests.integration.durable.test_restarts import in_group
 from wsaios import Context, errors
 
 
@@ -41,6 +42,33 @@ async def test_cancelling_a_waiting_function_runs_its_clean_up_once(scheduler, w
     assert (await task.cancel(), (await task.status()).state) == ("cancelled", "cancelled")
     await has_step(task, "free")
     assert done == ["held", task.id, "freed 7A"]
+
+
+@pytest.mark.parametrize("together", [asyncio.gather, in_group])
+@pytest.mark.parametrize("delivery", ["at_least_once", "at_most_once"])
+async def test_each_chain_of_a_cancelled_function_finishes_its_clean_up(scheduler, together, delivery):
+    freed = []
+
+    @scheduler.handler(delivery=delivery)
+    async def book(context: Context):
+        async def seat(name, steps):
+            try:
+                await context.wait_for(name)
+            finally:
+                for number in range(steps):
+                    await context.step(f"free {name}{number}", freed.append, f"{name}{number}")
+
+        await together(seat("a", 0), seat("b", 1), seat("c", 3))
+
+    task = await scheduler.submit("book")
+    await has_step(task, "c", "waiting")
+    if delivery == "at_least_once":
+        await suspended(task)
+    await task.cancel()
+    await has_step(task, "free b0")
+    await has_step(task, "free c2")
+    assert sorted(freed) == ["b0", "c0", "c1", "c2"]
+    assert [step.name for step in await task.steps() if step.state == "failed"] == []
 
 
 async def test_a_function_that_swallows_its_cancellation_runs_no_further_step(scheduler):
@@ -85,7 +113,7 @@ async def test_a_pause_runs_no_step_of_a_clean_up(scheduler):
     assert ran == []
 
 
-async def test_a_parent_lends_its_key_and_stops_its_timeout_while_it_waits_in_memory(scheduler):
+async def test_a_parent_lends_its_key_while_it_waits_in_memory(scheduler):
     order = []
 
     @scheduler.handler(concurrency_key="account")
@@ -93,10 +121,10 @@ async def test_a_parent_lends_its_key_and_stops_its_timeout_while_it_waits_in_me
         await asyncio.sleep(seconds)
         order.append(name)
 
-    @scheduler.handler(concurrency_key="account", timeout_s=0.5, max_attempts=1)
+    @scheduler.handler(concurrency_key="account", max_attempts=1)
     async def parent(context: Context):
         order.append("start")
-        await context.call("same key", "holder", {"name": "child", "seconds": 0.6})
+        await context.call("same key", "holder", {"name": "child", "seconds": 0})
         await context.step("submit", submit_other)
         await context.call("other key", "waiter")
         order.append("parent")
@@ -113,6 +141,23 @@ async def test_a_parent_lends_its_key_and_stops_its_timeout_while_it_waits_in_me
     scheduler.add_handler("waiter", began.wait)
     await (await scheduler.submit("parent")).result(LIMIT_S)
     assert order == ["start", "child", "other", "parent"]
+
+
+@pytest.mark.slow
+async def test_the_timeout_of_a_parent_stops_while_it_waits_in_memory(scheduler):
+    starts = []
+
+    @scheduler.handler()
+    async def child():
+        await asyncio.sleep(5.5)
+
+    @scheduler.handler(timeout_s=5, max_attempts=1)
+    async def parent(context: Context):
+        starts.append(context.attempt)
+        await context.call("child", "child")
+
+    await (await scheduler.submit("parent")).result(LIMIT_S)
+    assert starts == [1]
 
 
 async def test_why_says_that_nobody_offers_the_handler_of_a_child(scheduler):

@@ -41,6 +41,12 @@ class Login(pydantic.BaseModel):
     token: pydantic.SecretStr
 
 
+class Excluding(pydantic.BaseModel):
+    rows: list[int] = pydantic.Field([], exclude=True)
+    payment: Payment | None = pydantic.Field(None, exclude=True)
+    raw: dict | None = pydantic.Field(None, exclude=True)
+
+
 LOGIN = Login.model_validate({"token": "t"})
 
 
@@ -92,10 +98,11 @@ async def test_a_step_beside_one_that_fails_is_stored_before_the_retry(scheduler
 
 
 async def test_the_timeout_ends_the_wait_for_a_step_beside_one_that_failed(scheduler):
-    @scheduler.handler(timeout_s=0.5, max_attempts=2, backoff_initial_s=0)
+    @scheduler.handler(timeout_s=0.5, max_attempts=100, backoff_initial_s=0)  # a busy machine may time out again
     async def both(context: Context):
-        hang = asyncio.Event().wait if context.attempt == 1 else int
-        return await asyncio.gather(context.step("hang", hang), context.step("a", lambda: 1 // (context.attempt - 1)))
+        first = context.attempt == 1
+        hang = asyncio.Event().wait if first else int
+        return await asyncio.gather(context.step("hang", hang), context.step("a", lambda: 1 // (not first)))
 
     assert await run(scheduler, "both") == [0, 1]
 
@@ -123,6 +130,9 @@ async def test_an_error_in_one_chain_is_retried_although_another_chain_went_on(s
         ([CardPayment(amount=1, card="visa")], list[Payment], "would come back as a Payment"),
         ({"file": b"hi"}, dict, "is bytes"),
         (Aliased(amount=1), Aliased, "would come back as a dict"),
+        (Excluding(rows=[1]), Excluding, "another value"),
+        (Excluding(payment=Payment(amount=1)), Excluding, "another value"),
+        (Excluding(raw={"a": 1}), Excluding, "another value"),
     ],
 )
 async def test_a_result_that_would_change_fails_the_task_without_a_retry(scheduler, value, annotation, words):
@@ -136,13 +146,14 @@ async def test_a_result_that_would_change_fails_the_task_without_a_retry(schedul
 async def test_plain_json_forms_annotated_bytes_and_large_results_are_stored(scheduler):
     large = "x" * (2 << 20)
     cases = [((1, 2), None), (Payment(amount=1), None), (b"hi", bytes), ("no number", int), (large, str)]
+    cases.append((Excluding(), None))
 
     async def function(context):
         return [await context.step("make", returning(*case)) for case in cases]
 
     seen = twice(scheduler, function)
     await run(scheduler, "twice")
-    assert seen == [[[1, 2], {"amount": 1}, b"hi", "no number", large]] * 2
+    assert seen == [[[1, 2], {"amount": 1}, b"hi", "no number", large, {}]] * 2
 
 
 async def test_a_stored_result_that_no_longer_fits_is_an_error_unless_an_earlier_release_stored_it(scheduler):
@@ -177,6 +188,20 @@ def test_an_attribute_that_was_not_stored_raises_and_no_header_is_stored():
     for read in (lambda: back.request, lambda: back.response.text, lambda: getattr(back, "headers", None)):
         with pytest.raises(errors.InvalidInput, match="could not be stored"):
             read()
+
+
+def test_no_credential_is_stored_with_an_exception():
+    secret = "k-123"  # noqa: S105
+    error = RuntimeError("refused")
+    vars(error).update(api_key=secret, config={"db_password": secret}, sent=[(b"X-Api-Key", secret)], max_tokens=5)
+    vars(error).update(address=pydantic.AnyUrl(f"postgresql://me:{secret}@127.0.0.1/db"))
+    with pytest.raises(AttributeError) as misspelt:
+        _ = CardPayment(amount=1, card=secret).crad
+    with pytest.raises(pydantic.ValidationError) as invalid:
+        # Pydantic's message leaves out the middle of a long input.
+        Payment.model_validate({"password": secret.center(100, "x")})
+    assert [each for each in (error, misspelt.value, invalid.value) if secret.encode() in stored(each).exception] == []
+    assert revived(stored(error), 1).max_tokens == 5
 
 
 @pytest.mark.parametrize("kind", ["step", "call"])

@@ -6,6 +6,7 @@ from datetime import date
 
 import httpx
 import pytest
+from pydantic import HttpUrl
 from pydantic_ai import Agent, DeferredToolResults, ModelRetry, RunContext
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.exceptions import ModelHTTPError, UserError
@@ -235,6 +236,39 @@ async def test_an_output_function_runs_once_and_its_result_keeps_its_type(schedu
     task, results = await restarted(scheduler, agent_with(output_type=book))
     await task.result(LIMIT_S)
     assert (ran, [each.output for each in results]) == ([1, 2], [(date(2030, 1, 2), b"ticket")] * 2)
+
+
+async def test_the_usage_and_the_url_of_an_output_function_are_the_same_after_a_restart(scheduler, service):
+    service.script = lambda _: tool_calls(("1", "final_result", {"day": 1}))
+
+    async def publish(run: RunContext, day: int):
+        await Agent(TestModel()).run("help", usage=run.usage)
+        return HttpUrl(f"http://127.0.0.1/{day}")
+
+    task, results = await restarted(scheduler, agent_with(output_type=publish))
+    await task.result(LIMIT_S)
+    assert [(each.usage.requests, each.output) for each in results] == [(2, HttpUrl("http://127.0.0.1/1"))] * 2
+
+
+async def test_an_output_that_cannot_be_stored_fails_only_a_restart(scheduler, service):
+    service.script = lambda _: tool_calls(("1", "final_result", {"day": 1}))
+    outputs = []
+
+    def days(day: int):
+        return range(day)
+
+    agent = agent_with(output_type=days)
+
+    @scheduler.handler()
+    async def plain(context: Context):
+        with durable(context):
+            outputs.append((await agent.run("go")).output)
+
+    await (await scheduler.submit("plain")).result(LIMIT_S)
+    assert outputs == [range(1)]
+    task, _ = await restarted(scheduler, agent)
+    with pytest.raises(TaskFailed, match="a value of type range cannot be stored"):
+        await task.result(LIMIT_S)
 
 
 async def test_the_usage_of_delegated_agents_is_counted_after_a_restart(scheduler, service):

@@ -26,6 +26,8 @@ async def supervised(call: Awaitable[Any], run: Execution) -> Any:
             return value
     except (Exception, asyncio.CancelledError) as error:
         journal = run.journal
+        if journal is not None and journal.cancelled and isinstance(error, asyncio.CancelledError):
+            await journal.finish_clean_up()
         if journal is None or run.cancelled:
             raise
         if not journal.restarting:

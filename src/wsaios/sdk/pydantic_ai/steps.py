@@ -62,7 +62,11 @@ class Steps(JournalCallableOperationBackend[dict[str, Any]]):
 
 
 async def output_step(name: str, function: Body, run: RunContext[Any]) -> Any:
-    """Run an output function as a step. Its result keeps its type, and so does its request for another answer."""
+    """Run an output function as a step. Its result keeps its type, and so does its request for another answer.
+
+    A result that cannot be stored is returned as it is, and only a restart that would need it fails.
+    """
+    unstored: list[Any] = []
 
     async def body() -> dict[str, Any]:
         try:
@@ -72,28 +76,40 @@ async def output_step(name: str, function: Body, run: RunContext[Any]) -> Any:
         try:
             return {"kind": "output", "value": packed(value)}
         except TypeError as error:
-            message = f"the result of the output function in the step {name!r} must be stored, but {error}"
-            raise GiveUp(message) from None
+            unstored.append(value)
+            return {"kind": "output", "unstored": str(error)}
 
-    result = await _tool_step(name, body, run)
+    result = await _tool_step(name, body, run, gets_run=False)
+    if unstored:
+        return unstored[0]
+    if "unstored" in result:
+        message = (
+            f"the result of the output function in the step {name!r} was lost when the function started again, because "
+            f"{result['unstored']}. Have it return data, such as JSON values, dataclasses or models"
+        )
+        raise GiveUp(message)
     if "error" in result:
         task = decode(current_scope("Durability").context.task_id)
         raise revived(StepError("", "", exception=result["error"].encode()), task)
     return unpacked(result["value"])
 
 
-async def _tool_step(name: str, body: Body, run: RunContext[Any]) -> Any:
-    """Run user code as a step, and store what it added to the run's usage and whether it changed `deps`."""
+async def _tool_step(name: str, body: Body, run: RunContext[Any], *, gets_run: bool = True) -> Any:
+    """Run user code as a step, and store what it added to the run's usage and whether it changed `deps`.
+
+    `gets_run` says that the code is given `run` itself. An output function gets another context with the same usage.
+    """
 
     async def watched() -> Any:
         # With a copy, the usage of the tools that run beside this one is not counted as its own.
         shared, before, deps = run.usage, copy(run.usage), snapshot(run.deps)
-        run.usage = own = copy(shared)
+        run.usage = own = copy(shared) if gets_run else shared
         try:
             result = await body()
         finally:
             run.usage, used = shared, own - before
-            shared.incr(used)
+            if gets_run:
+                shared.incr(used)
         if used != RunUsage():
             result[_USAGE] = packed(used)
         if snapshot(run.deps) != deps:

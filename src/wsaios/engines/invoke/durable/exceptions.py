@@ -8,14 +8,13 @@ from typing import Any, Final, NoReturn
 import msgspec
 
 from wsaios.engines.invoke.durable.errors import ORIGIN, Origin, from_step
-from wsaios.engines.invoke.durable.values import class_named, packed, unpacked
+from wsaios.engines.invoke.durable.values import class_named, names_credential, packed, unpacked
 from wsaios.engines.invoke.failures import failure_of, message_of
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.durable import StepError
 from wsaios.kernel.errors import InvalidInput
 
 _WRITER: Final = JsonWriter(64_000)
-_CREDENTIALS: Final = ("headers", "authorization", "api-key", "cookie")
 _MAX_DEPTH: Final = 5
 
 
@@ -106,15 +105,18 @@ def _attributes(error: BaseException) -> dict[str, Any]:
                 with suppress(AttributeError):
                     if (value := slot.__get__(error)) is not None or kind is not OSError:
                         found[name] = value
+    if isinstance(error, AttributeError):
+        # Python adds the whole object that lacked the attribute, which may be a program's settings.
+        found.pop("obj", None)
     with suppress(InvalidInput):  # this exception was stored before, without them
         found["args"] = error.args
     return found
 
 
 def _exact(name: str, value: object) -> msgspec.Raw | None:
-    if value is None or not name.lower().endswith(_CREDENTIALS):
+    if value is None or not names_credential(name):
         with suppress(Exception):  # the value's class is user code
-            data = _WRITER.write(packed(value, _CREDENTIALS))
+            data = _WRITER.write(packed(value, refuse_credentials=True))
             return msgspec.Raw(data) if isinstance(data, bytes) else None
     return None
 
@@ -127,7 +129,9 @@ def _numbers(value: object) -> dict[str, Any]:
 
 def _details(error: Any) -> tuple[str, list[dict[str, Any]]]:
     details = error.errors(include_url=False, include_context=False)
-    return error.title, [each | {"input": _exact("input", each["input"])} for each in details]
+    for each in details:
+        each["input"] = None if any(map(names_credential, each["loc"])) else _exact("input", each["input"])
+    return error.title, details
 
 
 def _revived(was: _Stored, task: int) -> Exception:

@@ -73,6 +73,7 @@ class Journal:
         self._loops: Loops | None = None
         self._finishing = False
         self._cancelled_at = 0
+        self._cleaning: set[asyncio.Task[Any]] = set()
 
     @property
     def cancelled(self) -> bool:
@@ -178,6 +179,20 @@ class Journal:
             await (let_others_react() if self._order is None else self._order.new())
         self._raised.spare_caught()
 
+    async def finish_clean_up(self) -> None:
+        """Wait for the asyncio tasks that still run steps of a clean-up, and raise the first exception of one.
+
+        A cancelled `gather` returns as soon as one of its tasks has ended.
+        """
+        running = {task for task in self._cleaning if not task.done()}
+        await let_others_react()
+        while left := {task for task in self._cleaning if not task.done()} - {asyncio.current_task()}:
+            running |= left
+            await asyncio.wait(left)
+        for task in running:
+            if task.done() and not task.cancelled():
+                task.result()
+
     def close(self) -> None:
         """Stop what the function has left running."""
         self._running.cancel_all()
@@ -211,6 +226,8 @@ class Journal:
             raise asyncio.CancelledError
         if not (self.cancelled or self._connection.over):
             self._cancelled_at = moment()
+        elif ENCLOSING.get() is None and (task := asyncio.current_task()) is not None:
+            self._cleaning.add(task)
         try:
             base, name = self._names.begin(given)
         except InvalidInput as error:
@@ -228,6 +245,7 @@ class Journal:
 
     async def _stored(self, name: str, kind: StepKind, arguments: str = "") -> StepRecord | None:
         """Return the stored outcome of a step when it is its turn, or None when the step may run."""
+        before_cancellation = self._only_cleans_up and not self.cleaning_up
         await self._prepare()
         assert self._ended is not None  # noqa: S101  # they have been loaded
         if self._begun is not None:
@@ -241,7 +259,10 @@ class Journal:
                 "again, so the items of the loop have moved. Name each step after its item, or get the items in a step"
             )
             raise self._final(InvalidInput("name", reason), "")
-        if step is None and self._only_cleans_up and not self.cleaning_up:
+        if step is None and before_cancellation:
+            if self.cleaning_up:
+                # A step beside this one has cancelled the function, and this one is no part of the clean-up.
+                await self._connection.end()
             # The function was here when its task was cancelled.
             self.cleaning_up, self._cancelled_at = True, moment()
             await self._interrupt()

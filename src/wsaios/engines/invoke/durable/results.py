@@ -19,6 +19,7 @@ from wsaios.kernel.task import Failure
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 _BYTES: Final = (bytes, bytearray, memoryview)
+_CONTAINERS: Final = (dict, list, tuple, set, frozenset)
 
 
 def put_result(step: StepRecord, function: Callable[..., Any], value: object, writer: JsonWriter) -> None:
@@ -87,7 +88,7 @@ def _change(value: Any, back: Any, misfit: str) -> str:
     if isinstance(value, _BYTES) != isinstance(back, _BYTES):
         return f" is {kind.__name__}, and would come back as {type(back).__name__}; correct the return annotation"
     if kind in _SCALARS or isinstance(value, (*_BYTES, Decimal, date, Enum)):
-        comparable = type(back) is kind or (value is None) != (back is None)
+        comparable = type(back) is kind or (back is not ... and (value is None) != (back is None))
         return " would come back with another value" if comparable and value != back and value == value else ""  # noqa: PLR0124  # NaT and NaN differ from themselves
     if is_secret(value):
         return " is a secret, which must not be stored; read the secret inside the step that uses it"
@@ -98,7 +99,14 @@ def _change(value: Any, back: Any, misfit: str) -> str:
     for key, part, other in _parts(value if fields is None else fields, back):
         if change := _change(part, other, misfit):
             return f"[{key!r}]{change}"
-    return ""
+    return " would come back with another value" if _loses_items(value if fields is None else {}, back) else ""
+
+
+def _loses_items(value: Any, back: Any) -> bool:
+    """Return whether a container comes back smaller or as None, as a field does that its model excludes from JSON."""
+    if not isinstance(value, _CONTAINERS):
+        return False
+    return back is None or (isinstance(back, _CONTAINERS) and len(back) < len(value))
 
 
 def _parts(value: Any, back: Any) -> list[tuple[object, Any, Any]]:

@@ -12,40 +12,45 @@ from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from pathlib import PurePath
+from functools import partial
 from typing import Any, Final
 from uuid import UUID
 
 import msgspec
 
-from wsaios.kernel.codec.library_values import is_pydantic_model
+from wsaios.kernel.codec.library_values import is_pydantic_model, scalar_type
 
 _MAIN: Final = frozenset({"__main__", "__mp_main__"})
 _COLLECTIONS: Final = (list, tuple, set, frozenset)
 _AS_TEXT: Final = (bytes, bytearray, datetime, date, time, timedelta, Decimal, UUID)
+_CREDENTIALS: Final = (
+    *("headers", "authorization", "cookie", "cookies", "password", "secret", "api_key", "apikey", "secret_key"),
+    *("access_token", "api_token", "auth_token", "refresh_token"),
+)
 
 
-def packed(value: Any, refused_keys: tuple[str, ...] = ()) -> Any:
+def packed(value: Any, *, refuse_credentials: bool = False) -> Any:
     """Return the JSON form of a value.
 
     Raises:
-        TypeError: the value could not be rebuilt, or has a key or field whose name ends in one of `refused_keys`.
+        TypeError: the value could not be rebuilt, or `refuse_credentials` is set and a part is named as a credential.
     """
     kind = type(value)
     if value is None or kind in {bool, int, str} or (kind is float and math.isfinite(value)):
         return value
+    if refuse_credentials and _has_credential(value):
+        raise TypeError("it may hold credentials")
+    pack = partial(packed, refuse_credentials=refuse_credentials)
     if kind is dict:
-        if any(isinstance(key, str) and key.lower().endswith(refused_keys) for key in value):
-            raise TypeError("it may hold credentials")
-        content: Any = [[packed(part, refused_keys) for part in item] for item in value.items()]
+        content: Any = [[pack(key), pack(item)] for key, item in value.items()]
     elif kind in _COLLECTIONS:
-        content = [packed(item, refused_keys) for item in value]
+        content = [pack(item) for item in value]
     elif kind in _AS_TEXT:
         content = msgspec.to_builtins(value)
-    elif kind is float or isinstance(value, PurePath):
+    elif kind is float or scalar_type(kind) is str:
         content = str(value)
     else:
-        content = packed(value.value if isinstance(value, Enum) else _state(value), refused_keys)
+        content = pack(value.value if isinstance(value, Enum) else _state(value))
     return [kind.__module__, kind.__qualname__, content]
 
 
@@ -60,7 +65,9 @@ def unpacked(data: Any) -> Any:
         return kind(map(unpacked, content))
     if kind in _AS_TEXT:
         return msgspec.convert(content, kind)
-    return kind(unpacked(content)) if issubclass(kind, float | PurePath | Enum) else _built(kind, unpacked(content))
+    if issubclass(kind, float | Enum) or scalar_type(kind) is str:
+        return kind(unpacked(content))
+    return _built(kind, unpacked(content))
 
 
 def fields_of(value: Any) -> dict[str, Any] | None:
@@ -79,6 +86,13 @@ def is_secret(value: object) -> bool:
     return hasattr(type(value), "get_secret_value")
 
 
+def names_credential(name: object) -> bool:
+    """Return whether an attribute, key or header with this name usually holds a credential."""
+    if isinstance(name, bytes):
+        name = name.decode("latin-1")
+    return isinstance(name, str) and name.lower().replace("-", "_").endswith(_CREDENTIALS)
+
+
 def class_named(module: str, name: str, base: type) -> Any:
     """Find a class by its names. One that is defined inside a function is found among the subclasses of `base`."""
     with suppress(ImportError, AttributeError):
@@ -89,6 +103,15 @@ def class_named(module: str, name: str, base: type) -> Any:
             return found
     named = [kind for kind in _subclasses(base) if kind.__qualname__ == name]
     return [kind for kind in named if kind.__module__ == module or module in _MAIN][-1]
+
+
+def _has_credential(value: Any) -> bool:
+    """Return whether this is a dict or a list of pairs that names a credential, or a URL with a password."""
+    if isinstance(value, dict):
+        return any(map(names_credential, value))
+    if isinstance(value, list | tuple):
+        return any(isinstance(pair, list | tuple) and pair[1:] and names_credential(pair[0]) for pair in value)
+    return scalar_type(type(value)) is str and bool(getattr(value, "password", None))
 
 
 def _state(value: Any) -> dict[str, Any]:
