@@ -1,12 +1,14 @@
 """With `reuse`, a batch pays only for the requests that no other batch has an answer to."""
 
 import asyncio
+import json
 from contextlib import closing
 from itertools import count
 
 import apsw
 import pytest
 
+import wsaios
 from tests.acceptance.model_service import chat, error, model_service
 from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, in_python, rows_of, until
 from wsaios import AsyncClient, Scheduler
@@ -104,6 +106,18 @@ async def test_answers_belong_to_the_server_and_the_settings_that_gave_them(prov
     assert await run_with(params={"temperature": 2}) == (["A"], 0)
     assert await run_with(running=7) == (["A"], 1)
     assert len(provider.requests) == 2
+
+
+def test_the_order_of_the_fields_in_a_configured_schema_counts(provider, tmp_path, monkeypatch):
+    def calls_with(*fields):
+        (tmp_path / "schema.json").write_text(json.dumps({"type": "object", "properties": dict.fromkeys(fields, True)}))
+        wsaios.map(prompts("a"), model="chat", quiet=True)
+        return len(provider.requests)
+
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "wsaios.toml").write_text('[models.chat]\nschema = "schema.json"\n')
+    provider.script = lambda _: chat('{"label": "tea", "reason": "leaves"}')
+    assert [calls_with("label", "reason"), calls_with("reason", "label"), calls_with("label", "reason")] == [1, 2, 2]
 
 
 async def test_a_failed_row_is_asked_again_and_a_cut_off_answer_stays_marked(scheduler, provider):

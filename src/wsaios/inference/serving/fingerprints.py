@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from wsaios.config.models import ModelConfig
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision
+from wsaios.inference.serving.identity import field_order, fingerprint, model_identity, model_revision
 from wsaios.kernel.reuse import LIMIT_SEPARATOR
 from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS
 
@@ -31,7 +31,9 @@ def fingerprints_of(model: ServedModel, folder: Path) -> tuple[str, ...]:
         found = [fingerprint([identity, revision]), f"{fingerprint({model.name: identity})}/{revision}"]
         rest = {name: value for name, value in identity.items() if name != "params"}
         unlimited = fingerprint([rest | {"params": others} if others else rest, revision])
-    return (*found, f"{unlimited}{LIMIT_SEPARATOR}{limit}") if limit else tuple(found)
+    if order := field_order(config):
+        unlimited = fingerprint([unlimited, order])
+    return (*found, f"{unlimited}{LIMIT_SEPARATOR}{limit}") if limit or order else tuple(found)
 
 
 def _settings(config: ModelConfig, params: Mapping[str, Any]) -> list[object]:

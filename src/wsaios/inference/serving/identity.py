@@ -9,6 +9,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.code_digest import source_digests
 from wsaios.inference.serving.handler import ServedModel
 
@@ -30,6 +31,16 @@ def model_identity(model: ServedModel) -> dict[str, Any]:
     }
     # Empty settings are left out, so that adding a new one does not change existing keys.
     return {"backend": config.backend, "api": backend.api} | {name: each for name, each in settings.items() if each}
+
+
+def field_order(config: ModelConfig) -> str | None:
+    """Return a digest of the order within the schemas in a model's settings, which `fingerprint` ignores.
+
+    A model writes the fields in that order. A parameter such as ``response_format`` may hold a schema too.
+    """
+    values = (config.schema, *(config.params[name] for name in sorted(config.params)))
+    tables = [each for each in values if isinstance(each, dict) and '"properties"' in json.dumps(each, default=str)]
+    return fingerprint(json.dumps(tables, default=str)) if tables else None
 
 
 def setting_digests(model: ServedModel) -> dict[str, str]:

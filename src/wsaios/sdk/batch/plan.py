@@ -327,7 +327,7 @@ def prepare(
         checked,
         {"reading": table.reading(), "returned": paths is None or None, **model_fingerprints(intake, models)},
     )
-    revisions = revisions_of(handlers) | schema_order(prompts) | dict(given.revisions)
+    revisions = revisions_of(handlers) | schema_order(prompts, models) | dict(given.revisions)
     return BatchPlan(
         request, file, table, intake, checked, paths, registry, specs, key, folder, revisions, kept, layout, on_note
     )

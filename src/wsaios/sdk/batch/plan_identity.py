@@ -6,7 +6,7 @@ import msgspec
 
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, source_revision
+from wsaios.inference.serving.identity import field_order, fingerprint, model_identity, model_revision, source_revision
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.task import MODEL
 from wsaios.sdk.batch.request import BatchRequest
@@ -27,12 +27,12 @@ def revisions_of(handlers: Handlers) -> dict[str, str]:
     return {name: revision for name, revision in found.items() if revision is not None}
 
 
-def schema_order(prompts: Prompts | None) -> dict[str, str]:
-    """Return a revision for the order in which a model writes the schema's fields, which the batch's key ignores."""
-    schema = None if prompts is None or prompts.labels is not None else prompts.shared.get("schema")
-    return (
-        {} if schema is None else {"the schema's fields": f"order:{fingerprint(msgspec.json.encode(schema).decode())}"}
-    )
+def schema_order(prompts: Prompts | None, models: Models) -> dict[str, str]:
+    """Return revisions for the order in which models write their schemas' fields, which the batch's key ignores."""
+    orders = {f"the schema's fields of {MODEL}{name}": field_order(each.config) for name, each in models.served.items()}
+    if prompts is not None and prompts.labels is None and (schema := prompts.shared.get("schema")) is not None:
+        orders["the schema's fields"] = fingerprint(msgspec.json.encode(schema).decode())
+    return {name: f"order:{order}" for name, order in orders.items() if order is not None}
 
 
 def model_fingerprints(selection: RowSelection, models: Models) -> dict[str, str]:
