@@ -15,7 +15,7 @@ from tests.integration.provider_batches.helpers import (
     view_with,
 )
 from wsaios import Scheduler
-from wsaios.kernel.errors import BatchStopped
+from wsaios.kernel.errors import BatchStopped, NotPossible
 
 
 async def at_provider(scheduler, provider):
@@ -49,6 +49,21 @@ async def test_rows_take_what_a_cancelled_batch_leaves_and_ask_for_the_rest(open
         await scheduler.cancel(first)
         view, _, results = await outcome(scheduler, second)
     assert view.reused > 0
+    assert_paid_once(openai, results)
+
+
+async def test_a_cancelled_batch_is_not_deleted_while_rows_wait_for_its_answers(openai):
+    async with Scheduler(LEDGER) as scheduler:
+        first = await at_provider(scheduler, openai)
+        second = await submit(scheduler, 4, reuse=True)
+        await view_with(scheduler, second, lambda view: view.done == 1)
+        openai.honours_cancel = False
+        await scheduler.cancel(first)
+        with pytest.raises(NotPossible, match=f"{second} waits for those answers"):
+            await scheduler.delete_batch(first)
+        openai.honours_cancel = True
+        *_, results = await outcome(scheduler, second)
+        await scheduler.delete_batch(first)
     assert_paid_once(openai, results)
 
 

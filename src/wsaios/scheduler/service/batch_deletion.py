@@ -26,7 +26,8 @@ class BatchDeletion:
 
         Raises:
             UnknownBatch: no batch has this id.
-            NotPossible: the batch is unfinished, or an unfinished durable function would read it again.
+            NotPossible: the batch is unfinished, an unfinished durable function would read it again, or another batch
+                waits for the answers that a provider owes to it.
         """
         assert self._pruning is not None
         view = await self._inspector.batch(number)
@@ -35,6 +36,9 @@ class BatchDeletion:
             if await self._is_unfinished(parent):
                 state = f"a step of the durable function {encode(parent)}, which is unfinished"
                 raise NotPossible("delete", view.id, state, "wait for that task or cancel it first")
+        if view.finished and (waiting := self._inspector.batches_waiting_for(view)):
+            state = f"still at its provider, and {waiting[0]} waits for those answers"
+            raise NotPossible("delete", view.id, state, "try again when the provider has returned them")
         if await self._pruning.delete_batch(number):
             return view
         view = await self._inspector.batch(number)

@@ -261,6 +261,12 @@ class Inspector:
             batch = await self._read(self._reads.batch, number) or batch
         return batch_view(batch, paused)
 
+    def batches_waiting_for(self, view: BatchView) -> list[str]:
+        """Return the ids of the batches whose rows wait for answers that a provider owes to this one."""
+        core, tokens = self._core(), {each.token for each in view.provider_batches}
+        others = () if core is None else core.table.batches.values()
+        return [encode(each.id, "batch") for each in others if tokens.intersection(each.meta.get(AWAITED_JOBS, ()))]
+
     async def batches(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[BatchView]:
         """Return up to `limit` matching batches, newest first, each with the start of its prompt."""
         found = await self._read(self._reads.batch_list, limit, where)
