@@ -37,6 +37,15 @@ class Aliased(pydantic.BaseModel):
     amount: int = pydantic.Field(serialization_alias="sum")
 
 
+@dataclasses.dataclass
+class Person:
+    name: str
+    mails: list[str]
+
+    def mail(self):
+        self.mails.append(self.name)
+
+
 class Login(pydantic.BaseModel):
     token: pydantic.SecretStr
 
@@ -229,6 +238,57 @@ async def test_a_loop_fails_if_its_items_have_moved(scheduler, kind, before, aft
     else:
         await run(scheduler, "twice")
     assert "".join(mails) == (before if fails else "aaz")
+
+
+@pytest.mark.parametrize("form", ["lambda", "default", "record", "method", "key in a header", "call_many"])
+async def test_a_loop_fails_however_its_steps_get_their_moved_items(scheduler, form):
+    lists, mails = iter(["ab", "zab"]), []
+
+    @scheduler.handler()
+    async def mail(person, headers=None):
+        mails.append(person)
+
+    def step(context, name):
+        person = Person(name, mails)
+        if form == "call_many":
+            return context.call_many("mail", "mail", [{"person": name}])
+        arguments = {
+            "lambda": [lambda: mail(name)],
+            "default": [lambda to=name: mail(to)],
+            "record": [lambda: mail(person.name)],
+            "method": [person.mail],
+            "key in a header": [mail, name, {"Idempotency-Key": f"mail-{context.key('mail')}"}],
+        }
+        return context.step("mail", *arguments[form])
+
+    async def function(context):
+        for name in next(lists):
+            await step(context, name)
+
+    twice(scheduler, function)
+    with pytest.raises(errors.TaskFailed, match="items of the loop have moved"):
+        await run(scheduler, "twice")
+    assert mails == ["a", "b"]
+
+
+async def test_a_counter_that_the_steps_change_is_not_taken_for_a_moved_item(scheduler):
+    lengths = iter([3, 6])
+
+    async def function(context):
+        count, totals = 0, Counter()
+
+        def poll():
+            nonlocal count
+            count += 1
+            totals["polls"] += 1
+
+        for _ in range(next(lengths)):
+            await context.step("poll", poll)
+        return count
+
+    seen = twice(scheduler, function)
+    await run(scheduler, "twice")
+    assert seen == [3, 3]
 
 
 async def test_the_lines_of_an_earlier_start_are_not_stored_again(scheduler):

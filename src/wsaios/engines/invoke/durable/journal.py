@@ -16,7 +16,7 @@ from wsaios.engines.invoke.durable.chains import current_chain, moment
 from wsaios.engines.invoke.durable.connection import Connection, RunningCall
 from wsaios.engines.invoke.durable.errors import Origin, from_step
 from wsaios.engines.invoke.durable.exceptions import revived, stored
-from wsaios.engines.invoke.durable.loops import Loops, digest_of
+from wsaios.engines.invoke.durable.loops import Loops, bound_to, digest_of
 from wsaios.engines.invoke.durable.names import ENCLOSING, Enclosing, StepNames
 from wsaios.engines.invoke.durable.order import Order, let_others_react
 from wsaios.engines.invoke.durable.raised import RaisedErrors
@@ -88,8 +88,7 @@ class Journal:
             reason = f"pass the function and its arguments, without calling it; this is a {type(function).__name__}"
             raise self._final(InvalidInput("function", reason), "")
         with self._named(given, "step") as name, self._connection.working(name):
-            bound = (*function.args, *function.keywords.values()) if isinstance(function, partial) else ()
-            digest = digest_of((*bound, *args, *kwargs.values()), self._task_id)
+            digest = digest_of((*bound_to(function), *args, *kwargs.values()), self._task_id)
             step = await self._stored(name, "step", digest)
             if step is None:
                 if self._connection.over or (self._finishing and ENCLOSING.get() is None):
@@ -126,12 +125,15 @@ class Journal:
     ) -> list[Any]:
         """Return the results of a child batch, each as the type `kind`."""
         with self._named(given, "call_many") as name:
-            step = await self._stored(name, "call_many")
+            # An iterator is not read again after a restart, because its source may be gone.
+            digest = digest_of((handler, rows), self._task_id) if isinstance(rows, list | tuple) else ""
+            step = await self._stored(name, "call_many", digest)
             if step is None:
                 encoded = [_arguments(row, f"row {number}") for number, row in enumerate(rows, start=1)]
                 if not encoded:
                     return []
-                step = await self._await(StepWait(name, "call_many", check_name("handler", handler)), encoded, options)
+                wait = StepWait(name, "call_many", check_name("handler", handler), arguments=digest)
+                step = await self._await(wait, encoded, options)
             if step.error is not None and step.error.kind == MAX_COST_REACHED:
                 raise self._failed(step, step.error)
             with self._connection.working():

@@ -168,7 +168,7 @@ class Waits:
         Return None if the request has already been answered, or has to wait for a budget or for another query.
         """
         wait, now_us = request.wait, self._table.now_us
-        step = StepRecord(wait.name, wait.kind, started_us=now_us, show=wait.show)
+        step = StepRecord(wait.name, wait.kind, started_us=now_us, show=wait.show, arguments=wait.arguments)
         if wait.kind in {"sleep", "wait_for"}:
             step.wake_us = None if wait.seconds is None else now_us + wait_us(wait.seconds)
             return step
