@@ -62,6 +62,7 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
         arguments: A hash of its arguments.
         typed: Its result fitted the annotation of its function.
         sender: Who sent its event.
+        cleans_up: It began after its task was cancelled, so it may have undone earlier steps.
     """
 
     name: str
@@ -79,6 +80,7 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
     arguments: str = ""
     typed: bool = False
     sender: str = ""
+    cleans_up: bool = False
 
 
 class StepPage(msgspec.Struct, frozen=True, array_like=True):

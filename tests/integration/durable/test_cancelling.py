@@ -71,6 +71,33 @@ async def test_each_chain_of_a_cancelled_function_finishes_its_clean_up(schedule
     assert [step.name for step in await task.steps() if step.state == "failed"] == []
 
 
+@pytest.mark.parametrize("from_step, effects", [("hold", ["hold", "ship"]), ("free", ["ship"])])
+async def test_a_replay_after_a_clean_up_must_say_where_to_begin(scheduler, from_step, effects):
+    done = []
+
+    @scheduler.handler()
+    async def book(context: Context):
+        await context.step("hold", done.append, "hold")
+        try:
+            await context.wait_for("paid")
+        except asyncio.CancelledError:
+            await context.step("free", done.append, "free")
+            raise
+        await context.step("ship", done.append, "ship")
+
+    task = await scheduler.submit("book")
+    await suspended(task)
+    await task.cancel()
+    await has_step(task, "free")
+    await scheduler.replay(task.id)
+    with pytest.raises(errors.TaskFailed, match="its clean-up ran the step 'free'"):
+        await task.result(LIMIT_S)
+    await scheduler.replay(task.id, from_step=from_step)
+    await task.signal("paid")
+    await task.result(LIMIT_S)
+    assert done == ["hold", "free", *effects]
+
+
 async def test_a_function_that_swallows_its_cancellation_runs_no_further_step(scheduler):
     ran = []
 

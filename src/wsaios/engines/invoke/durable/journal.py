@@ -71,6 +71,7 @@ class Journal:
         self._loading = asyncio.Lock()
         self._order: Order | None = None
         self._loops: Loops | None = None
+        self._earlier_clean_up: list[StepRecord] = []
         self._finishing = False
         self._cancelled_at = 0
         self._cleaning: set[asyncio.Task[Any]] = set()
@@ -94,6 +95,7 @@ class Journal:
                 if self._connection.over or (self._finishing and ENCLOSING.get() is None):
                     raise asyncio.CancelledError
                 call, record = StepCall(function, args, kwargs), StepRecord(name, "step", "succeeded", arguments=digest)
+                record.cleans_up = self.cleaning_up
                 outcome = await self._running.run(name, call, self._run(given, record, call))
                 await self._ended_here()
                 if isinstance(outcome, BaseException):
@@ -286,6 +288,14 @@ class Journal:
                     self._ended = await self._load()
                     if self._ended:
                         self._order, self._loops = Order(), Loops(self._ended.values())
+                        self._earlier_clean_up = [step for step in self._ended.values() if step.cleans_up]
+        if self._earlier_clean_up and not self._only_cleans_up:
+            first = min(self._earlier_clean_up, key=lambda step: step.started_us).name
+            reason = (
+                f"the task was cancelled, and its clean-up ran the step {first!r}, which may have undone earlier "
+                f"steps. Replay it from the first step that was undone, or from {first!r} if none was"
+            )
+            raise self._final(InvalidInput("replay", reason), "")
         await self._connection.resume()
         if self._cancelled and not self._finishing:
             self._running.cancel_left()
