@@ -77,4 +77,13 @@ def source_revision(name: str, function: object) -> str | None:
 
 def changes(before: Mapping[str, str], now: Mapping[str, str]) -> list[str]:
     """Describe each handler whose revision differs, as in "the source of job:ask". Unknown revisions are skipped."""
-    return [f"the {each.partition(':')[0]} of {name}" for name, each in now.items() if before.get(name, each) != each]
+    changed = [name for name, each in now.items() if before.get(name, each) != each]
+    return [
+        f"the {'scheduler' if has_moved(before[name], now[name]) else now[name].partition(':')[0]} of {name}"
+        for name in changed
+    ]
+
+
+def has_moved(before: str, now: str) -> bool:
+    """Return whether only one of two revisions is from a running scheduler, so that they cannot be compared."""
+    return before.startswith("definition:") != now.startswith("definition:")

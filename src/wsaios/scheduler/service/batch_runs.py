@@ -1,6 +1,7 @@
 """Find, resume, replace and follow the batches that are identified by a key, as in ``batch run`` and `map`."""
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
@@ -27,6 +28,10 @@ _CHUNK_ROWS: Final = 1000
 _REPLACED: Final = "replaced by a fresh run"
 _PAUSED: Final = "replaced_batches"
 """The records, by id, of the batches that are paused only because another batch replaced them."""
+_NUMBERED: Final = re.compile(r"(.+)/[0-9]{1,9}")
+"""The key under which a client uploads a further batch of the same plan: the plan's key and a number."""
+_LAST_NUMBERED: Final = "numbered_batches"
+"""The records, by a plan's key, of the numbered key that was run last."""
 _WAITING: Final = (State.PENDING, State.READY, State.PAUSED)
 
 
@@ -68,7 +73,7 @@ class BatchRunService:
     async def look_up(self, key: str) -> FoundBatch | None:
         """Return the newest batch with this key, or None if there is none or it was not accepted."""
         await self._control.flush()  # after this, an interrupted submission's rows are discarded
-        batch = await self._by_key(key)
+        batch = await self._newest(key)
         if batch is None or batch.state != BatchState.SEALED:
             return None
         return FoundBatch(batch, not _is_finished(batch) or bool(await self._replaced_rows(batch)))
@@ -87,9 +92,11 @@ class BatchRunService:
             UnknownBatch: no accepted batch has this key.
             InvalidInput: an option is invalid or could have no effect.
         """
-        batch, control = await self._by_key(key), self._control
+        batch, control = await self._newest(key), self._control
         if batch is None or batch.state != BatchState.SEALED:
             raise UnknownBatch(key)
+        if numbered := _NUMBERED.fullmatch(key):
+            await self._records.write([RecordChange(_LAST_NUMBERED, numbered[1], key.encode())])
         rows = await self._replaced_rows(batch)
         await self._replace_others(batch, out, pause=pauses_others)
         if options is None or (_is_finished(batch) and not rows):
@@ -104,7 +111,7 @@ class BatchRunService:
             await control.act("resume", Scope("batch", batch.id))
         if was_replaced:
             await self._records.write([RecordChange(_PAUSED, str(batch.id), None)])
-        return await self._by_key(key) or batch
+        return await self._newest(key) or batch
 
     async def progress(self, number: int, *, explain: bool) -> BatchProgress:
         """Return how far a batch has got; with `explain`, also what its rows wait for. Raises `UnknownBatch`."""
@@ -129,6 +136,12 @@ class BatchRunService:
         waiting = await self._inspector.tasks(TaskFilter((State.READY,), batch=number), 0, 1)
         waiting = waiting or await self._inspector.tasks(TaskFilter(_WAITING, batch=number), 0, 1)
         return BatchProgress(view, spent, outage, waiting=decode(waiting[0].id) if waiting else 0)
+
+    async def _newest(self, key: str) -> Batch | None:
+        """Return the newest batch of a plan, whether it has the plan's key or a client has numbered it."""
+        numbered = [record.value.decode() for record in await self._records.get(_LAST_NUMBERED, [key])]
+        batches = [await self._by_key(each) for each in (key, *numbered)]
+        return max((each for each in batches if each is not None), key=lambda each: each.id, default=None)
 
     async def _replaced_rows(self, batch: Batch) -> list[int]:
         """Return the rows that were cancelled only because another batch replaced this one."""

@@ -3,13 +3,14 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from wsaios.inference.serving.identity import changes
+from wsaios.inference.serving.identity import changes, has_moved
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import joined, option
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.kernel.views import BatchView, amount
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.batch.plan_identity import SCHEMA_FIELDS
 
 
 def _any_of(*names: str) -> str:
@@ -50,8 +51,12 @@ def differences(plan: BatchPlan, meta: Mapping[str, Any]) -> list[str]:
 
 def describe_change(plan: BatchPlan, earlier: BatchView) -> str | None:
     """Say how the plan differs from an earlier batch; None if no difference is recorded."""
-    labels = [_LABELS[name] for name in differences(plan, earlier.meta)]
-    labels += changes(earlier.meta.get("revisions", {}), plan.revisions)
+    names, before = differences(plan, earlier.meta), dict(earlier.meta.get("revisions", {}))
+    if "schema" in names:
+        before.pop(SCHEMA_FIELDS, None)  # the order is compared only for the same fields
+    if any(has_moved(before.get(name, now), now) for name, now in plan.revisions.items() if name.startswith(MODEL)):
+        names = [name for name in names if name != "models"]  # a running scheduler does not tell its settings
+    labels = [_LABELS[name] for name in names] + changes(before, plan.revisions)
     return f"changed since {earlier.id}: " + joined(", ", labels) if labels else None
 
 

@@ -1,6 +1,7 @@
 """What identifies a plan across runs: its key, and the revisions that are compared when it is found again."""
 
 from collections.abc import Mapping
+from typing import Final
 
 import msgspec
 
@@ -14,6 +15,8 @@ from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection
 from wsaios.tables.formats.mapping import ColumnMapping
+
+SCHEMA_FIELDS: Final = "the schema's fields"
 
 
 def revisions_of(handlers: Handlers) -> dict[str, str]:
@@ -31,7 +34,7 @@ def schema_order(prompts: Prompts | None, models: Models) -> dict[str, str]:
     """Return revisions for the order in which models write their schemas' fields, which the batch's key ignores."""
     orders = {f"the schema's fields of {MODEL}{name}": field_order(each.config) for name, each in models.served.items()}
     if prompts is not None and prompts.labels is None and (schema := prompts.shared.get("schema")) is not None:
-        orders["the schema's fields"] = fingerprint(msgspec.json.encode(schema).decode())
+        orders[SCHEMA_FIELDS] = fingerprint(msgspec.json.encode(schema).decode())
     return {name: f"order:{order}" for name, order in orders.items() if order is not None}
 
 

@@ -25,27 +25,30 @@ class RemoteScheduler(SharedScheduler):
     """A scheduler in another process. `upload` sends it a batch.
 
     A transport sends an upload again after a lost answer, so no two uploads may share a key. Each further batch of a
-    plan therefore gets the plan's key with the next number.
+    plan therefore gets the plan's key with the first number that is free. A deleted batch frees its number.
     """
 
     def __init__(self, client: Operations, upload: Upload) -> None:
         super().__init__(client)
         self._send_batch = upload
-        self._batches = 0
+        self._free_number = self._newest_number = 0
 
     async def ask(self, request: Request[A], /) -> A:
         """Return the answer to a request. A key stands for the newest batch of its plan."""
         if isinstance(request, BatchLookUp):
             return cast("A", await self._newest(request.key))
         if isinstance(request, BatchResume):
-            key = _numbered(request.key, self._batches - 1)
+            key = _numbered(request.key, self._newest_number)
             return cast("A", await super().ask(replace(request, key=key)))
         return await super().ask(request)
 
     async def _newest(self, key: str) -> FoundBatch | None:
-        newest, self._batches = None, 0
-        while (found := await super().ask(BatchLookUp(_numbered(key, self._batches)))) is not None:
-            newest, self._batches = found, self._batches + 1
+        newest: FoundBatch | None = None
+        self._free_number = 0
+        while (found := await super().ask(BatchLookUp(_numbered(key, self._free_number)))) is not None:
+            if newest is None or found.batch.id > newest.batch.id:
+                newest, self._newest_number = found, self._free_number
+            self._free_number += 1
         return newest
 
     async def _upload(
@@ -56,9 +59,10 @@ class RemoteScheduler(SharedScheduler):
         key: str,
         meta: dict[str, Any],
     ) -> Batch:
-        key = _numbered(key, self._batches)
+        key = _numbered(key, self._free_number)
         await self._send_batch(BatchOpen(handler, plain(options), True, meta, key), rows)  # noqa: FBT003
-        self._batches += 1
+        self._newest_number = self._free_number
+        self._free_number += 1
         # On PostgreSQL, the scheduler knows the batch only once it has read it from the intake.
         for _ in range(_ADMIT_TICKS):
             if (found := await super().ask(BatchLookUp(key))) is not None:

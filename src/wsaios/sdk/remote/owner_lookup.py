@@ -2,12 +2,15 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any, cast
 
 from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.errors import LedgerOwned, NoOwner, UnknownHandler
+from wsaios.config.file import read_config
+from wsaios.kernel.errors import LedgerOwned, NoOwner, UnknownHandler, WsaiosError
 from wsaios.kernel.message import option
+from wsaios.kernel.task import MODEL
 from wsaios.ledger.location import is_service, locate
 from wsaios.ledger.ownership import Holder, holder_of
 
@@ -48,8 +51,20 @@ def using_owner(url: str, holder: Holder) -> Iterator[None]:
         yield
     except UnknownHandler as error:
         advice = f"it does not have {error.name}, so name one that it has, add this one to it, stop it"
+        if (name := _declared_name(error.name)) is not None:
+            advice = f"it does not have {error.name}, which wsaios.toml calls {name}, so use that name, stop it"
         raise owned(url, holder, advice) from error
     except (LedgerOwned, NoOwner) as error:
         if live_owner(url) is None:
             raise
         raise owned(url, holder, "it takes no other work, so wait until it has finished") from error
+
+
+def _declared_name(handler: str) -> str | None:
+    """Return another name under which the working directory's configuration declares a handler's model."""
+    try:
+        models = read_config(None, Path.cwd()).models
+    except WsaiosError:
+        return None
+    names = (name for name, each in models.items() if MODEL + name != handler == f"{MODEL}{each.model}")
+    return next(names, None)
