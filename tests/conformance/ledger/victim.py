@@ -9,6 +9,7 @@ import sys
 import msgspec
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, arguments, batch, outcome, shard, task
+from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.intake import IntakeKind, IntakeTask
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import IdempotencyRow, Payload, StageAdvance
@@ -71,6 +72,7 @@ def fatal(owner: LedgerOwner) -> None:
         runs=[Run(60, RunState.FAILED, "v", "w", created_us=NOW_US, ended_us=NOW_US + 6)],
         steps_gone=[(60, 1, WHOLE)],
         steps=[StepRow(60, 0, WHOLE, 3, StepState.TASK, NOW_US)],
+        entries=[IndexEntry(51, 10, "h", "d")],
         taken=[1],
         purged=[(5, 5)],
     )

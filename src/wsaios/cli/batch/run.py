@@ -158,7 +158,8 @@ def _run(
         stack.callback(progress.close)
         folder, host, supplied = Path.cwd(), None, None
         if is_service(url := ledger_from(folder, ledger)):
-            raise InvalidInput(option("ledger"), "must be a database; to use a service, upload the file to it")
+            reason = "this needs the ledger itself; to use a service, upload the file with POST /api/v1/batches/upload"
+            raise InvalidInput(option("ledger"), reason)
         if (holder := live_owner(url)) is not None:
             from wsaios.sdk.remote.batch_run import OwningScheduler
 

@@ -136,9 +136,12 @@ class MapJob:
         if own := [name for name in names if name in replaced and not is_repeated]:
             reason = f"it would also replace {listed(own)}; drop or rename that first, or name another column"
             raise InvalidInput(option("into"), reason, code="conflict")
-        if is_repeated and into in names:
+        if into in names and (is_repeated or into == "result"):
             results = (row.get(into) for row in self._frame.records([into]))
-            earlier = {f"{into}_{key}" for each in results if isinstance(each, dict) for key in each}
+            keys = {key for each in results if isinstance(each, dict) for key in each}
+            earlier = {f"{into}_{key}" for key in keys}
+            if into == "result":
+                earlier |= {"error", *keys}  # a call without `into` gives its columns no prefix
             if stale := [name for name in names if name in earlier and name not in replaced]:
                 self.plan.warn(f"this call does not write {listed(stale)}, so the values there are of an earlier call")
 

@@ -237,3 +237,9 @@ def test_into_replaces_the_columns_of_an_earlier_call():
     assert rows == [{"n": 1, "twice": 3, "twice_error": None, "twice_truncated": None}]
     with pytest.raises(InvalidInput, match="would be given its own results"):
         run(rows, lambda n: n, into="n")
+
+
+def test_into_result_names_the_columns_that_a_call_without_into_has_left(capsys):
+    rows = run([{"n": 1}], lambda n: n)
+    run(rows, lambda n: -n, into="result")
+    assert "does not write 'error'" in capsys.readouterr().err

@@ -39,8 +39,13 @@ def request_of(arguments: object) -> Request:
             if len(names) == 1 and type(values[names[0]]) is int and 0 < values[names[0]] < _MAX_LIMIT:
                 limit = values.pop(names[0])
             if values:
-                found[name] = sorted(values.items())
+                found[name] = sorted((key, _plain_number(value)) for key, value in values.items())
     return sha256(_encode(sorted(found.items()))).hexdigest()[:_DIGITS], limit
+
+
+def _plain_number(value: object) -> object:
+    """Return 0.0 as 0. A server takes both alike, and a browser cannot tell them apart."""
+    return int(value) if isinstance(value, float) and value.is_integer() and abs(value) < _MAX_LIMIT else value
 
 
 class ModelScope:
