@@ -57,7 +57,8 @@ async def as_an_earlier_release(recorded):
 async def test_an_unfinished_batch_is_paused_and_continues_when_its_command_returns(service):
     await run(limit=1)
     stopping = Listener()
-    request = request_with(source="in.csv", out=str(OUT), model="small", prompt="{word}?")
+    # The rate keeps the batch from finishing before it is stopped.
+    request = request_with(source="in.csv", out=str(OUT), model="small", prompt="{word}?", rate="1/h")
     interrupted = BatchRun(prepare(request, Path.cwd(), lambda _: None, lambda _: None), stopping, ledger=LEDGER)
     stopping.at["run"] = interrupted.stop
     unfinished = (await interrupted.go()).id
