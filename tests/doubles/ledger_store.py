@@ -146,7 +146,7 @@ class CommitApplier:
         self._add(self._tables.live, ((task.id, self._stored(task)) for task in tasks), "live task")
 
     def _stored(self, task: Task) -> Task:
-        return msgspec.structs.replace(clone(task), stored_fence=task.fence)
+        return msgspec.structs.replace(clone(task), stored_fence=task.fence, looked_up=0)
 
     def _replay(self, tasks: list[Task]) -> None:
         for task in tasks:

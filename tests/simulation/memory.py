@@ -26,7 +26,8 @@ def check_memory(after: After) -> None:
         row = after.tables.live.get(number)
         require(row is not None, Check.MEMORY, "{} is in memory and not live in the ledger", task)
         assert row is not None
-        same = task == row or _same_but_for_the_seal(after, task, row)
+        stored = msgspec.structs.replace(task, looked_up=0) if task.looked_up else task  # the ledger does not store it
+        same = stored == row or _same_but_for_the_seal(after, stored, row)
         require(same, Check.MEMORY, "memory has {}, the ledger {}", task, row)
         require(covers(task), Check.MEMORY, "{} need not be in memory", task)
     for number, row in after.tables.live.items():
