@@ -2,6 +2,7 @@
 
 import gc
 import signal
+import socket
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -106,3 +107,11 @@ def rabbitmq(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RabbitServer]
 def pytest_make_parametrize_id(val, argname):
     """Keep bytes out of test ids. An archive holds the time, and xdist's workers must collect the same ids."""
     return argname if isinstance(val, bytes) else None
+
+
+@pytest.fixture(autouse=True)
+def _no_default_socket_timeout():
+    """Celery sets a default timeout while a worker stops. Two that stop together in one process leave it set."""
+    socket.setdefaulttimeout(None)
+    yield
+    socket.setdefaulttimeout(None)

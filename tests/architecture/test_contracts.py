@@ -68,7 +68,7 @@ def test_every_contract_is_kept(package: Path) -> None:
         ("no-simulator", "sdk/__init__.py", "from wsaios import simulation"),
         ("no-simulator", "engines/__init__.py", "import wsaios.simulation"),
         ("gateways", "cli/__init__.py", "from wsaios.scheduler import core"),
-        ("no-cycles", "kernel/states.py", "from wsaios.kernel import task"),
+        ("no-cycles", "kernel/message.py", "from wsaios.kernel import errors"),
     ],
 )
 @pytest.mark.sample(6)

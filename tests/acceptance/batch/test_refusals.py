@@ -178,7 +178,8 @@ def test_bad_input_is_refused_with_cause_and_location_and_nothing_is_created(
 def test_a_refusal_is_a_json_object_when_json_is_requested(folder: Folder) -> None:
     done = folder.run("batch", "run", "nowhere.csv", *MAPPED, "--json")
     assert done.status == 2
-    assert done.summary["error"] == {"type": "InputError", "message": "nowhere.csv: no such file"}
+    error = {"type": "InputError", "message": "nowhere.csv: no such file", "code": "input_error", "options": []}
+    assert done.summary["error"] == error
 
 
 @pytest.mark.slow

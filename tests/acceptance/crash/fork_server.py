@@ -86,6 +86,7 @@ def main() -> None:
     from tests.acceptance.crash import worker  # noqa: PLC0415  # its importer in the parent needs none of it
 
     channel = socket.socket(fileno=int(sys.argv[1]))
+    channel.settimeout(None)  # whatever default the parent has
     while True:
         data, files, _, _ = socket.recv_fds(channel, _MESSAGE_BYTES, 2)
         if not data:

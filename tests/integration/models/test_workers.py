@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import socket
 import sys
 from pathlib import Path
 
@@ -63,6 +64,14 @@ async def test_the_other_rows_of_a_call_survive_a_row_that_crashes_or_raises():
     assert (type(a), type(b)) == (int, int)
     assert "ModelCrashed" in str(crashed)
     assert "ValueError: bad row" in str(raised)
+
+
+async def test_a_default_timeout_for_sockets_does_not_end_a_worker():
+    socket.setdefaulttimeout(5)
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_model("own", Obedient, process=True)
+        first, second = [await (await submit(scheduler, "pid")).result() for _ in range(2)]
+    assert first == second
 
 
 async def test_a_worker_that_died_while_idle_fails_nothing():

@@ -99,7 +99,10 @@ class Child:
 def main(descriptor: int, parent: int) -> None:
     """Serve the process `parent` on an inherited socket."""
     os.set_inheritable(descriptor, False)  # noqa: FBT003  # positional only
-    child = Child(socket.socket(fileno=descriptor))
+    connection = socket.socket(fileno=descriptor)
+    # If the parent has a default timeout for sockets, as Celery sets while it stops, this one does not block.
+    connection.settimeout(None)
+    child = Child(connection)
     threading.Thread(target=child.receive, daemon=True).start()
     threading.Thread(target=_exit_with, args=(parent,), daemon=True).start()
     child.serve()

@@ -311,7 +311,7 @@ export const CHINESE = {
   "Try {0} rows": "试运行 {0} 行",
   "Undone": "撤销时间",
   "Unfinished runs": "未完成的运行",
-  "Sent by": "发送者",
+  "Sent by {0}": "由 {0} 发送",
   "Until {0}": "截至 {0}",
   "Usage": "用量",
   "Usage in the last {0} days": "最近 {0} 天的用量",

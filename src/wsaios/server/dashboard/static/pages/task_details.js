@@ -40,10 +40,13 @@ export const stepsCard = (steps) =>
       [t("Started"), (step) => moment(step.started_at)],
       [t("Duration"), (step) => duration(secondsBetween(step.started_at, step.ended_at)), "number"],
       ...(steps.some((step) => step.usage) ? [[t("Cost"), (step) => step.usage && cost(step.usage), "number"]] : []),
-      ...(steps.some((step) => step.sent_by) ? [[t("Sent by"), (step) => step.sent_by]] : []),
-      [t("Result"), (step) => [workLink(step.child), h("div", {}, outcome(step))], "text"],
+      [t("Result"), (step) => [workLink(step.child), h("div", {}, outcome(step)), sender(step)], "text"],
     ]),
   );
+
+function sender(step) {
+  return step.sent_by ? h("div", {}, t("Sent by {0}", step.sent_by)) : null;
+}
 
 export function logCard(lines) {
   if (lines === FORBIDDEN || !lines.length) return null;
