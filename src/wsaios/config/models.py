@@ -184,7 +184,7 @@ def model_config(path: str, table: object) -> ModelConfig:
 def check_key_files(models: Mapping[str, ModelConfig], own: Mapping[str, Any]) -> None:
     """Raise `InvalidInput` if a model names a key file that it does not have in `own`, the tables of the node's file.
 
-    Otherwise whoever can change the configuration over the network could have any file sent to a server.
+    Otherwise a client that can change the configuration over the network could have any file sent to a server.
     """
     for name, model in models.items():
         table = own.get(name, {})

@@ -93,7 +93,8 @@ def test_a_reader_in_another_thread_can_finish_while_the_owner_waits_for_it(tmp_
         while not (owner.done() or is_shut_out(path)):
             time.sleep(0.001)
         reader.execute("COMMIT")
-        owner.result().close()
+        with closing(owner.result()) as ledger:
+            assert ledger.check() == []
 
 
 def test_a_reader_that_begins_during_the_migration_does_not_delay_it(tmp_path):
