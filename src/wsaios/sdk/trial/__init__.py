@@ -1,0 +1,1 @@
+"""Try a batch on random rows, and compare its answers with the right ones."""
