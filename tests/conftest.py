@@ -22,7 +22,7 @@ hypothesis.settings.register_profile("wsaios", deadline=None, print_blob=True)
 hypothesis.settings.load_profile("wsaios")
 
 # Under nohup, or in the background of a script, every child process would ignore these.
-for _number in (signal.SIGINT, signal.SIGHUP):
+for _number in (signal.SIGINT, getattr(signal, "SIGHUP", signal.SIGINT)):
     if signal.getsignal(_number) == signal.SIG_IGN:
         signal.signal(_number, signal.SIG_DFL)
 

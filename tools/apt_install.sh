@@ -12,6 +12,7 @@ has() { command -v "$1" >/dev/null || [ -x "$root/usr/sbin/$1" ]; }
 # Look for the program, not the package, since it may have been installed in another way.
 installed() {
     case $1 in
+    binutils-mingw-w64-x86-64) has x86_64-w64-mingw32-ld ;;
     etcd-server) has etcd ;;
     iproute2) has ip ;;
     postgresql)
@@ -21,6 +22,7 @@ installed() {
         has postgres
         ;;
     rabbitmq-server) [ -x "$root/usr/lib/rabbitmq/bin/rabbitmq-server" ] ;;
+    wine64) has wine ;;
     *) has "$1" ;;
     esac
 }

@@ -1,7 +1,6 @@
 """A private PostgreSQL server from the system's packages, in a temporary folder, for as long as somebody holds it."""
 
 import os
-import pwd
 import shutil
 import signal
 import socket
@@ -13,6 +12,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NoReturn
+
+if sys.platform != "win32":
+    import pwd
 
 MISSING: Final = "no PostgreSQL server on this machine; on Debian or Ubuntu run: sudo apt-get install postgresql"
 USER: Final = "wsaios"
@@ -30,6 +32,8 @@ host all all 127.0.0.1/32 trust
 
 def programs() -> Path | None:
     """The folder with initdb and postgres, of the newest version that there is."""
+    if sys.platform == "win32":
+        return None
     found = [path.parent for path in Path("/usr/lib/postgresql").glob("*/bin/postgres")]
     if found:
         return max(found, key=lambda folder: float(folder.parent.name))
