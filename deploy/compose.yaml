@@ -13,7 +13,8 @@ x-wsaios: &wsaios
 
 x-scheduler: &scheduler
   <<: *wsaios
-  command: [wsaios, serve, --host, 0.0.0.0]
+  command: [wsaios, serve, --host, 0.0.0.0, --drain, "30"]
+  stop_grace_period: 90s  # more than twice --drain
   environment:
     WSAIOS_LEDGER: postgresql://wsaios@postgres:5432/wsaios
     PGPASSWORD: ${POSTGRES_PASSWORD:?set it in deploy/.env}

@@ -28,7 +28,7 @@ spec:
         runAsUser: 10001
         runAsGroup: 10001
         seccompProfile: {type: RuntimeDefault}
-      terminationGracePeriodSeconds: 60  # preStop, 10 s for requests, then the scheduler's grace_s
+      terminationGracePeriodSeconds: 90  # more than preStop and twice --drain
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -37,7 +37,7 @@ spec:
       containers:
         - name: scheduler
           image: wsaios:0.4.0.dev0
-          command: [wsaios, serve, --host, 0.0.0.0, --metrics-host, 0.0.0.0, --metrics-port, "9420"]
+          command: [wsaios, serve, --host, 0.0.0.0, --drain, "30", --metrics-host, 0.0.0.0, --metrics-port, "9420"]
           env:
             - name: WSAIOS_LEDGER
               value: postgresql://wsaios@postgres:5432/wsaios

@@ -67,6 +67,16 @@ def serve(  # noqa: C901  # one argument for each option
         str | None,
         typer.Option("--advertise", metavar="URL", help="The URL to register in etcd. If omitted: the one served."),
     ] = None,
+    drain: Annotated[
+        int,
+        typer.Option(
+            "--drain",
+            metavar="SECONDS",
+            min=0,
+            max=86_400,
+            help="Time that requests and model calls get to finish after SIGINT or SIGTERM.",
+        ),
+    ] = 30,
     ledger: LedgerOption = None,
     config: ConfigOption = None,
     metrics_port: MetricsPortOption = None,
@@ -104,12 +114,13 @@ def serve(  # noqa: C901  # one argument for each option
             for name in handler or ():
                 scheduler.add_handler(name, import_function(name, origin))
             view = view_of(scheduler)
+            view.extend_grace_for_models(drain)
             view.registry.add_listed_handlers(origin)
             if rules is not None:
                 await scheduler.watch_rules(origin / rules)
             server = Server(scheduler)
             await scheduler.watch_config()
-            listeners: list[run.Listener] = [HttpListener(server, host, port, tls)]
+            listeners: list[run.Listener] = [HttpListener(server, host, port, tls, drain)]
             if grpc_port is not None:
                 from wsaios.server.grpc import GrpcListener
 

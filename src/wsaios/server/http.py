@@ -19,8 +19,8 @@ except ModuleNotFoundError as error:
     raise MissingExtra("uvicorn, which the server needs,", "server") from error
 
 _BACKLOG: Final = 4096
-_FINISH_S: Final = 10
-"""How long a shutdown waits for the requests in progress."""
+_LAST_WRITE_S: Final = 2.0
+"""How long the requests that a shutdown cancels get to send their error."""
 _KEEP_ALIVE_S: Final = 75
 """Longer than the idle time of clients' pools and load balancers, so that they never reuse a closing connection."""
 
@@ -57,11 +57,13 @@ class _WithClientCertificate(TimedProtocol):
 class HttpListener:
     """Binds its port at once, so that a wrong address or certificate is reported before the scheduler starts.
 
+    `drain_s` is how long a shutdown waits for the requests in progress.
+
     Raises:
         InvalidInput: the address cannot be bound, or a TLS file cannot be used.
     """
 
-    def __init__(self, server: Server, host: str, port: int, tls: Tls | None) -> None:
+    def __init__(self, server: Server, host: str, port: int, tls: Tls | None, drain_s: int = 10) -> None:
         self._config = uvicorn.Config(
             server.app,
             lifespan="off",
@@ -73,7 +75,7 @@ class HttpListener:
             proxy_headers=False,
             backlog=_BACKLOG,
             timeout_keep_alive=_KEEP_ALIVE_S,
-            timeout_graceful_shutdown=_FINISH_S,
+            timeout_graceful_shutdown=drain_s,
             ssl_certfile=tls and tls.cert,
             ssl_keyfile=tls and tls.key,
             ssl_ca_certs=tls and tls.client_ca,
@@ -107,6 +109,8 @@ class HttpListener:
         finally:
             server.should_exit = True
             await serving
+            if cancelled := server.server_state.tasks:
+                await asyncio.wait(cancelled, timeout=_LAST_WRITE_S)
 
     def close(self) -> None:
         """Release the port. Safe to call twice."""

@@ -117,6 +117,15 @@ def test_a_worker_has_time_to_drain_before_it_is_killed(pods, services):
     assert parse(service["command"])["grace"] < int(service["stop_grace_period"].removesuffix("s"))
 
 
+def test_a_scheduler_has_time_to_drain_requests_and_then_model_calls(pods, services):
+    pod = pods["scheduler"]
+    (container,) = pod["containers"]
+    pre_stop_s = int(container["lifecycle"]["preStop"]["exec"]["command"][-1])
+    assert pre_stop_s + 2 * parse(container["command"])["drain"] + 20 <= pod["terminationGracePeriodSeconds"]
+    for service in (services["scheduler-1"], services["scheduler-2"]):
+        assert 2 * parse(service["command"])["drain"] + 20 <= int(service["stop_grace_period"].removesuffix("s"))
+
+
 def test_the_configuration_names_a_handler_and_a_secret_that_exist(pods, services):
     lane = read_config("wsaios.toml", DEPLOY / "app").lanes["remote"]
     [(module, function)] = [name.split(":") for name in lane.handlers]

@@ -1,12 +1,14 @@
 """Starting and stopping a scheduler: recover, serve, drain, release the ledger."""
 
 import asyncio
+import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from wsaios.kernel.ports.engine import Engine
 from wsaios.kernel.ports.events import Barrier, Event, Hold, RequeueRunning
 from wsaios.kernel.ports.ledger import RecoveryState
+from wsaios.kernel.task import MODEL
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
@@ -21,6 +23,7 @@ class Lifecycle:
         waits: After each `start`, start no task until `go`: more urgent work may not have reached the core yet.
         drained: `hold` or `drain` was called, so `go` has no effect.
         stopping: Set once `stop` lets no more tasks start, so that calls which only wait need not use the grace period.
+        model_grace_s: The grace period of model calls, if it is the longer one. Interrupted calls may be billed.
     """
 
     def __init__(self, loop: Loop, engine: Engine, reader: CallThread, pruning: Pruning, grace_s: float) -> None:
@@ -31,6 +34,7 @@ class Lifecycle:
         self._grace_s = grace_s
         self._stopped = self._requeued = self.drained = False
         self.waits = False
+        self.model_grace_s = 0.0
         self.stopping = asyncio.Event()
 
     async def start(self, who: str, first: Sequence[Event] = ()) -> RecoveryState:
@@ -97,7 +101,10 @@ class Lifecycle:
             # No step runs while the ledger is unavailable, so limit this wait to the grace period too.
             done, _ = await asyncio.wait((asyncio.gather(barrier, return_exceptions=True),), timeout=self._grace_s)
             self.stopping.set()
-            await self._engine.drain(self._grace_s if done else 0.0)
+            until_s = time.monotonic() + self.model_grace_s
+            drained = await self._engine.drain(self._grace_s if done else 0.0)
+            while not drained and self._calls_models() and (left_s := until_s - time.monotonic()) > 0:
+                drained = await self._engine.drain(min(left_s, _DRAIN_POLL_S))
             if self._loop.running():
                 # Recall attempts that no worker has started, so that even at-most-once tasks can be requeued.
                 self._engine.recall(whole=True)
@@ -108,3 +115,7 @@ class Lifecycle:
         closing()
         await self._loop.stop()
         self._reader.stop()
+
+    def _calls_models(self) -> bool:
+        core = self._loop.core if self._loop.running() else None
+        return core is not None and any(shard.handler.startswith(MODEL) for shard in core.executor.slots.shards())

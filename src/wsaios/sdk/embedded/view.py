@@ -102,6 +102,10 @@ class SchedulerView:
         """Turn alerts on, unless the configuration turns them off."""
         self._monitor.enable_by_default()
 
+    def extend_grace_for_models(self, grace_s: float) -> None:
+        """Let a stop wait this long for running model calls, even if other tasks get less."""
+        self._wiring.lifecycle.model_grace_s = grace_s
+
     def share_fairly(self) -> None:
         """Turn fair share on at the start, unless the settings or the ledger's stored policy say otherwise."""
         self._wiring.fair_by_default = True

@@ -4,6 +4,7 @@ FastAPI's own parameter handling needs pydantic models. The project's values are
 encoded and documented from those.
 """
 
+import asyncio
 import inspect
 import traceback
 from collections.abc import Awaitable, Callable, Mapping
@@ -13,13 +14,14 @@ from typing import Any, Final, TypeVar, get_origin, get_type_hints
 from uuid import uuid4
 
 import msgspec
+from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import Route, compile_path
 from starlette.types import Message, Receive, Scope, Send
 
 from wsaios.engines.turns import in_turn, turn
-from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.errors import Unacknowledged, WsaiosError
 from wsaios.server.access.catalog import Violation, refuse
 from wsaios.server.access.guard import Guard
 from wsaios.server.access.identity import Identity, Role
@@ -181,6 +183,11 @@ class Endpoint:
             response = await self._answer(request)
         except ClientDisconnect:
             return
+        except asyncio.CancelledError:
+            if not self._gateway.waits.closed:
+                raise
+            repeatable = self.operation.model_request or self.operation.method == "GET"
+            response = self._render_error(shutdown_error() if repeatable else Unacknowledged("the server stopped"))
         except Exception as error:  # noqa: BLE001  # every failure gets an answer in the protocol's own form
             if is_private(error):
                 reason = str(error) if isinstance(error, WsaiosError) else traceback.format_exc()
@@ -223,6 +230,11 @@ class Endpoint:
         if answer is None:
             return Response(status_code=operation.status)
         return Response(_encode(answer), operation.status, call.headers, "application/json")
+
+
+def shutdown_error() -> HTTPException:
+    """Return the error for a request that the server cancelled, because a shutdown could wait no longer."""
+    return HTTPException(503, "the server stopped before the answer was complete; try again", {"Retry-After": "1"})
 
 
 def credentials_of(request: Request) -> tuple[str | None, str | None]:

@@ -16,12 +16,13 @@ from wsaios.kernel.ports.model import RESPONSE_LABEL
 from wsaios.kernel.task import BULK_TO, PRIORITY_MAX
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
+from wsaios.server.rest.gateway import Waits
 from wsaios.server.rest.online_calls import OnlineCall
 from wsaios.server.rest.openai.errors import Refusal, error_of, missing
 from wsaios.server.rest.openai.models import handler_of
 from wsaios.server.rest.openai.routing import openai_routes
 from wsaios.server.rest.openai.stream_formats import ChatFormat, ResponsesFormat
-from wsaios.server.rest.routing import Call
+from wsaios.server.rest.routing import Call, shutdown_error
 
 routes: Final = openai_routes()
 _JSON: Final = "application/json"
@@ -67,7 +68,7 @@ async def _answer(call: Call, url: str, body: dict[str, Any]) -> Response:
         status, document = _failure(error)
         return Response(msgspec.json.encode(document), status, _retry_headers(error), _JSON)
     if first is not None and online.streamed:
-        return _ChunkStream(first, chunks, ResponsesFormat() if url == RESPONSES else ChatFormat())
+        return _ChunkStream(first, chunks, ResponsesFormat() if url == RESPONSES else ChatFormat(), call.gateway.waits)
     await chunks.aclose()
     return Response(status_code=_CLIENT_LEFT) if first is None else Response(first[0], media_type=_JSON)
 
@@ -149,11 +150,14 @@ async def _unless_disconnected(receive: Receive, work: Awaitable[T]) -> T | None
 class _ChunkStream(Response):
     media_type = event_stream.MEDIA_TYPE
 
-    def __init__(self, first: list[bytes], rest: Chunks, stream_format: ChatFormat | ResponsesFormat) -> None:
+    def __init__(
+        self, first: list[bytes], rest: Chunks, stream_format: ChatFormat | ResponsesFormat, waits: Waits
+    ) -> None:
         self.init_headers(event_stream.HEADERS)
         self._first = first
         self._rest = rest
         self._format = stream_format
+        self._waits = waits
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002  # ASGI's signature
         async def write(data: bytes) -> None:
@@ -169,6 +173,10 @@ class _ChunkStream(Response):
             keeping = asyncio.ensure_future(keep_alive())
             try:
                 last = await _unless_disconnected(receive, self._send_chunks(write))
+            except asyncio.CancelledError:
+                if not self._waits.closed:
+                    raise
+                last = self._format.failure(msgspec.to_builtins(error_of(shutdown_error())[1]))
             finally:
                 keeping.cancel()
         await send({"type": "http.response.body", "body": last or b""})
