@@ -14,10 +14,10 @@ from wsaios.inference.formats.batch_lines import ID_FIELD
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.blobs import MAX_MODEL_BYTES, Blob
 from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
-from wsaios.kernel.message import spell
+from wsaios.kernel.message import option, spell
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.planning.batch_definitions import no_effect, stage_prompts
-from wsaios.scheduler.planning.batch_options import BatchOptions, check_options
+from wsaios.scheduler.planning.batch_options import BatchOptions, check_options, integer
 from wsaios.sdk.batch.attachments import Attachments
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.prompts import prompts_of
@@ -25,6 +25,7 @@ from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import InputEntry, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
+from wsaios.sdk.trial.trial import MAX_SAMPLE, SAMPLE, check_sample, draw
 from wsaios.server.rest.spelling import field_spelling
 from wsaios.tables.content import Content
 from wsaios.tables.formats.mapping import ColumnMapping
@@ -33,6 +34,7 @@ from wsaios.tables.options import TableOptions
 from wsaios.tables.table import Table
 
 MAX_ROWS: Final = 1_000_000
+_TOO_MANY_ROWS: Final = f"an upload may have at most {MAX_ROWS:,} rows"
 MAX_ID_LENGTH: Final = 256
 MAX_EXPANDED_BYTES: Final = 256 << 20
 MAX_JSON_BYTES: Final = 512 << 20
@@ -62,6 +64,7 @@ class UploadedRows:
         stages: Sequence[str] = (),
         models: Mapping[str, ServedModel] | None = None,
         limit: int | None = None,
+        sample: int | None = None,
         attachments: Attachments | None = None,
     ) -> None:
         found = handlers.get(handler)
@@ -105,6 +108,17 @@ class UploadedRows:
         taken = arguments_taken(found.function, found.context, batched=found.batched)
         row = row_type(found.function) if found.batched else Any
         self._cells = TypedCells(taken, row, spreadsheet=self._table.kind == "xlsx")
+        if sample is not None:
+            check_sample(integer(1, MAX_SAMPLE)(option("sample"), sample), asked.get("cheap_model"))
+            rows = sum(1 for _ in islice(self._rows(), min(limit or MAX_ROWS + 1, MAX_ROWS + 1)))
+            if rows > MAX_ROWS:
+                raise InputError(name, "", _TOO_MANY_ROWS)
+            self._table.only = draw(rows, sample)
+
+    @property
+    def meta(self) -> dict[str, Any]:
+        """What the batch's metadata records about the rows."""
+        return ({"notes": self.notes} if self.notes else {}) | ({SAMPLE: self._table.only} if self._table.only else {})
 
     @property
     def kind(self) -> str:
@@ -140,7 +154,7 @@ class UploadedRows:
         name, count = self._table.name, 0
         for count, entry in enumerate(entries(self._rows(), self._selection, self._findings), 1):
             if count > MAX_ROWS:
-                raise InputError(name, "", f"an upload may have at most {MAX_ROWS:,} rows")
+                raise InputError(name, "", _TOO_MANY_ROWS)
             try:
                 typed = self._cells.convert(entry.arguments, decimal_comma=self._table.decimal_comma)
             except InvalidInput as error:

@@ -25,6 +25,7 @@ def read_upload(
     asked: Mapping[str, Any] | None = None,
     stages: Sequence[str] = (),
     limit: int | None = None,
+    sample: int | None = None,
     attached: tuple[Sequence[str], IO[bytes] | None, int] | None = None,
 ) -> UploadedRows:
     """Open an upload for a handler of the scheduler, or for a stand-in of one that only its workers have.
@@ -56,6 +57,7 @@ def read_upload(
         stages=stages,
         models=models,
         limit=limit,
+        sample=sample,
         attachments=attachments,
     )
     if not known:

@@ -4,6 +4,7 @@ import codecs
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager
+from itertools import islice
 from pathlib import Path, PurePath
 from typing import IO, Final
 
@@ -50,6 +51,7 @@ class Table:
         is_document: whether the content is one JSON object, which is read as a whole.
         decimal_comma: whether text such as ``1,300`` has a decimal comma.
         findings: what was detected or skipped. It is complete once all rows have been read.
+        only: if set, the numbers of the only rows to yield.
     """
 
     def __init__(
@@ -82,6 +84,7 @@ class Table:
         self.options = options.checked()
         self.findings = Findings()
         self.is_document = False
+        self.only: Sequence[int] | None = None
         self._content = origin if isinstance(origin, Content) else Content(origin, name)
         self.wanted = wanted
         self._text_column = text_column
@@ -102,12 +105,18 @@ class Table:
         return [f"{self.name}: " + note for note in self.findings.notes.values()]
 
     def rows(self, on_bytes: OnBytes | None = None) -> Iterator[Row]:
-        """Yield all data rows in order. `on_bytes` gets the progress through a text file.
+        """Yield the data rows in order. `on_bytes` gets the progress through a text file.
 
         Raises:
             InputError: a malformed row is reached.
             MissingExtra: the library for the format is not installed.
         """
+        if self.only is None:
+            return self._all_rows(on_bytes)
+        numbers = set(self.only)
+        return islice((row for row in self._all_rows(on_bytes) if row.number in numbers), len(numbers))
+
+    def _all_rows(self, on_bytes: OnBytes | None) -> Iterator[Row]:
         if self.kind == "csv":
             return csv_rows(self._chunks(on_bytes), self.name, self._layout, self.wanted, self.findings)
         if self.kind == "text":

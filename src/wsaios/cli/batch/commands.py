@@ -142,14 +142,19 @@ def errors(
     batch_id: BatchArgument, ledger: LedgerOption = None, limit: LimitOption = 50, *, as_json: JsonOption = False
 ) -> None:
     """List the rows of a batch that finished without a result, with the same details as the errors file."""
+    from msgspec.structs import replace
+
     from wsaios.cli.views import error_json, error_lines, unsuccessful
     from wsaios.kernel.errors import InputError
     from wsaios.sdk.batch.result_files import RowId
     from wsaios.sdk.batch.row_ids import ids_of
+    from wsaios.sdk.trial.trial import sample_in
 
     with open_client(ledger, as_json=as_json) as client:
         view = client.batch_status(batch_id)
         found = unsuccessful(client, view, limit)
+        if (sample := sample_in(view.meta, view.rows)) is not None:
+            found = [replace(each, row=each.row and sample[each.row - 1]) for each in found]
         ids: dict[int, RowId] = {}
         try:
             ids = ids_of(view.meta, {each.row for each in found if each.row})

@@ -150,6 +150,18 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         str | None, typer.Option("--id", metavar="COLUMN", help="Column that identifies each row in the results.")
     ] = None
     limit: Annotated[int | None, typer.Option("--limit", help="Run only the first N rows.")] = None
+    sample: Annotated[
+        int | None,
+        typer.Option(
+            "--sample", metavar="N", help="Run N random rows, the same each time, and project the cost of all rows."
+        ),
+    ] = None
+    expect: Annotated[
+        str | None,
+        typer.Option(
+            "--expect", metavar="COLUMN", help="Column with the right answer for some or all rows. Print the accuracy."
+        ),
+    ] = None
     format: FormatOption = None
     encoding: EncodingOption = None
     delimiter: DelimiterOption = None
@@ -298,8 +310,8 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         bool,
         typer.Option(
             "--overwrite",
-            help="Replace an --out file that was edited or is another's, let --limit shrink it, or run a function's "
-            "finished rows again. Answers are reused.",
+            help="Replace an --out file that was edited or is another's, let --limit or --sample shrink it, or run a "
+            "function's finished rows again. Answers are reused.",
         ),
     ] = False
     retry_failed: Annotated[
@@ -315,7 +327,7 @@ class RunCommand(GroupedOptions):
     groups: ClassVar[Groups] = {
         "Common": (
             *("source", "--out", "--model", "--prompt", "--labels", "--schema", "--id", "--handler"),
-            *("--dry-run", "--limit", "--max-cost", "--retry-failed"),
+            *("--dry-run", "--sample", "--expect", "--limit", "--max-cost", "--retry-failed"),
         ),
         "The request": ("--base-url", "--prompt-file", "--labels-file", "--system", "--attach", "--param", "--map"),
         "Cost": (

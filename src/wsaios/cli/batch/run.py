@@ -42,6 +42,7 @@ from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.progress.displays import progress_for
 from wsaios.sdk.progress.eta import speed
 from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
+from wsaios.sdk.trial.report import trial_lines
 from wsaios.sdk.working_dir import ledger_from
 from wsaios.tables.formats.mapping import ColumnMapping
 
@@ -227,6 +228,7 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     yield from map(printable, label_lines(summary.labels))
     yield from (spell(line, flag_spelling) for line in warning_lines(summary.prompt_warnings))
     yield from _usage_lines(summary)
+    yield from map(printable, trial_lines(summary.examples, summary.accuracy, summary.projection))
     if summary.ran:
         before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""
         yield f"{amount(summary.ran, 'row')} in {summary.seconds:.1f} s ({speed(summary.rate)} rows/s){before}"

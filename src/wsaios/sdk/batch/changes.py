@@ -11,6 +11,7 @@ from wsaios.kernel.task import MODEL, Batch
 from wsaios.kernel.views import BatchView, amount
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.plan_identity import SCHEMA_FIELDS
+from wsaios.sdk.trial.trial import SAMPLE
 
 
 def _any_of(*names: str) -> str:
@@ -26,6 +27,7 @@ _LABELS: Final = {
     "id": option("id_column"),
     "handler": _any_of("handler", "model"),
     "limit": option("limit"),
+    SAMPLE: "which rows are sampled",
     "lane": option("lane"),
     "batch_size": option("batch_size"),
     "max_attempts": option("max_attempts"),

@@ -19,6 +19,7 @@ from wsaios.sdk.batch.input_file import STANDARD_INPUT
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside, temp_path
 from wsaios.sdk.batch.written_files import LastRun, Written, WrittenFiles
+from wsaios.sdk.trial.trial import SAMPLE
 
 _OUT: Final = option("out")
 _MAX_COMPARED: Final = 5
@@ -111,9 +112,15 @@ class OutputGuard:
             if path == errors or (written.batch != name and not self._is_my_input(written.input)):
                 source = f", whose input is {written.input}" if written.input else ""
                 refuse(plan, f"{path} belongs to {written.batch}{source}")
-            if plan.request.limit == plan.checked.rows < written.rows:
-                limit = option("limit", plan.request.limit)
-                refuse(plan, f"{path} has the results of {amount(written.rows, 'row')}, and " + limit + " shrinks it")
+            self._check_size(path, written)
+
+    def _check_size(self, path: Path, written: Written) -> None:
+        """Refuse to replace results with those of fewer rows, unless they are only those of a sample."""
+        plan, cut = self._plan, "limit" if self._plan.table.only is None else "sample"
+        of_sample = any(each.id == written.batch and SAMPLE in each.meta for each in self._batches)
+        if getattr(plan.request, cut) == plan.checked.rows < written.rows and not of_sample:
+            shrinks = option(cut, plan.checked.rows) + " shrinks it"
+            refuse(plan, f"{path} has the results of {amount(written.rows, 'row')}, and " + shrinks)
 
     async def _writer(self, path: Path, own: str, *, compare: bool) -> Written | None:
         """Return who wrote an unedited file. Earlier releases recorded few files, and never their writers."""

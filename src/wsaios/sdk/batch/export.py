@@ -22,6 +22,7 @@ from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.scheduler.service.inspect import ID_COLUMN
 from wsaios.sdk.batch.result_files import in_thread
 from wsaios.sdk.batch.row_ids import OriginalInput
+from wsaios.sdk.trial.trial import sample_in
 from wsaios.tables.output.formats import writer_for
 from wsaios.tables.output.layout import INPUT_PREFIX, ResultLayout, error_text, free_names
 
@@ -48,6 +49,7 @@ class BatchExport:
         self._layout = layout
         self._names = names
         self._original = original
+        self._sample = sample_in(batch.meta, batch.rows)
         self._any_truncated = self._any_thinking = self._any_warning = False
         self.states: Counter[str] = Counter()
 
@@ -153,7 +155,7 @@ class BatchExport:
     def _line(self, row: RowResult, input_id: str | int | None, inputs: Mapping[str, Any]) -> dict[str, Any]:
         layout, failure = self._layout, row.failure
         line: dict[str, Any] = {
-            "row": row.row,
+            "row": row.row if self._sample is None else self._sample[row.row - 1],
             "id": row.id,
             "state": row.state,
             "result": msgspec.Raw(row.result) if row.result else None,

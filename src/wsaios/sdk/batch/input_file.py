@@ -52,6 +52,10 @@ class InputFile:
         """Return its table. `only_wanted` says that the batch needs no other columns than `wanted`."""
         return InputTable(self, options, wanted, text_column)
 
+    def rows_with(self, column: str, table: "InputTable") -> Iterator[Row]:  # noqa: ARG002  # a file is read whole
+        """Yield the rows with at least this column, which the batch itself does not need."""
+        return table.rows()
+
     def _check_path(self) -> None:
         source = self.source
         if not is_text(str(self.path)):

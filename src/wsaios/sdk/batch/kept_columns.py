@@ -61,7 +61,7 @@ def typed_rows(table: InputTable, count: int) -> list[dict[str, Any]]:
     rows = [dict(row.values) for row in table.verified_rows(count)]
     if rows and table.kind in TYPED_KINDS:
         with Originals(table, {name: name for name in rows[0]}, "").reader() as take:
-            for name, column in take(range(1, count + 1)).items():
+            for name, column in take(table.only or range(1, count + 1)).items():
                 for row, value in zip(rows, python_values(column), strict=True):
                     row[name] = value
     return rows

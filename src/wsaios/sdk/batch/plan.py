@@ -1,6 +1,7 @@
 """Plan a ``batch run``: validate its options and its whole input before anything is created."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -41,6 +42,7 @@ from wsaios.sdk.batch.plan_handlers import (
     registry_with_models,
 )
 from wsaios.sdk.batch.plan_identity import key_of, model_fingerprints, revisions_of, schema_order
+from wsaios.sdk.batch.plan_trial import plan_trial
 from wsaios.sdk.batch.prompts import prompts_of
 from wsaios.sdk.batch.request import BatchRequest, check_combination
 from wsaios.sdk.batch.result_files import Paths, RowId
@@ -51,6 +53,9 @@ from wsaios.sdk.batch.rows.typed_cells import TypedCells
 from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.registry import Registry
+from wsaios.sdk.trial.grading import as_text
+from wsaios.sdk.trial.report import EXAMPLES, TrialResults
+from wsaios.sdk.trial.trial import SAMPLE, Trial
 from wsaios.tables.content import OnBytes
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
 from wsaios.tables.output.layout import ResultLayout
@@ -69,6 +74,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         kept: the input columns to copy into the results, or None without `keep_columns`.
         layout: the columns of the results.
         warn: shows a note on how the input is used, also in a quiet run.
+        trial: the sample, to which `table` is restricted, and the expected answers; None without either.
     """
 
     request: BatchRequest
@@ -85,6 +91,12 @@ class BatchPlan(msgspec.Struct, frozen=True):
     kept: KeptColumns | None = None
     layout: ResultLayout = ResultLayout.of()
     warn: Callable[[str], None] = lambda _: None
+    trial: Trial | None = None
+
+    @property
+    def numbers(self) -> Sequence[int]:
+        """The number that each row of the batch has in the input."""
+        return self.table.only or range(1, self.checked.rows + 1)
 
     @property
     def paths(self) -> Paths:
@@ -150,6 +162,17 @@ class BatchPlan(msgspec.Struct, frozen=True):
         prompts = self.intake.prompts
         return Tally(None if prompts is None or self.request.then else prompts.labels)
 
+    def trial_results(self) -> TrialResults | None:
+        """Return a new collector for the results of a trial. A sample shows its first rows as examples."""
+        if self.trial is None:
+            return None
+        shown = 0 if self.request.sample is None or self.openai_format else EXAMPLES
+        columns, inputs = [name for name in self.table.wanted if name != self.request.id_column], {}
+        for row in islice(self.table.rows(), shown):
+            values = [row.values[name] for name in columns if name in row.values] or row.values.values()
+            inputs[row.number] = " | ".join(map(as_text, values))
+        return TrialResults(self.trial, inputs)
+
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""
         request, files = self.request, self.files
@@ -163,6 +186,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "map": dict(self.intake.mapping.pairs),
             "id": request.id_column,
             "limit": request.limit,
+            **({} if self.table.only is None else {SAMPLE: self.table.only}),
             "handler": request.callee,
             "lane": request.lane,
             "batch_size": request.batch_size,
@@ -223,7 +247,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         """
         column = self.request.id_column
         if column is None:
-            yield from range(1, self.checked.rows + 1)
+            yield from self.numbers
             return
         for row in self.table.verified_rows(self.checked.rows):
             yield row_id(row, column, source=self.file.source)
@@ -283,6 +307,7 @@ def prepare(
     only_wanted = bool(columns.pairs) or (accepted is not None if prompts is None else prompts.template is not None)
     only_wanted = only_wanted and not request.store_columns
     table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
+    schema = result_schema(request.stages, prompts, models.served)
     try:
         intake = RowSelection(
             file.source,
@@ -299,6 +324,7 @@ def prepare(
             attachments,
             None if request.model is None else models.config.payloads.model_bytes,
         )
+        trial = plan_trial(request, file, table, intake, schema, on_note) if file.size_bytes else None
         rows = check(lambda: table.rows(on_bytes), intake, table.findings) if file.size_bytes else 0
         checked = CheckedInput(rows, table.digest)
     finally:
@@ -309,27 +335,37 @@ def prepare(
         if request.keep_columns
         else None
     )
-    schema = result_schema(request.stages, prompts, models.served)
     inputs, names_model = () if kept is None else kept.names, bool(request.cheap_handlers)
     layout = ResultLayout.of(
         inputs=inputs,
         fields=schema_fields(schema),
         keep_failed=request.keep_failed,
         names_model=names_model,
+        graded=request.expect is not None,
         answer=None if schema is None else type_of(schema),
         originals=None if kept is None else kept.originals,
     )
     if paths is not None:
         paths.check_format(checked.rows, layout)
-    key = key_of(
-        request,
-        columns,
-        checked,
-        {"reading": table.reading(), "returned": paths is None or None, **model_fingerprints(intake, models)},
-    )
+    of_rows = {"reading": table.reading(), "returned": paths is None or None, SAMPLE: table.only}
+    key = key_of(request, columns, checked, of_rows | model_fingerprints(intake, models))
     revisions = revisions_of(handlers) | schema_order(prompts, models) | dict(given.revisions)
     return BatchPlan(
-        request, file, table, intake, checked, paths, registry, specs, key, folder, revisions, kept, layout, on_note
+        request,
+        file,
+        table,
+        intake,
+        checked,
+        paths,
+        registry,
+        specs,
+        key,
+        folder,
+        revisions,
+        kept,
+        layout,
+        on_note,
+        trial,
     )
 
 
@@ -352,7 +388,7 @@ def with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchReq
     lines = None if plain else request_lines(file.content, request.reading, model_given=request.model is not None)
     if lines is None:
         return request, None
-    unfit = request.given(("system", "schema", "labels", "keep_failed", "attach", "then", "keep_columns"))
+    unfit = request.given(("system", "schema", "labels", "keep_failed", "attach", "then", "keep_columns", "expect"))
     refuse_options(unfit | {"id_column": request.id_column not in {None, ID_FIELD}})
     refuse_other_output(request.out)
     return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines

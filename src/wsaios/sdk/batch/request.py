@@ -34,6 +34,7 @@ from wsaios.scheduler.planning.cascade_options import cascade_fields
 from wsaios.scheduler.planning.limits import MAX_TASKS
 from wsaios.scheduler.planning.template import Template
 from wsaios.sdk.batch.rows.reader import MAX_ROWS
+from wsaios.sdk.trial.trial import MAX_SAMPLE, check_sample
 from wsaios.tables.options import TableOptions
 
 _MAX_RATE: Final = 1e10
@@ -88,6 +89,9 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     tpm: Annotated[float | None, Rule(number(1, _MAX_RATE), setting=True)] = None
     price: Annotated[Price | None, Rule(setting=True)] = None
     cheap_price: Annotated[Price | None, Rule(setting=True)] = None
+
+    sample: Annotated[int | None, Rule(integer(1, MAX_SAMPLE))] = None
+    expect: Annotated[str | None, Rule(text)] = None
 
     no_wait: bool = False
     keep_going: bool = False
@@ -190,6 +194,7 @@ def check_combination(request: BatchRequest) -> None:
         raise InvalidInput(option("no_wait"), reason, code="no_effect")
     if request.cheap_price is not None and request.cheap_model is None:
         raise InvalidInput(option("cheap_price"), "applies only with " + option("cheap_model"), code="no_effect")
+    check_sample(request.sample, request.cheap_model)
     # What the models' settings rule out is checked once they are known.
     cascade_fields(request.given(OPTIONS), request.stages, lambda _: None)
 

@@ -22,6 +22,7 @@ from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT
 from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.kept_columns import KeptColumns
 from wsaios.sdk.batch.tally import Tally
+from wsaios.sdk.trial.report import TrialResults
 from wsaios.tables.output.formats import check_extension, writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
 from wsaios.tables.output.layout import ResultLayout, error_text
@@ -83,6 +84,7 @@ class ResultFiles:
     `stages` are the handlers that a row passes through. If there are several, an error names the one that failed.
     `results` and `errors` collect JSON lines, which `finish` converts if the output has another format.
     `truncated` counts the results that may be incomplete, and `tally` their labels and warnings.
+    `trial` grades them, if it is set.
     """
 
     def __init__(
@@ -108,6 +110,7 @@ class ResultFiles:
         self._error_thinking = False
         self.truncated = 0
         self.tally = Tally(None)
+        self.trial: TrialResults | None = None
         self._layout = layout
         self._inputs = None if kept is None else kept.values()
         self._write_table = writer_for(paths.results)
@@ -122,6 +125,10 @@ class ResultFiles:
             self._add_openai_line(str(row_id), outcome, result)
             return
         more = {} if self._inputs is None else next(self._inputs, {})
+        if self.trial is not None:
+            failed = outcome.state != _SUCCEEDED
+            correct = self.trial.add(number, None if failed else msgspec.json.decode(result), failed=failed)
+            more = more if self._layout.correct is None else {self._layout.correct: correct, **more}
         if thinking := outcome.body.thinking:
             more = {self._layout.thinking: thinking, **more}
         if warning:

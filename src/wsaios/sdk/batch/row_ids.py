@@ -1,6 +1,7 @@
 """Read the input file of an earlier ``batch run`` again, for the ids and the columns that the ledger does not have."""
 
 from collections.abc import Collection, Iterator, Mapping
+from itertools import count
 from typing import Any
 
 import msgspec
@@ -9,13 +10,14 @@ from wsaios.kernel.errors import InputError
 from wsaios.sdk.batch.input_file import STANDARD_INPUT, InputFile, InputTable
 from wsaios.sdk.batch.result_files import RowId
 from wsaios.sdk.batch.rows.reader import text_column
+from wsaios.sdk.trial.trial import SAMPLE
 from wsaios.tables.formats.mapping import row_id
 from wsaios.tables.options import TableOptions
 from wsaios.tables.originals import TYPED_KINDS, Originals
 
 
 class OriginalInput:
-    """The first `count` rows of the file that a batch's `meta` names. `id_column` has their ids, or is None."""
+    """A batch's first `count` rows, from the file that its `meta` names. `id_column` has their ids, or is None."""
 
     def __init__(self, meta: Mapping[str, Any], count: int) -> None:
         """Check the file's content.
@@ -31,6 +33,7 @@ class OriginalInput:
         wanted = meta.get("wanted", [] if self.id_column is None else [self.id_column])
         self._table = InputTable(InputFile(self._source), options, wanted, text_column(wanted, self.id_column))
         self._table.verify(str(meta.get("digest")))
+        self._table.only = meta.get(SAMPLE)
         self._count = count
 
     def columns(self) -> list[str]:
@@ -61,5 +64,5 @@ def ids_of(meta: Mapping[str, Any], rows: Collection[int]) -> dict[int, RowId]:
     """
     if not isinstance(meta.get("id"), str) or not isinstance(meta.get("input"), str) or not rows:
         return {number: number for number in rows}
-    found = enumerate(OriginalInput(meta, max(rows)).rows(), 1)
+    found = zip(meta.get(SAMPLE) or count(1), OriginalInput(meta, max(rows)).rows(), strict=False)
     return {number: each for number, (each, _) in found if number in rows}

@@ -27,10 +27,12 @@ from wsaios.sdk.batch.driver import BatchDriver, BatchListener, FileHost, is_fin
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.batch.projection import project
 from wsaios.sdk.batch.summary import Summary, summary_of
 from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.batch.writing import temporary_files, wrote_files
 from wsaios.sdk.batch.written_files import WrittenFiles
+from wsaios.sdk.trial.report import Projection, TrialResults
 from wsaios.sdk.working_dir import ledger_from
 
 _PAGE: Final = 1000
@@ -58,6 +60,8 @@ class BatchRun:
         self._errors: tuple[ErrorCount, ...] = ()
         self._truncated: int | None = None
         self._tally = Tally(None)
+        self._trial: TrialResults | None = None
+        self._projection: Projection | None = None
         self._scheduler = host or OwnScheduler(plan, self._url, grace_s)
         self._driver = BatchDriver(plan, self._scheduler, listener)
         self._records = WrittenFiles(self._scheduler, plan.paths.results)
@@ -130,6 +134,7 @@ class BatchRun:
             return
         async with host.exclusive(lock):
             await self._write(batch, guard)
+        self._projection = await project(plan, host.ask, batch)
 
     async def _batches(self) -> list[BatchView]:
         """Return the newest batches that ``batch run`` has submitted, newest first."""
@@ -170,7 +175,7 @@ class BatchRun:
     async def _write(self, batch: Batch, guard: OutputGuard) -> None:
         plan, blank_rows = self._plan, self._plan.table.findings.blank_rows
         async with temporary_files(plan, self._scheduler, batch, plan.row_ids(), self._listener, blank_rows) as files:
-            self._truncated, self._tally = files.truncated, files.tally
+            self._truncated, self._tally, self._trial = files.truncated, files.tally, files.trial
             await guard.before_install(batch)
             if files.differ():
                 files.install(self._scheduler.failpoint)
@@ -198,6 +203,9 @@ class BatchRun:
             summary = replace(summary, prices={}, cache_hits=None)  # only that scheduler knows them
         if summary.finished:
             summary = replace(summary, labels=self._tally.labels, prompt_warnings=dict(self._tally.warnings))
+        if summary.finished and (trial := self._trial) is not None:
+            examples, projection = tuple(trial.examples), self._projection
+            summary = replace(summary, examples=examples, accuracy=trial.accuracy, projection=projection)
         usage = driver.spent.view() if driver.spent.calls else None
         truncated = driver.spent.truncated if self._truncated is None else self._truncated
         return replace(summary, top_errors=self._errors, stopped=driver.stopped, usage=usage, truncated=truncated)

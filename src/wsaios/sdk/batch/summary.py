@@ -13,6 +13,8 @@ from wsaios.kernel.task import Batch
 from wsaios.kernel.usage import Usage
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.trial.grading import Accuracy
+from wsaios.sdk.trial.report import Example, Projection
 
 _TERMINAL_STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
 
@@ -35,6 +37,9 @@ class Summary(msgspec.Struct, frozen=True):
         cascade: what the cheap model has done and saved; None if there is none.
         labels: the rows of each label; None unless the batch has finished and its results are labels.
         prompt_warnings: the rows of a finished batch whose prompt was ``blank``, and those whose prompt was ``cut``.
+        examples: the first answers of a sample.
+        accuracy: how many of a finished batch's answers are the expected ones; None if none are expected.
+        projection: what the whole input would cost; None unless the batch is a finished sample with paid calls.
     """
 
     id: str | None
@@ -62,6 +67,9 @@ class Summary(msgspec.Struct, frozen=True):
     cascade: CascadeView | None = None
     labels: dict[str, int] | None = None
     prompt_warnings: dict[str, int] = {}
+    examples: tuple[Example, ...] = ()
+    accuracy: Accuracy | None = None
+    projection: Projection | None = None
 
     @property
     def ended(self) -> int:

@@ -67,6 +67,15 @@ class InputRows(InputFile):
                 table.findings.add(f"empty {name}", f"{name!r} has no value in {empty:,} of {len(records):,} rows")
         return table
 
+    def rows_with(self, column: str, table: InputTable) -> Iterator[Row]:  # noqa: ARG002  # it may lack the column
+        """Yield the rows with this column as JSON values. If there is none, yield the other columns' names."""
+        names = [name for name in self._rows.names if folded(name) == folded(column)]
+        records = self._rows.records(names)
+        self._drop_unencodable(records, names)
+        blank = dict.fromkeys(names or self._rows.names)
+        for number, record in enumerate(records, 1):
+            yield Row(number, 0, blank | msgspec.json.decode(_encoder.encode(record)))
+
     def _encode_images(self, records: list[dict[str, Any]], columns: Sequence[str]) -> None:
         for number, record in enumerate(records, 1):
             for name in record.keys() & columns:

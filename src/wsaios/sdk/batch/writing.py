@@ -15,6 +15,7 @@ from wsaios.sdk.batch.kept_columns import KeptColumns
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import ResultFiles, RowId, result_files
 from wsaios.sdk.progress.displays import SilentProgress
+from wsaios.sdk.trial.trial import SAMPLE
 from wsaios.tables.output.layout import ResultLayout
 
 
@@ -42,14 +43,15 @@ async def temporary_files(
         openai_format=plan.openai_format,
         cheap_model=plan.request.cheap_model,
     ) as files:
-        files.tally = plan.tally()
-        number = 0
+        files.tally, files.trial = plan.tally(), plan.trial_results()
+        number, in_input = 0, plan.table.only
         async for outcome, result in host.outcomes(batch):
             task, row_id = next(expected_rows)
             if outcome.id != task:
                 raise LedgerBroken(host.url, f"row {number + 1} of {encode(batch.id, 'batch')} has no outcome")
             number += 1
-            files.add(number, row_id, outcome, result, blank=number in blank_rows)
+            row = number if in_input is None else in_input[number - 1]
+            files.add(row, row_id, outcome, result, blank=row in blank_rows)
             if number % CHUNK_ROWS == 0:
                 listener.advance(number)
         if next(expected_rows, None) is not None:
@@ -65,7 +67,7 @@ async def wrote_files(plan: BatchPlan, host: FileHost, batch: Batch) -> bool:
     The ids and the kept columns come from the plan's input, so the rows that the batch read must still lead it.
     """
     meta, kept = batch.meta, None
-    if meta.get("id") is not None and batch.rows > plan.checked.rows:
+    if meta.get(SAMPLE) != plan.table.only or (meta.get("id") is not None and batch.rows > plan.checked.rows):
         return False
     request = replace(
         plan.request,
@@ -78,8 +80,8 @@ async def wrote_files(plan: BatchPlan, host: FileHost, batch: Batch) -> bool:
         kept = KeptColumns(plan.table, replace(plan.intake, id_column=request.id_column), plan.checked)
     inputs, names_model = () if kept is None else kept.names, request.cheap_model is not None
     widest = ResultLayout.of(inputs=inputs, fields=meta.get(FIELDS, ()), keep_failed=True, names_model=names_model)
-    theirs = replace(plan, request=request, kept=kept, layout=widest)
-    row_ids = islice(count(1) if request.id_column is None else theirs.row_ids(), batch.rows)
+    theirs = replace(plan, request=request, kept=kept, layout=widest, trial=None)
+    row_ids = islice((plan.table.only or count(1)) if request.id_column is None else theirs.row_ids(), batch.rows)
     with suppress(InputError, LedgerBroken):  # the input lacks the id column, or rows have been pruned
         async with temporary_files(theirs, host, batch, row_ids, SilentProgress()) as files:
             return not files.differ() or (not plan.openai_format and await files.only_add_columns())

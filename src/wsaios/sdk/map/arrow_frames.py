@@ -35,6 +35,10 @@ class ArrowFrame(ColumnFrame):
             return [None if text is None else float(text) for text in cells.fill_nan(None).cast(nw.String).to_list()]
         return list((cells.fill_nan(None) if kind == nw.Float64 else cells).to_list())
 
+    def take(self, positions: list[int]) -> "ArrowFrame":
+        """Return the rows at these positions."""
+        return ArrowFrame(self._frame[positions, :], self._restore)
+
     def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:
         """Return a new frame. A column whose values have no common type holds them as JSON text."""
         added = []

@@ -33,6 +33,10 @@ class Frame(ABC):
         """Return a new dict for each row, with its values in these columns."""
 
     @abstractmethod
+    def take(self, positions: list[int]) -> "Frame":
+        """Return a frame of the rows at these positions, counted from 0."""
+
+    @abstractmethod
     def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:
         """Return the first `rows` rows with these further columns, as the kind of object that the user gave.
 
@@ -82,6 +86,10 @@ class DictRows(Frame):
             {name: value for key, value in row.items() if (name := column_name(key)) in wanted} for row in self._rows
         ]
 
+    def take(self, positions: list[int]) -> "DictRows":
+        """Return the rows at these positions."""
+        return DictRows(self._rows[at] for at in positions)
+
     def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> list[dict[Any, Any]]:  # noqa: ARG002
         """Return a new list of new dicts, whose results stay JSON values."""
         added = zip(self._rows[:rows], zip(*columns.values(), strict=True), strict=True)
@@ -112,6 +120,10 @@ class PandasFrame(ColumnFrame):
         else:
             values = cells.tolist()
         return [None if absent else value for value, absent in zip(values, missing, strict=True)]
+
+    def take(self, positions: list[int]) -> "PandasFrame":
+        """Return the rows at these positions, with their labels in the index."""
+        return PandasFrame(self._frame.iloc[positions])
 
     def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:  # noqa: ARG002
         """Return a copy with the same index. Lists and dicts stay Python objects."""

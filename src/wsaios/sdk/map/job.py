@@ -25,6 +25,7 @@ from wsaios.sdk.batch.driver import BatchDriver, Host
 from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.kept_columns import typed_rows
 from wsaios.sdk.batch.plan import BatchPlan, prepare
+from wsaios.sdk.batch.projection import project
 from wsaios.sdk.batch.prompts import Preview, preview
 from wsaios.sdk.batch.supplied import InputRows, Supplied
 from wsaios.sdk.batch.tally import label_lines, warning_lines
@@ -34,6 +35,8 @@ from wsaios.sdk.map.options import parse
 from wsaios.sdk.map.results import Results, replaced_beside, result_column
 from wsaios.sdk.progress.displays import SilentProgress, progress_for
 from wsaios.sdk.progress.notebook import notebook_progress
+from wsaios.sdk.trial.report import Projection, trial_lines
+from wsaios.tables.formats.header import folded
 from wsaios.tables.options import TableOptions
 
 HANDLER_WAIT_S: Final = 30.0
@@ -52,9 +55,11 @@ class MapJob:
     Attributes:
         call: The validated options.
         plan: The batch, once `prepare` has returned.
+        projection: What the whole input would cost, once a sample has run.
     """
 
     plan: BatchPlan
+    projection: Projection | None = None
 
     def __init__(self, data: object, options: Mapping[str, Any]) -> None:
         """Validate the kind of input and the options. Raises `InvalidInput`."""
@@ -115,6 +120,8 @@ class MapJob:
         )
         if self._is_path:
             self._frame = DictRows(typed_rows(plan.table, plan.checked.rows))
+        elif plan.table.only is not None:
+            self._frame = self._frame.take([number - 1 for number in plan.numbers])
         self._check_result_column()
         return plan
 
@@ -126,6 +133,9 @@ class MapJob:
         elif into in names and into in self.plan.table.wanted:
             reason = f"the rows are read from the column {into!r}, so a second call would be given its own results"
             raise InvalidInput(option("into"), f"{reason}; name another column", code="conflict")
+        elif into is not None and folded(into) == folded(self.call.request.expect or ""):
+            reason = f"it would replace the right answers in {into!r}; name another column"
+            raise InvalidInput(option("into"), reason, code="conflict")
         elif into is not None:
             self._check_columns_beside(into)
 
@@ -139,7 +149,7 @@ class MapJob:
         if into in names and (is_repeated or into == "result"):
             results = (row.get(into) for row in self._frame.records([into]))
             keys = {key for each in results if isinstance(each, dict) for key in each}
-            earlier = {f"{into}_{key}" for key in keys}
+            earlier = {f"{into}_{key}" for key in (*keys, "correct")}
             if into == "result":
                 earlier |= {"error", *keys}  # a call without `into` gives its columns no prefix
             if stale := [name for name in names if name in earlier and name not in replaced]:
@@ -161,6 +171,8 @@ class MapJob:
             batch = await driver.start(found)
         await driver.follow(batch)
         await self._results.read(host, batch, self._listener)
+        if driver.stopped is None:
+            self.projection = await project(self.plan, host.ask, batch)
 
     async def _previous(self, host: Host) -> BatchView | None:
         """Return the newest batch of `map` on the same file or kind of data, unless nothing is shown anyway."""
@@ -182,7 +194,10 @@ class MapJob:
             BatchStopped: the batch has stopped by itself.
         """
         frame, driver = self._frame, self._driver
-        self._results.warnings |= {number - 1: BLANK_PROMPT for number in self.plan.table.findings.blank_rows}
+        if blank := self.plan.table.findings.blank_rows:
+            self._results.warnings |= {at: BLANK_PROMPT for at, each in enumerate(self.plan.numbers) if each in blank}
+        if (trial := self.plan.trial_results()) is not None:
+            self._results.grade(trial, self.plan.numbers)
         columns, types = self._results.columns(frame.names, self.plan.layout, self.call.run.into)
         rows = frame.with_columns(columns, self.plan.checked.rows, types, self._warn)
         if driver is None or driver.batch is None:
@@ -194,6 +209,8 @@ class MapJob:
             so_far = f"{done:,} of {amount(self.plan.checked.rows, 'row')} have a result"
             raise BatchStopped(name, stop.reason, f"{stop}; {so_far}; {how}", rows)
         for line in self._summary(driver, name, done):
+            self._listener.note(line)
+        for line in () if trial is None else trial_lines(tuple(trial.examples), trial.accuracy, self.projection):
             self._listener.note(line)
         for line in warning_lines(Counter(self._results.warnings.values())):
             self._warn(line)

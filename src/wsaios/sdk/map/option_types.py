@@ -40,6 +40,8 @@ class MapOptions(TypedDict, total=False):
     mapping: Mapping[str, str | int] | Sequence[str] | None
     id_column: str | int | None
     limit: int | None
+    sample: int | None
+    expect: str | int | None
     store_columns: bool | None
     into: str | None
 

@@ -112,7 +112,7 @@ def _convert(name: str, value: Any, functions: dict[str, Callable[..., Any]]) ->
         value = dict(ColumnMapping.parse(text(option(name), each) for each in items).pairs)
     elif name in {"price", "cheap_price"}:
         value = parse_price(option(name), value if isinstance(value, str) else items)
-    elif name == "id_column" and type(value) is int:
+    elif name in {"id_column", "expect"} and type(value) is int:
         value = str(value)
     return value
 

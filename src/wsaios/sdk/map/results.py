@@ -1,6 +1,6 @@
 """Read the outcomes of a batch, and turn them into the columns that `map` adds."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -12,6 +12,7 @@ from wsaios.kernel.views import RowResult
 from wsaios.scheduler.api.requests import BatchResults
 from wsaios.sdk.batch.driver import CHUNK_ROWS, BatchListener, Host
 from wsaios.sdk.map.frames import Columns
+from wsaios.sdk.trial.report import TrialResults
 from wsaios.tables.output.column_types import declared_types
 from wsaios.tables.output.layout import ResultLayout, error_text, free_name, free_names
 from wsaios.tables.output.table import field_values
@@ -25,7 +26,7 @@ _decode: Final = msgspec.json.Decoder().decode
 class Results:
     """The result and the error of each row that has been read, the positions of truncated results, and any thinking.
 
-    `warnings` says, by position, which prompts were blank or cut.
+    `warnings` says, by position, which prompts were blank or cut. `grade` fills in `correct`.
     """
 
     def __init__(self) -> None:
@@ -35,6 +36,8 @@ class Results:
         self.thinking: dict[int, str] = {}
         self.warnings: dict[int, str] = {}
         self.models: list[str | None] = []
+        self.correct: list[bool | None] = []
+        self._unfinished: set[int] = set()
 
     async def read(self, host: Host, batch: Batch, listener: BatchListener) -> None:
         """Read all rows of a batch, finished or not."""
@@ -46,15 +49,23 @@ class Results:
             self.thinking.update((row.row - 1, row.thinking) for row in page if row.thinking)
             self.warnings.update((row.row - 1, row.prompt_warning) for row in page if row.prompt_warning)
             self.models += [row.model or None for row in page]
+            self._unfinished.update(row.row - 1 for row in page if row.state == "unfinished")
             listener.advance(len(self.values))
+
+    def grade(self, trial: TrialResults, numbers: Sequence[int]) -> None:
+        """Add the finished rows to a trial. `numbers` are those that the rows have in the input."""
+        self.correct = [
+            None if at in self._unfinished else trial.add(numbers[at], value, failed=self.errors[at] is not None)
+            for at, value in enumerate(self.values)
+        ]
 
     def columns(
         self, taken: Collection[str], layout: ResultLayout, into: str | None = None
     ) -> tuple[Columns, dict[str, ValueType]]:
         """Return the columns to add, and the types that the schema declares for them.
 
-        They are ``result``, the layout's fields, ``model`` if it has that, ``truncated``, ``prompt_warning`` and
-        ``thinking`` if any row has them, and ``error``.
+        They are ``result``, the layout's fields, ``correct`` and ``model`` if it has them, ``truncated``,
+        ``prompt_warning`` and ``thinking`` if any row has them, and ``error``.
         A name that is in `taken`, or that a field shares with one of the others, gets the prefix ``result_``.
         With `into`, that is the name of the results and the prefix of all other names, so they replace earlier ones.
         """
@@ -71,6 +82,8 @@ class Results:
         )
         if layout.model is not None:
             marker = {free_name("model", taken, _PREFIX): self.models, **marker}
+        if layout.correct is not None:
+            marker = {free_name("correct", taken, _PREFIX): self.correct, **marker}
         for name, texts in (("prompt_warning", self.warnings), ("thinking", self.thinking)):
             if texts:
                 marker[free_name(name, taken, _PREFIX)] = [texts.get(at) for at in range(len(self.values))]
@@ -88,7 +101,8 @@ def result_column(taken: Collection[str]) -> str:
 
 def replaced_beside(into: str, layout: ResultLayout) -> set[str]:
     """Return the other columns that a call with `into` writes or clears."""
-    return {f"{into}_{name}" for name in (*layout.fields, *_OPTIONAL, "error")}
+    correct = () if layout.correct is None else ("correct",)
+    return {f"{into}_{name}" for name in (*layout.fields, *_OPTIONAL, *correct, "error")}
 
 
 def _error(row: RowResult) -> str:

@@ -92,7 +92,9 @@ class Grader(msgspec.Struct, frozen=True):
             return self._number(answer) == self._number(expected)
         if answer is None or expected is None:
             return answer is expected
-        return find_label(as_text(answer), [as_text(expected)]) is not None
+        # pandas stores a date as its midnight.
+        given, right = (as_text(each).removesuffix("T00:00:00") for each in (answer, expected))
+        return find_label(given, [right]) is not None
 
     def _has_same_parts(self, answer: list[Any] | dict[str, Any], expected: object) -> bool:
         if isinstance(answer, dict):

@@ -54,6 +54,10 @@ class Upload(Protocol):
     def notes(self) -> list[str]:
         """What the user should know about the rows read so far, such as a column that is not sent."""
 
+    @property
+    def meta(self) -> dict[str, Any]:
+        """What the batch's metadata records about the rows: the notes, and the row numbers of a sample."""
+
     def __iter__(self) -> Iterator[dict[str, Any]]:
         """Yield the handler's arguments for each row."""
 
@@ -92,11 +96,12 @@ class ReadTable(Protocol):
         asked: Mapping[str, Any],
         stages: Sequence[str],
         limit: int | None,
+        sample: int | None,
         attached: Attached | None,
     ) -> Upload:
         """Open the file as rows for the handler. `asked` has the batch's options, `stages` its later handlers.
 
-        With `limit`, only so many rows are read.
+        With `limit`, only so many rows are read. With `sample`, so many of them are drawn at random.
         """
 
 

@@ -31,6 +31,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
         prompt_warning: The column that marks rows whose prompt was blank or cut. It exists only if there are any.
         answer: The type that a schema gives to the results, or None if they have no schema.
         originals: The `inputs` with the types that they have in the input, or None if its format has only JSON's.
+        correct: The column that says whether a result is the expected one, or None if none are expected.
     """
 
     own: tuple[str, ...]
@@ -43,6 +44,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
     prompt_warning: str = "prompt_warning"
     answer: ValueType | None = None
     originals: Originals | None = None
+    correct: str | None = None
 
     @classmethod
     def of(
@@ -53,6 +55,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
         *,
         keep_failed: bool = False,
         names_model: bool = False,
+        graded: bool = False,
         answer: ValueType | None = None,
         originals: Originals | None = None,
     ) -> "ResultLayout":
@@ -60,12 +63,16 @@ class ResultLayout(msgspec.Struct, frozen=True):
         optional = ("truncated", "thinking", "error", "model", "prompt_warning")
         truncated, thinking, error, model, warning = (free_name(name, inputs, _RESULT_PREFIX) for name in optional)
         wanted = error if keep_failed else None, model if names_model else None
-        return cls(tuple(own), truncated, thinking, tuple(inputs), tuple(fields), *wanted, warning, answer, originals)
+        correct = free_name("correct", inputs, _RESULT_PREFIX) if graded else None
+        return cls(
+            tuple(own), truncated, thinking, tuple(inputs), tuple(fields), *wanted, warning, answer, originals, correct
+        )
 
     @property
     def width(self) -> int:
         """The number of columns in a table without truncated results and thinking."""
-        return len(self.own) + len(self.inputs) + len(self.fields) + (self.error is not None) + (self.model is not None)
+        optional = sum(name is not None for name in (self.error, self.model, self.correct))
+        return len(self.own) + len(self.inputs) + len(self.fields) + optional
 
     def table(
         self,
@@ -84,9 +91,9 @@ class ResultLayout(msgspec.Struct, frozen=True):
         """
         marker = {self.truncated: False} if any_truncated else {}
         thinking = (self.thinking,) if any_thinking else ()
-        model = () if self.model is None else (self.model,)
+        beside = (name for name in (self.correct, self.model) if name is not None)
         warning = (self.prompt_warning,) if any_warning else ()
-        first = (*self.own, *model, *marker, *warning, *thinking, *self.inputs)
+        first = (*self.own, *beside, *marker, *warning, *thinking, *self.inputs)
         last = () if self.error is None else (self.error,)
         if as_lines:
             return Table((*first, *last), lines, stop, skip=skip)

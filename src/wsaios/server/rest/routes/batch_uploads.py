@@ -54,6 +54,7 @@ UPLOAD_FORM: Final[dict[str, Any]] = {
         "system": {"type": "string", "description": "For a model: the system text of every row."},
         "id": {"type": "string", "description": "The column that identifies each row; `input_id` in the results."},
         "limit": {"type": "integer", "minimum": 1, "description": "Use only so many rows from the start."},
+        "sample": {"type": "integer", "minimum": 1, "description": "Use so many random rows, as `batch run` does."},
         "attach": {
             "type": "array",
             "items": {"type": "string"},
@@ -143,7 +144,7 @@ async def upload_batch(call: Call) -> AcceptedBatch:
         blobs = rows.blobs()
         while (blob := await in_thread(call, next, blobs, None)) is not None:
             await upload_blob(call.guard.ask, given.tenant or "", blob)
-        return await _submit(call, handler, given, options, rows.stored(), digest, rows.notes)
+        return await _submit(call, handler, given, options, rows.stored(), digest, rows.meta)
 
 
 @asynccontextmanager
@@ -164,10 +165,11 @@ async def uploaded(call: Call) -> AsyncIterator[tuple[str, BatchOptions, dict[st
         opened = partial(
             call.gateway.read_table, file.file, file.filename or "", handler, mapping, reading_options(form)
         )
-        limit, attached = _limit(form), _attached(form, call.gateway.model_bytes)
+        counts = {name: _count(form, name) for name in ("limit", "sample")}
+        attached = _attached(form, call.gateway.model_bytes)
         # A tenant's files are read one after the other, because some formats are held in memory.
         async with turn("file", call.identity.tenant):
-            rows = await in_thread(call, partial(opened, asked=options, stages=stages, limit=limit, attached=attached))
+            rows = await in_thread(call, partial(opened, asked=options, stages=stages, attached=attached, **counts))
             await in_thread(call, call.gateway.catalog.check_rows, handler, bounded_calls(rows))
             options.pop("params", None)  # a file of whole requests has them in its rows
             if attached is not None:
@@ -207,12 +209,12 @@ def _prose(form: FormData, name: str) -> str | None:
     return "".join(_texts(form, name)[-1:]).replace("\r\n", "\n") or None
 
 
-def _limit(form: FormData) -> int | None:
-    text = "".join(_texts(form, "limit")[-1:])
+def _count(form: FormData, name: str) -> int | None:
+    text = "".join(_texts(form, name)[-1:])
     try:
         return msgspec.convert(text, Count, strict=False) if text else None
     except msgspec.ValidationError as error:
-        raise InvalidInput(option("limit"), str(error)) from error
+        raise InvalidInput(option(name), str(error)) from error
 
 
 def _attached(form: FormData, limit_bytes: int) -> Attached | None:
@@ -242,12 +244,11 @@ async def _submit(
     options: dict[str, Any],
     rows: Iterable[Mapping[str, Any]],
     digest: Callable[[], str],
-    notes: Sequence[str] = (),
+    of_rows: Mapping[str, Any] | None = None,
 ) -> AcceptedBatch:
     """Submit rows unless the Idempotency-Key already has its batch. `digest` identifies the request, and blocks."""
     meta: dict[str, Any] = {"name": given.name} if given.name else {}
-    if notes:
-        meta["notes"] = list(notes)
+    meta |= of_rows or {}
     key = token_of(call, "batch")
     if key:
         meta[_DIGEST] = await in_thread(call, digest)
@@ -259,7 +260,7 @@ async def _submit(
         raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
     if key:
         _check_same_options(batch, options)
-    return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows, tuple(notes))
+    return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows, tuple(meta.get("notes", ())))
 
 
 def _check_same_options(batch: Batch, options: Mapping[str, Any]) -> None:

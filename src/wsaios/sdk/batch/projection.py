@@ -1,0 +1,55 @@
+"""Project the cost of a whole input from a sample of it."""
+
+from collections.abc import AsyncIterator
+from typing import Final
+
+from wsaios.kernel.ids import decode
+from wsaios.kernel.task import Batch
+from wsaios.kernel.usage import BILLION, NOTHING
+from wsaios.kernel.views import BatchView
+from wsaios.scheduler.api.requests import BatchProgressOf, BatchStatusOf, ListBatches
+from wsaios.sdk.batch.changes import ROW_CONTENT, differences
+from wsaios.sdk.batch.export import Ask
+from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.trial.report import Projection
+from wsaios.sdk.trial.trial import SAMPLE
+
+_RECENT_BATCHES: Final = 200
+_OTHER_ROWS: Final = ROW_CONTENT | {SAMPLE, "limit", "id"}
+
+
+async def project(plan: BatchPlan, ask: Ask, batch: Batch) -> Projection | None:
+    """Return the projection for a finished sample; None if it is no sample, or no call has been paid for.
+
+    A reused answer costs nothing in its batch. If that applies to most rows, earlier batches supply the average.
+    """
+    if plan.trial is None or plan.request.sample is None:
+        return None
+    spent, rows = NOTHING, 0
+    async for view in _alike(plan, ask, batch):
+        used = (await ask(BatchProgressOf(decode(view.id, "batch")))).spent
+        # With several stages, a reused row may have paid for some of them, which would distort the average.
+        if not (view.then and view.reused):
+            spent, rows = spent + used, rows + min(view.rows - view.reused, used.calls)
+        if 2 * rows >= batch.rows:
+            break
+    if not rows or not (spent.tokens or spent.nanocost):
+        return None
+    factor = plan.trial.rows / rows
+    cost, usd = (round(each * factor) / BILLION for each in (spent.nanocost, spent.nanodollars))
+    return Projection(plan.trial.rows, None if spent.unpriced else cost, round(spent.tokens * factor), rows, usd)
+
+
+async def _alike(plan: BatchPlan, ask: Ask, batch: Batch) -> AsyncIterator[BatchView]:
+    """Yield the batch, and then the finished ones that asked the same about other rows of its input, newest first."""
+    own: BatchView = await ask(BatchStatusOf(batch.id))
+    yield own
+    for other in await ask(ListBatches(_RECENT_BATCHES, states=["sealed"])):
+        if (
+            other.finished
+            and other.id != own.id
+            and all(other.meta.get(name) == own.meta.get(name) for name in ("name", "revisions"))
+            and other.definition.provider_batch == own.definition.provider_batch
+            and _OTHER_ROWS.issuperset(differences(plan, other.meta))
+        ):
+            yield other

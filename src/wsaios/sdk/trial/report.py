@@ -1,0 +1,86 @@
+"""Grade the results of a trial, and describe them in its summary."""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.usage import format_money
+from wsaios.kernel.views import amount
+from wsaios.sdk.trial.grading import Accuracy, Score, as_text
+from wsaios.sdk.trial.trial import Trial
+from wsaios.tables.output.table import is_message
+
+EXAMPLES: Final = 3
+_SHOWN_CHARS: Final = 60
+
+
+class Example(msgspec.Struct, frozen=True):
+    """The start of one row's input and of its answer."""
+
+    row: int
+    input: str
+    answer: str
+
+
+class Projection(msgspec.Struct, frozen=True):
+    """What all `rows` of the input would use, at the average of `measured_rows`.
+
+    `cost` is None without a price. `cost_usd` is the part of it that is known to be in US dollars.
+    """
+
+    rows: int
+    cost: float | None
+    tokens: int
+    measured_rows: int
+    cost_usd: float = 0.0
+
+
+class TrialResults:
+    """Collects the results of a batch. `inputs` has the text of the rows to show as examples, by row number."""
+
+    def __init__(self, trial: Trial, inputs: Mapping[int, str]) -> None:
+        self._expected = trial.expected
+        self._score = None if trial.grader is None else Score(trial.grader)
+        self._inputs = inputs
+        self.examples: list[Example] = []
+
+    def add(self, number: int, result: object, *, failed: bool) -> bool | None:
+        """Add the row with this number in the input. Return whether it is correct, or None if that is not known."""
+        if number in self._inputs and not failed:
+            answer = as_text(result["content"] if is_message(result) else result)
+            self.examples.append(Example(number, _shortened(self._inputs[number]), _shortened(answer)))
+        return None if self._score is None else self._score.add(self._expected.get(number), result, failed=failed)
+
+    @property
+    def accuracy(self) -> Accuracy | None:
+        """The accuracy of the rows so far; None without expected answers."""
+        return None if self._score is None else self._score.accuracy()
+
+
+def trial_lines(
+    examples: tuple[Example, ...], accuracy: Accuracy | None, projection: Projection | None
+) -> Iterator[str]:
+    """Yield the summary's lines on a trial."""
+    if examples:
+        yield "some answers:"
+        yield from (f"  row {each.row}: {each.input} -> {each.answer}" for each in examples)
+    if accuracy is not None:
+        graded = f"{accuracy.correct:,} of the {amount(accuracy.rows, 'row')} with an expected answer"
+        yield f"accuracy: {accuracy.share:.1%} (95% interval: {accuracy.low:.1%} to {accuracy.high:.1%}), {graded}"
+        for each in accuracy.confusions:
+            outcome = "failed" if each.answer is None else f"got {_shortened(each.answer)}"
+            yield f"  {amount(each.rows, 'row')}: expected {_shortened(each.expected)}, {outcome}"
+    if projection is not None:
+        used = amount(projection.tokens, "token")
+        if projection.cost is None:
+            used += ", at an unknown price"
+        else:
+            used = f"{format_money(projection.cost, projection.cost_usd)} for {used}"
+        basis = f"at the average of {amount(projection.measured_rows, 'paid row')}"
+        yield f"projected cost of all {projection.rows:,} rows: about {used} ({basis})"
+
+
+def _shortened(text: str) -> str:
+    line = " ".join(text.split())
+    return line if len(line) <= _SHOWN_CHARS else line[: _SHOWN_CHARS - 3] + "..."

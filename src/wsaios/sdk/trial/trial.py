@@ -1,0 +1,97 @@
+"""Draw the rows of a sample, and read the expected answers, before anything runs."""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.message import option
+from wsaios.kernel.views import amount
+from wsaios.sdk.trial.grading import Grader, as_text
+from wsaios.sdk.trial.order import random_order
+from wsaios.tables.formats.header import folded, wanted_names
+from wsaios.tables.formats.mapping import missing_column
+from wsaios.tables.formats.rows import Row
+
+MAX_SAMPLE: Final = 10_000
+"""A batch's metadata lists the rows of its sample, and is read and written often."""
+SAMPLE: Final = "sample"
+"""The key of that list."""
+_LISTED_VALUES: Final = 5
+
+
+class Trial(msgspec.Struct, frozen=True):
+    """The sample and the expected answers of a batch.
+
+    Attributes:
+        rows: The number of rows of the whole input.
+        numbers: The numbers of the rows that the batch has, in input order; None if it has all.
+        expected: By row number, the expected answer of each row of the input that has one.
+        grader: None if no column has expected answers.
+    """
+
+    rows: int
+    numbers: list[int] | None
+    expected: dict[int, object] = {}
+    grader: Grader | None = None
+
+
+def draw(rows: int, size: int | None, preferred: Collection[int] = ()) -> list[int] | None:
+    """Return the row numbers of a sample in input order, or None if it would have all rows."""
+    return None if size is None or size >= rows else sorted(random_order(rows, size, preferred))
+
+
+def sample_in(meta: Mapping[str, object], rows: int) -> list[int] | None:
+    """Return the input's row number for each of a batch's `rows`, if the batch is a sample."""
+    found = meta.get(SAMPLE)
+    # A program that submits a batch may use the key for something else.
+    is_sample = isinstance(found, list) and len(found) == rows and all(type(each) is int for each in found)
+    return found if is_sample and isinstance(found, list) else None
+
+
+def check_sample(size: int | None, cheap_model: str | None) -> None:
+    """Raise `InvalidInput` for a sample with a cheap model."""
+    if size is not None and cheap_model is not None:
+        reason = (
+            "a sample cannot show what " + option("cheap_model") + " saves, because that grows with the number of "
+            "rows; leave it out of the trial, and add it to the full run, which reuses the trial's answers"
+        )
+        raise InvalidInput(option("sample"), reason, code="conflict")
+
+
+def check_unused(column: str, used: Iterable[str]) -> None:
+    """Raise `InvalidInput` if the column of expected answers is among those that are sent."""
+    if folded(column) in map(folded, used):
+        reason = f"the prompt or the handler also gets the column {column!r}, so it would see the right answer"
+        raise InvalidInput(option("expect"), reason + "; remove it there, or name another column", code="conflict")
+
+
+def read_expected(
+    rows: Iterable[Row], column: str, grader: Grader, source: str, note: Callable[[str], None]
+) -> tuple[int, dict[int, object]]:
+    """Return the number of rows, and the expected answers by row number.
+
+    Raises:
+        InputError: no row has the column, or none has an answer in it that could be given.
+    """
+    row, has_column, expected = None, False, dict[int, object]()
+    for row in rows:
+        name = column if column in row.values else next(iter(wanted_names(row.values, [column])), column)
+        has_column |= name in row.values
+        if (value := grader.expected(row.values.get(name))) is not None:
+            expected[row.number] = value
+    if row is None:
+        return 0, {}
+    if not has_column:
+        raise missing_column(row, column, source, "; " + option("expect") + " names the column of right answers")
+    if not expected:
+        raise InputError(source, "", f"the column {column!r} is empty; give the right answer for at least some rows")
+    if unknown := [as_text(each) for each in expected.values() if grader.labels and each not in grader.labels]:
+        values = f"such as {listed(list(dict.fromkeys(unknown))[:_LISTED_VALUES])}"
+        if len(unknown) == len(expected):
+            raise InputError(source, "", f"the column {column!r} has none of the labels, but values {values}")
+        count = amount(len(unknown), "row")
+        note(f"in {count}, {column!r} has a value that is not a label, {values}; any answer there counts as wrong")
+    return row.number, expected

@@ -1,0 +1,185 @@
+"""A trial draws the same rows everywhere, grades their answers, and makes no later run pay for them again."""
+
+import csv
+import json
+import uuid
+from pathlib import Path
+
+import pandas as pd
+import polars as pl
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+import wsaios
+from tests.acceptance.model_service import chat, error
+from tests.integration.front_ends.ways import CONFIG, RUNNING
+from wsaios.cli.application import build_app
+from wsaios.kernel.errors import BatchStopped, InvalidInput
+from wsaios.sdk.trial.order import random_order
+
+ROWS = 20
+ASKED = ("--model", "chat", "--prompt", "Say {text}", "--labels", "odd,even")
+OPTIONS = {"model": "chat", "prompt": "Say {text}", "labels": ["odd", "even"]}
+DRAWN = sorted(random_order(ROWS, 5))
+
+
+def rows(right=lambda number: "odd" if number % 2 else "even"):
+    return [{"key": f"k{each}", "text": f"row {each}", "kind": right(each)} for each in range(1, ROWS + 1)]
+
+
+def write(found):
+    pd.DataFrame(found).to_csv("in.csv", index=False)
+
+
+def read(name):
+    with Path(name).open(encoding="utf-8-sig", newline="") as file:
+        return list(csv.DictReader(file))
+
+
+def asked(provider):
+    return sorted(int(prompt.split()[2]) for prompt in provider.prompts)
+
+
+@pytest.fixture(autouse=True)
+def folder(provider, tmp_path, monkeypatch):
+    """The model always answers "odd", at 0.015 for each row."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "wsaios.toml").write_text(CONFIG, encoding="utf-8")
+    provider.script = lambda _: chat("odd")
+    write(rows())
+
+
+@pytest.fixture
+def batch(capfd):
+    def command(*words, status=0):
+        with pytest.raises(SystemExit) as exited:
+            build_app(["batch"])(["batch", *words])
+        out, err = capfd.readouterr()
+        assert exited.value.code == status, out + err
+        return json.loads(out) if "--json" in words else out + err
+
+    return command
+
+
+@pytest.fixture
+def run(batch):
+    return lambda *words, out="trial.csv", status=0: batch("run", "in.csv", *ASKED, "--out", out, *words, status=status)
+
+
+def test_a_larger_sample_and_the_full_run_pay_only_for_new_rows(run, provider):
+    summary = run("--sample", "5")
+    assert asked(provider) == [int(row["id"]) for row in read("trial.csv")] == DRAWN
+    assert f"row {DRAWN[0]}: row {DRAWN[0]} -> odd" in summary
+    assert "projected cost of all 20 rows: about 0.30 for 180 tokens" in summary
+    assert run("--sample", "8", "--json")["projection"]["cost"] == 0.3
+    assert len(provider.requests) == 8
+    assert run("--sample", "5", "--json")["ran"] == 0
+    assert run("--json")["projection"] is None
+    assert asked(provider) == list(range(1, ROWS + 1))
+    assert "--sample 5 shrinks it" in run("--sample", "5", status=2)
+
+
+def test_a_failed_row_counts_as_wrong_and_keeps_its_number(run, batch, provider):
+    failing = f"row {DRAWN[-1]}"
+    provider.script = lambda request: error(400, "no") if failing in str(request.body) else chat("odd")
+    summary = run("--sample", "5", "--expect", "kind", "--keep-failed", "--id", "key", "--json", status=1)
+    correct = [each % 2 == 1 for each in DRAWN[:-1]] + [False]
+    assert [row["correct"].lower() for row in read("trial.csv")] == [str(each).lower() for each in correct]
+    assert (summary["accuracy"]["rows"], summary["accuracy"]["correct"]) == (5, sum(correct))
+    assert {(each["expected"], each["answer"]) for each in summary["accuracy"]["confusions"]} > {("even", "odd")}
+    (in_file,), (listed,) = read("trial.errors.csv"), batch("errors", summary["id"], "--json")
+    assert (in_file["id"], int(in_file["row"])) == (listed["id"], listed["row"]) == (f"k{DRAWN[-1]}", DRAWN[-1])
+    batch("export", summary["id"], "--out", "export.csv", "--keep-columns")
+    exported = [(int(row["row"]), row["input_id"], row["text"]) for row in read("export.csv")]
+    assert exported == [(each, f"k{each}", f"row {each}") for each in DRAWN]
+
+
+def test_changing_the_right_answers_pays_for_nothing(run, provider):
+    assert run("--sample", "5", "--json")["accuracy"] is None
+    assert run("--sample", "5", "--expect", "KIND", "--json")["accuracy"]["share"] < 1
+    write(rows(lambda _: "Odd"))
+    summary = run("--sample", "5", "--expect", "kind")
+    assert "accuracy: 100.0% (95% interval: 56.6% to 100.0%), 5 of the 5 rows" in summary
+    assert "projected cost of all 20 rows: about 0.30" in summary
+    assert asked(provider) == DRAWN
+
+
+def test_a_sample_prefers_rows_with_an_expected_answer(run, provider):
+    write(rows({2: "even", 3: "odd", 7: "od"}.get))
+    summary = run("--sample", "5", "--expect", "kind", "--limit", "10", "--keep-columns")
+    assert "in 1 row, 'kind' has a value that is not a label" in summary
+    assert "of all 10 rows" in summary
+    marks = {row["text"]: row["correct"].lower() for row in read("trial.csv")}
+    assert [marks.pop(f"row {each}") for each in (2, 3, 7)] == ["false", "true", "false"]
+    assert list(marks.values()) == ["", ""]
+    assert asked(provider)[-1] <= 10
+
+
+def test_kept_columns_of_a_typed_file_belong_to_the_drawn_rows(batch):
+    pq.write_table(pa.Table.from_pylist([row | {"correct": row["kind"]} for row in rows()]), "in.parquet")
+    batch("run", "in.parquet", *ASKED, "--out", "o.parquet", "--sample", "5", "--expect", "correct", "--keep-columns")
+    found = [(row["text"], row["result_correct"]) for row in pq.read_table("o.parquet").to_pylist()]
+    assert found == [(f"row {each}", each % 2 == 1) for each in DRAWN]
+    assert [row["key"] for row in wsaios.map("in.parquet", **OPTIONS, sample=5)] == [f"k{each}" for each in DRAWN]
+
+
+@pytest.mark.parametrize(
+    "options, message",
+    [
+        ({"expect": "Text"}, "would see the right answer"),
+        ({"expect": "kind", "then": "model/unpriced", "then_prompt": ["{result} {kind}"]}, "would see"),
+        ({"expect": "sort"}, "kind"),
+        ({"expect": "empty"}, "is empty"),
+        ({"expect": "key"}, "none of the labels"),
+        ({"expect": "kind", "labels": None, "schema": {"type": "object", "properties": {"a": {}}}}, "no field 'kind'"),
+        ({"expect": "kind", "labels": None, "model": "all-MiniLM-L6-v2"}, "embedding model"),
+        ({"expect": "kind", "into": "kind"}, "replace the right answers"),
+        ({"sample": 0}, "sample"),
+        ({"sample": 5, "cheap_model": "unpriced"}, "a sample cannot show"),
+    ],
+)
+def test_a_trial_that_cannot_work_is_refused_before_the_first_call(provider, options, message):
+    with pytest.raises(InvalidInput, match=message):
+        wsaios.map([row | {"empty": None} for row in rows()], **OPTIONS | options)
+    assert not provider.requests
+
+
+@pytest.mark.parametrize("kind", [pd.DataFrame, pl.DataFrame, pa.Table.from_pylist, list])
+def test_map_returns_the_drawn_rows_and_marks_them(kind, provider, capfd):
+    found = wsaios.map(kind(rows()), **OPTIONS, sample=5, expect="kind")
+    assert "accuracy: " in capfd.readouterr().err
+    if kind is pd.DataFrame:
+        assert list(found.index + 1) == DRAWN
+    table = pa.Table.from_pylist(found) if kind is list else pa.table(found)
+    assert table["text"].to_pylist() == [f"row {each}" for each in DRAWN]
+    assert table["correct"].to_pylist() == [each % 2 == 1 for each in DRAWN]
+    assert asked(provider) == DRAWN
+
+
+def test_map_grades_a_schemas_field_and_needs_no_reuse_for_other_right_answers(provider):
+    provider.script = lambda _: chat('{"n": 3}')
+    schema = {"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"]}
+    frame = pd.DataFrame({"text": ["a", "b", "c"], "n": [3, None, 4]})
+    options = OPTIONS | {"labels": None, "schema": schema, "reuse": False, "expect": "n", "into": "got"}
+    assert wsaios.map(frame, **options)["got_correct"].tolist() == [True, pd.NA, False]
+    assert wsaios.map(frame.assign(n=3), **options)["got_correct"].all()
+    assert len(provider.requests) == 3
+
+
+def test_rows_that_a_cap_has_stopped_are_not_marked_wrong():
+    with pytest.raises(BatchStopped) as stopped:
+        wsaios.map(rows(lambda _: "odd"), **OPTIONS, expect="kind", max_cost=0.015 * RUNNING)
+    assert {row["correct"] for row in stopped.value.rows} == {True, None}
+
+
+def test_an_upload_draws_the_same_rows(server, provider):
+    form = {"handler": "model/chat", "prompt": "Say {text} " + uuid.uuid4().hex, "sample": 5}
+    files = {"file": ("in.csv", Path("in.csv").read_bytes())}
+    path = "/batches/" + server.http.post("/batches/upload", files=files, data=form).json()["id"]
+    while not (view := server.http.get(path, params={"wait": 10}).json())["finished"]:
+        pass
+    assert asked(provider) == view["meta"]["sample"] == DRAWN
+    assert server.http.post("/batches/upload", files=files, data=form | {"sample": 10**6}).json()["options"] == [
+        "sample"
+    ]
