@@ -1,5 +1,7 @@
 """The part of the soak test that goes through the service: REST, event streams, the OpenAI API and monitoring."""
 
+import io
+import json
 import os
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -20,14 +22,17 @@ _WORKFLOW: Final = {
     ],
 }
 _ROWS: Final = 20
+_LARGE_CHARS: Final = 2_000_000
 
 
 class Echo:
     """A model that answers with its prompt."""
 
     async def generate(self, inputs: list[ModelInput]) -> list[str]:
-        """Return each input's text."""
-        return [each.text for each in inputs]
+        """Return the start of each input's text, or refuse a text that asks for it."""
+        if any(each.text.startswith("refuse") for each in inputs):
+            raise ValueError("the prompt is refused")
+        return [each.text[:100] for each in inputs]
 
 
 @asynccontextmanager
@@ -35,6 +40,7 @@ async def serving(scheduler: Scheduler) -> AsyncIterator[aiohttp.ClientSession]:
     """Run the scheduler as ``wsaios serve`` does, and yield a client with an admin key."""
     os.environ["WSAIOS_API_KEY"] = key = secrets.token_hex(16)
     scheduler.add_model("echo", Echo, batch_size=8)
+    scheduler.add_model("echo-alone", Echo, batch_size=1)
     server = Server(scheduler)
     listener = HttpListener(server, "127.0.0.1", 0, None)
     headers = {"Authorization": f"Bearer {key}"}
@@ -95,6 +101,18 @@ async def _chat(client: aiohttp.ClientSession, number: int) -> int:
     return 1
 
 
+async def _large_chat(client: aiohttp.ClientSession, number: int) -> int:
+    """Send 2 MB: in turn for a whole answer and a stream, and each of them once more for the model to refuse."""
+    streamed, refused = bool(number % 2), bool(number // 2 % 2)
+    prompt = ("refuse" if refused else "answer").ljust(_LARGE_CHARS)
+    body = {"model": "echo-alone", "messages": [{"role": "user", "content": prompt}], "stream": streamed}
+    data = io.BytesIO(json.dumps(body).encode())
+    async with client.post("/v1/chat/completions", data=data, raise_for_status=False) as response:
+        assert response.ok != refused
+        assert ("refused" if refused else "answer") in await response.text()
+    return 1
+
+
 async def _watch(client: aiohttp.ClientSession, _: int) -> int:
     """Read what the dashboard and Prometheus poll."""
     for path in ("/metrics", "/api/v1/overview", "/api/v1/tasks", "/api/v1/alerts", "/ui/"):
@@ -108,6 +126,7 @@ SERVICE_KINDS: Final[dict[str, tuple[float, Callable[[aiohttp.ClientSession, int
     "uploads": (1.0, _upload),
     "workflow runs": (0.5, _run),
     "chat calls": (0.1, _chat),
+    "large chat calls": (0.5, _large_chat),
     "monitoring": (1.0, _watch),
 }
 """The period in seconds of each kind of work, and one iteration, which returns the number of its tasks."""

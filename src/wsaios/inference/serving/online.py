@@ -19,25 +19,32 @@ from wsaios.inference.serving.meter import Meter
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 
 
+class _Sender:
+    """Numbers and sends one row's chunks. It is apart from `_Reply`, where a reference cycle would keep the request."""
+
+    def __init__(self, context: Context, row: int, address: str) -> None:
+        self.sent = 0
+        self._context, self._row, self._address = context, row, address
+
+    def send(self, document: object) -> None:
+        self._context._emit(self._row, self._address, self.sent, msgspec.json.encode(document))
+        self.sent += 1
+
+
 class _Reply:
     """Sends one row's response to its caller: as chunks if it is streamed, else whole."""
 
-    def __init__(self, context: Context, row: int, address: str, request: dict[str, Any] | None, model: str) -> None:
-        self.sent = 0
-        self._context, self._row, self._address = context, row, address
+    def __init__(self, sender: _Sender, request: dict[str, Any] | None, model: str) -> None:
+        self.sender = sender
         self.stream_options = request and request["body"].get("stream_options")
         self.chunks = request and stream_writer(
-            self.send,
+            sender.send,
             request["url"],
             request["body"],
             model=model,
             unique=secrets.token_hex(12),
             created_s=int(time.time()),
         )
-
-    def send(self, document: object) -> None:
-        self._context._emit(self._row, self._address, self.sent, msgspec.json.encode(document))
-        self.sent += 1
 
 
 class OnlineRows:
@@ -55,7 +62,7 @@ class OnlineRows:
             if (found := online_call(row)) is not None:
                 request, address, streamed = found
                 self.rows[at] = request
-                self._replies[at] = _Reply(context, at, address, request if streamed else None, model)
+                self._replies[at] = _Reply(_Sender(context, at, address), request if streamed else None, model)
 
     def __bool__(self) -> bool:
         """Return whether there is any."""
@@ -75,8 +82,8 @@ class OnlineRows:
         reply = self._replies.get(row)
         if reply is None or isinstance(value, Exception):
             return value
-        (reply.chunks.finish if reply.chunks else reply.send)(value)
-        return reply.sent
+        (reply.chunks.finish if reply.chunks else reply.sender.send)(value)
+        return reply.sender.sent
 
     def response(self, row: int, value: Any) -> Any:
         """Return the response that a row's caller got from `result`. That of a stream was put together as it passed."""

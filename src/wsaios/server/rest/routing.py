@@ -31,6 +31,7 @@ from wsaios.server.rest.problems import is_private, problem_response
 
 API: Final = "/api/v1"
 F = TypeVar("F", bound=Callable[..., Awaitable[Any]])
+Credentials = tuple[str | None, str | None]
 RenderError = Callable[[Exception], Response]
 _encode: Final = msgspec.json.Encoder().encode
 
@@ -175,12 +176,13 @@ class Endpoint:
             message = await receive()
             if message["type"] == "http.request" and not message.get("more_body"):
                 # A caller can hold back the end of a body until after its key was revoked.
-                await self._gateway.access.authenticate(*credentials_of(request))
+                await self._gateway.access.authenticate(*credentials)
             return message
 
         request = Request(scope, receive_checked)
+        credentials = credentials_of(request)
         try:
-            response = await self._answer(request)
+            response = await self._answer(request, credentials)
         except ClientDisconnect:
             return
         except asyncio.CancelledError:
@@ -193,13 +195,14 @@ class Endpoint:
                 reason = str(error) if isinstance(error, WsaiosError) else traceback.format_exc()
                 self._gateway.log.error("a request failed", route=self.operation.template, reason=reason)  # noqa: TRY400  # not logging
             response = self._render_error(error)
+            drop_tracebacks(error)
         if self._request_ids:
             response.headers.setdefault("x-request-id", f"req_{uuid4().hex}")
         await response(scope, receive, send)
 
-    async def _answer(self, request: Request) -> Response:
+    async def _answer(self, request: Request, credentials: Credentials) -> Response:
         operation, access = self.operation, self._gateway.access
-        identity = await access.authenticate(*credentials_of(request))
+        identity = await access.authenticate(*credentials)
         await access.throttle(identity)
         guard = access.guard(identity)
         guard.require(operation.role)
@@ -232,12 +235,22 @@ class Endpoint:
         return Response(_encode(answer), operation.status, call.headers, "application/json")
 
 
+def drop_tracebacks(error: BaseException | None) -> None:
+    """Free the frames of an error that has been answered, and with them the request's body.
+
+    An error that came through a future is in a reference cycle with the frame that holds the future. The garbage
+    collector counts objects, not bytes, so it would leave hundreds of large bodies in memory.
+    """
+    while error is not None:
+        error.__traceback__, error = None, error.__context__
+
+
 def shutdown_error() -> HTTPException:
     """Return the error for a request that the server cancelled, because a shutdown could wait no longer."""
     return HTTPException(503, "the server stopped before the answer was complete; try again", {"Retry-After": "1"})
 
 
-def credentials_of(request: Request) -> tuple[str | None, str | None]:
+def credentials_of(request: Request) -> Credentials:
     """Return a request's bearer credential, or else the verified client certificate of ASGI's TLS extension."""
     scheme, _, credential = request.headers.get("authorization", "").partition(" ")
     if scheme.lower() == "bearer":

@@ -10,6 +10,21 @@ from wsaios.inference.formats.responses_api.tools import known_tools
 _ENDING: Final = ("status", "incomplete_details", "completed_at", "usage")
 
 
+class _NumberedEvents:
+    """Numbers the events. It is apart from `EventWriter`, where a reference cycle would keep the request in memory."""
+
+    def __init__(self, emit: Callable[[dict[str, Any]], None]) -> None:
+        self.sent = 0
+        self._emit = emit
+
+    def add(self, kind: str, fields: dict[str, Any]) -> None:
+        self.write({"type": f"response.{kind}", **fields})
+
+    def write(self, event: dict[str, Any]) -> None:
+        self._emit(event | {"sequence_number": self.sent})
+        self.sent += 1
+
+
 class EventWriter:
     """Passes the events of one response to `emit`, which must encode them at once. Its methods are `ChunkWriter`'s.
 
@@ -23,10 +38,9 @@ class EventWriter:
         self, emit: Callable[[dict[str, Any]], None], body: dict[str, Any], *, model: str, unique: str, created_s: int
     ) -> None:
         self.response: dict[str, Any] | None = None
-        self._emit = emit
+        self._events = _NumberedEvents(emit)
         self._response = begun_response(body, model=model, unique=unique, created_s=created_s)
-        self._output = Output(self._event, unique, known_tools(body))
-        self._sent = 0
+        self._output = Output(self._events.add, unique, known_tools(body))
         self._translating = False
 
     def text(self, _index: int, text: str) -> None:
@@ -37,7 +51,7 @@ class EventWriter:
     def relay(self, chunk: dict[str, Any]) -> None:
         """Write a provider's own event, or translate its chat chunk. The last event is left to `finish`."""
         if "type" in chunk and "choices" not in chunk:
-            self._write(chunk)
+            self._events.write(chunk)
             return
         self._begin_translation()
         for choice in (chunk.get("choices") or ())[:1]:
@@ -52,12 +66,12 @@ class EventWriter:
             self._output.close(status)
             ending = {name: response.get(name) for name in (*_ENDING, "store")}
             response = self._response | ending | {"output": self._output.items}
-        elif not self._sent:
+        elif not self._events.sent:
             self._begin(response | dict.fromkeys(_ENDING) | {"status": "in_progress", "output": []})
             for at, item in enumerate(response["output"]):
-                replay(self._event, at, item)
+                replay(self._events.add, at, item)
         self.response = response
-        self._event(status, {"response": response})
+        self._events.add(status, {"response": response})
 
     def _begin_translation(self) -> None:
         if not self._translating:
@@ -65,15 +79,8 @@ class EventWriter:
             self._begin(self._response)
 
     def _begin(self, response: dict[str, Any]) -> None:
-        self._event("created", {"response": response})
-        self._event("in_progress", {"response": response})
-
-    def _event(self, kind: str, fields: dict[str, Any]) -> None:
-        self._write({"type": f"response.{kind}", **fields})
-
-    def _write(self, event: dict[str, Any]) -> None:
-        self._emit(event | {"sequence_number": self._sent})
-        self._sent += 1
+        self._events.add("created", {"response": response})
+        self._events.add("in_progress", {"response": response})
 
 
 def failure_events(error: dict[str, Any], response: dict[str, Any], sequence_number: int) -> list[dict[str, Any]]:

@@ -22,7 +22,7 @@ from wsaios.server.rest.openai.errors import Refusal, error_of, missing
 from wsaios.server.rest.openai.models import handler_of
 from wsaios.server.rest.openai.routing import openai_routes
 from wsaios.server.rest.openai.stream_formats import ChatFormat, ResponsesFormat
-from wsaios.server.rest.routing import Call, shutdown_error
+from wsaios.server.rest.routing import Call, drop_tracebacks, shutdown_error
 
 routes: Final = openai_routes()
 _JSON: Final = "application/json"
@@ -65,6 +65,7 @@ async def _answer(call: Call, url: str, body: dict[str, Any]) -> Response:
     try:
         first = await _unless_disconnected(call.request.receive, anext(chunks))
     except TaskFailed as error:
+        drop_tracebacks(error)
         status, document = _failure(error)
         return Response(msgspec.json.encode(document), status, _retry_headers(error), _JSON)
     if first is not None and online.streamed:
@@ -188,6 +189,7 @@ class _ChunkStream(Response):
             async for chunks in self._rest:
                 await write(self._format.events(chunks))
         except WsaiosError as error:
+            drop_tracebacks(error)
             _, document = _failure(error) if isinstance(error, TaskFailed) else error_of(error)
             return self._format.failure(msgspec.to_builtins(document))
         return self._format.END
