@@ -108,17 +108,19 @@ class UploadedRows:
         taken = arguments_taken(found.function, found.context, batched=found.batched)
         row = row_type(found.function) if found.batched else Any
         self._cells = TypedCells(taken, row, spreadsheet=self._table.kind == "xlsx")
+        self._of_sample: dict[str, Any] = {}
         if sample is not None:
             check_sample(integer(1, MAX_SAMPLE)(option("sample"), sample), asked.get("cheap_model"))
             rows = sum(1 for _ in islice(self._rows(), min(limit or MAX_ROWS + 1, MAX_ROWS + 1)))
             if rows > MAX_ROWS:
                 raise InputError(name, "", _TOO_MANY_ROWS)
-            self._table.only = draw(rows, sample)
+            self._table.only = drawn = draw(rows, sample)
+            self._of_sample = {"input_rows": rows} | ({} if drawn is None else {SAMPLE: drawn})
 
     @property
     def meta(self) -> dict[str, Any]:
         """What the batch's metadata records about the rows."""
-        return ({"notes": self.notes} if self.notes else {}) | ({SAMPLE: self._table.only} if self._table.only else {})
+        return ({"notes": self.notes} if self.notes else {}) | self._of_sample
 
     @property
     def kind(self) -> str:

@@ -11,6 +11,7 @@ from tests.acceptance.two_models import answer, asked, number_in
 from tests.integration.service.helpers import finished, ok, problem, submit, unique
 from tests.servers.wsaios_serve import ADMIN_KEY
 from tests.servers.wsaios_worker import WorkerProcess
+from wsaios.sdk.trial.order import random_order
 from wsaios.server.dashboard.files import FOLDER
 
 pytestmark = pytest.mark.slow
@@ -276,7 +277,8 @@ def fill_in(page, key, file, rows, *, chinese=False):
 
 @pytest.mark.parametrize("chinese", [False, True], ids=["English", "Chinese"])
 def test_a_file_is_previewed_tried_and_run_and_a_failed_row_shows_its_prompt(page, key, provider, tmp_path, chinese):
-    provider.script = lambda request: error(400, "Invalid prompt") if number_in(request) == 12 else answer(request)
+    bad = random_order(14, 14)[-1]
+    provider.script = lambda request: error(400, "Invalid prompt") if number_in(request) == bad else answer(request)
     t = fill_in(page, key, tmp_path / "reviews.csv", 14, chinese=chinese)
     expect(page.locator("#first-rows th")).to_have_text(["review", "stars"])
     page.get_by_text(t("System text, schema and parameters")).click()
@@ -298,9 +300,33 @@ def test_a_file_is_previewed_tried_and_run_and_a_failed_row_shows_its_prompt(pag
     expect(page.locator(".rows tbody tr").first.locator(".value")).to_have_text(["order 1", "five", "odd"])
 
     page.get_by_role("link", name=t("Failed ({0})", 1), exact=True).click()
-    expect(page.locator(".rows tbody tr")).to_have_text([re.compile("Invalid prompt.*Classify: order 12")])
+    expect(page.locator(".rows tbody tr")).to_have_text([re.compile(f"Invalid prompt.*Classify: order {bad}")])
     press(page, t("Details"))
-    expect(page.get_by_role("dialog").locator(".conversation p")).to_have_text("Classify: order 12")
+    expect(page.get_by_role("dialog").locator(".conversation p")).to_have_text(f"Classify: order {bad}")
+
+
+def test_the_form_and_its_trials_are_still_there_after_going_back(page, key, tmp_path):
+    fill_in(page, key, tmp_path / "reviews.csv", 30, chinese=False)
+    press(page, "Try 10 rows")
+    expect(page.locator("#trial dl")).to_contain_text("All 30 rows online")
+    expect(page.locator("#trial td.number")).to_have_text([str(each) for each in sorted(random_order(30, 10))])
+    page.get_by_label("Prompt template").fill("Judge: {review}")
+    press(page, "Try 10 rows")
+    prompts = [re.compile("Judge: {review}.*10 / 10"), re.compile("Classify: {review}.*10 / 10")]
+    expect(page.locator("#trial dl")).to_have_text(prompts)
+
+    page.locator("#trial dl a").first.click()
+    shows_state(page, "succeeded")
+    page.go_back()
+    expect(page.locator("#trial dl")).to_have_text(prompts)
+    expect(page.get_by_label("Model", exact=True)).to_have_value("model/big")
+    expect(page.locator("#first-prompts")).to_contain_text("Judge: order 1")
+    press(page, "Start batch")
+    expect(page.locator(".tiles")).to_contain_text("Reused10")
+
+    press(page, "Sign out")
+    sign_in(page, key, "#/upload")
+    expect(page.get_by_label("Prompt template")).to_have_value("")
 
 
 def test_a_cheap_model_is_estimated_and_each_row_names_its_model(served, page, key, tmp_path):

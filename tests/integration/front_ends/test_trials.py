@@ -173,6 +173,12 @@ def test_rows_that_a_cap_has_stopped_are_not_marked_wrong():
     assert {row["correct"] for row in stopped.value.rows} == {True, None}
 
 
+def test_a_cap_and_a_wrong_key_are_reported_once(run, provider):
+    assert run("--max-cost", "0.03", status=75).count("which reaches") == 1
+    provider.script = lambda _: error(401, "no such key")
+    assert run(status=2).count("no such key") == 1
+
+
 def test_an_upload_draws_the_same_rows(server, provider):
     form = {"handler": "model/chat", "prompt": "Say {text} " + uuid.uuid4().hex, "sample": 5}
     files = {"file": ("in.csv", Path("in.csv").read_bytes())}

@@ -3,12 +3,14 @@ import { items, post } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { shortened } from "../lib/format.js";
 import { t } from "../lib/language.js";
+import { showError } from "../lib/notice.js";
 import { conversation } from "../lib/prompts.js";
 import { currencyOf } from "../lib/usage.js";
 import { busy, card, empty, heading, note, table } from "../lib/widgets.js";
 import { capsIn, costLabel } from "./batch/caps.js";
+import { currentDraft, restoreFields, saveFields } from "./batch/draft.js";
 import { steps, uploadOf } from "./batch/form.js";
-import { runTrial, TRIAL_ROWS } from "./batch/trial.js";
+import { showTrial, startTrial, TRIAL_ROWS } from "./batch/trial.js";
 import { offerWays, showEstimate, wayOptions } from "./batch/ways.js";
 import { noModels } from "./resources.js";
 
@@ -124,7 +126,8 @@ export async function uploadPage({ root, query, signal }) {
   root.append(heading(t("New batch")));
   if (!models.length) return root.append(card(null, noModels()));
 
-  const [prompts, trial] = [h("div", { id: "first-prompts" }), h("div", { id: "trial" })];
+  const draft = currentDraft();
+  const [prompts, trials] = [h("div", { id: "first-prompts" }), h("div", { id: "trial" })];
   const options = (data, name) => ({ name, keep: true, hold: true, reuse: data.has("reuse") || null, ...capsIn(data) });
   const nameOf = (data) => data.get("file").name.slice(0, 50).toWellFormed();
   const onsubmit = busy(async () => {
@@ -132,22 +135,26 @@ export async function uploadPage({ root, query, signal }) {
     const body = await uploadOf(form, { ...options(data, nameOf(data)), ...wayOptions(data), on_stop: "pause" });
     location.hash = `#/batches/${(await post("/batches/upload", body).catch(rethrowPlainly)).id}`;
   });
+  // A batch that starts before a trial has ended would pay for the trial's rows again.
+  async function whileTrying(work) {
+    start.disabled = tryButton.disabled = true;
+    try {
+      await work();
+    } finally {
+      start.disabled = tryButton.disabled = false;
+    }
+  }
   const tryRows = busy(async () => {
     if (!form.elements.file.reportValidity()) return;
     const data = new FormData(form);
-    // A batch that starts before the trial has ended would pay for the trial's rows again.
-    start.disabled = true;
-    try {
-      await runTrial(
-        trial,
-        await uploadOf(form, options(data, t("{0} (trial)", nameOf(data)))),
-        preview.rows,
-        signal,
-      ).catch(rethrowPlainly);
-    } finally {
-      start.disabled = false;
-    }
+    await whileTrying(async () => {
+      const upload = await uploadOf(form, options(data, t("{0} (trial)", nameOf(data))));
+      const trial = await startTrial(upload).catch(rethrowPlainly);
+      draft.trials.push(trial);
+      await showTrial(trials, trial, signal, { scroll: true });
+    });
   });
+  const tryButton = h("button", { type: "button", onclick: tryRows }, t("Try {0} rows", TRIAL_ROWS));
   const start = h("button", { class: "primary" }, t("Start batch"));
   // Enter in a field must not spend money.
   const onkeydown = (event) =>
@@ -156,8 +163,8 @@ export async function uploadPage({ root, query, signal }) {
     "form",
     { class: "new-batch", onsubmit, onkeydown },
     h("div", { class: "steps" }, h("div", {}, steps(models, query.get("model"))), card(t("First prompts"), prompts)),
-    trial,
-    h("footer", {}, h("button", { type: "button", onclick: tryRows }, t("Try {0} rows", TRIAL_ROWS)), start),
+    trials,
+    h("footer", {}, tryButton, start),
   );
   const preview = livePreview(form, prompts, signal);
 
@@ -179,5 +186,12 @@ export async function uploadPage({ root, query, signal }) {
   });
   root.append(form);
   adapt();
+  restoreFields(form, draft, query.has("model") ? ["handler"] : [], adapt);
+  signal.addEventListener("abort", () => saveFields(form, draft));
+  if (form.elements.file.files.length) showColumns(form);
   preview.outdate();
+  const unlessDeleted = (error) => error.status === 404 || showError(error);
+  await whileTrying(() =>
+    Promise.all(draft.trials.map((each) => showTrial(trials, each, signal).catch(unlessDeleted))),
+  );
 }

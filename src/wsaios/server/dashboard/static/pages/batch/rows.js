@@ -41,6 +41,9 @@ export function rowReader(id) {
 const fieldOf = (object, name) =>
   object !== null && typeof object === "object" && Object.hasOwn(object, name) ? object[name] : null;
 const clamped = (value, kind = "") => h("div", { class: `clamp ${kind}` }, shortened(text(value ?? ""), 400));
+// The rows of a sample keep the numbers that they have in the file.
+const rowNumber = (batch, row) =>
+  number((Array.isArray(batch.meta.sample) && batch.meta.sample[row.row - 1]) || row.row);
 const isModel = (batch) => batch.handler.startsWith("model/");
 const errorOf = (row) => row.failure && (row.failure.kind ? failure(row.failure) : row.failure.message);
 const marks = (row) => [
@@ -71,11 +74,11 @@ async function showRow(batch, row) {
   const block = (value, kind) => h("pre", { class: kind }, shortened(text(value, 2), 100_000));
   const dialog = h(
     "dialog",
-    { class: "row", "aria-label": t("Row {0}", number(row.row)), onclose: () => dialog.remove() },
+    { class: "row", "aria-label": t("Row {0}", rowNumber(batch, row)), onclose: () => dialog.remove() },
     h(
       "header",
       {},
-      h("h2", {}, t("Row {0}", number(row.row))),
+      h("h2", {}, t("Row {0}", rowNumber(batch, row))),
       marks(row),
       h(
         "div",
@@ -160,7 +163,7 @@ export function rowTable(batch, { items: rows, fields }) {
             h(
               "tr",
               {},
-              h("td", { class: "number fit" }, link("tasks", row.id, number(row.row))),
+              h("td", { class: "number fit" }, link("tasks", row.id, rowNumber(batch, row))),
               inputs.map((name) => h("td", { class: "value" }, clamped(input(row, name)))),
               answerCells(batch, row, fields),
               batch.cascade && h("td", { class: "fit" }, row.model),

@@ -1,0 +1,32 @@
+// Keep the fields and the trials of a new batch while other pages are shown. They last until the tab is reloaded.
+import { credential } from "../../lib/api.js";
+
+let draft = null;
+// Whoever signs in next must not see the file or the prompt.
+addEventListener("wsaios:refresh", () => {
+  if (draft?.key !== credential.get()) draft = null;
+});
+
+export function currentDraft() {
+  draft ??= { key: credential.get(), fields: [], trials: [] };
+  return draft;
+}
+
+const fieldsOf = (form) => [...form.querySelectorAll("input, select, textarea")];
+
+export function saveFields(form, into) {
+  into.fields = fieldsOf(form).map(({ value, checked, files }) => ({ value, checked, files }));
+}
+
+/** Fill in the saved fields, except those named in `skipped`. `adapt` updates the choices that depend on a field. */
+export function restoreFields(form, { fields }, skipped, adapt) {
+  fieldsOf(form).forEach((field, index) => {
+    const saved = fields[index];
+    if (!saved || skipped.includes(field.name)) return;
+    if (field.type === "file") field.files = saved.files;
+    else if (["radio", "checkbox"].includes(field.type)) field.checked = saved.checked;
+    else if (!field.options || [...field.options].some(({ value }) => value === saved.value)) field.value = saved.value;
+    if (field.value) field.closest("details")?.setAttribute("open", "");
+    adapt();
+  });
+}
