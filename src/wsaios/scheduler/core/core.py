@@ -498,7 +498,7 @@ class Core:
             self.table.commit.facts.append((*_STOPPING, stopping or None))
 
     def _restrict_to_batch(self, event: ev.RestrictToBatch) -> None:
-        self.cycle.only = event.batch
+        self.cycle.only = self.cycle.stops.followed = event.batch
         self.cycle.wake("only")
         free_keys(self.table)
 
