@@ -44,6 +44,7 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, Self
 
+from wsaios.kernel.extras import install_command
 from wsaios.kernel.flaw import Flaw
 from wsaios.kernel.message import Message, Spelling, option, spell, spell_parts
 
@@ -490,9 +491,11 @@ class MissingExtra(OperatorError, ImportError):
     """An optional dependency is not installed; `command` installs `extra` and anything else that is needed."""
 
     def __init__(self, what: str, extra: str, then: str = "") -> None:
-        # WSAIOS is not on a package index, so the user must replace the placeholder path.
-        self.command = " && ".join([f"pip install '/path/to/the/clone[{extra}]'", *([then] if then else [])])
-        super().__init__(what + f" is not installed; run: {self.command}")
+        commands = [install_command(extra), *([then] if then else [])]
+        self.command = " && ".join(commands)
+        # The message does without &&, which Windows PowerShell lacks.
+        steps = ", and then: ".join(commands)
+        super().__init__(what + f" is not installed; to add the extra {extra!r}, run: {steps}")
         self.what = spell(what)
         self.extra = extra
 

@@ -109,7 +109,7 @@ def test_a_file_of_prompts_becomes_answers_and_its_html_stays_text(page, key, tm
     with page.expect_download() as download:
         press(page, "CSV")
     with download.value.path().open(encoding="utf-8-sig", newline="") as file:
-        answers = [(row["input_id"], row["result"]) for row in csv.DictReader(file)]
+        answers = [(next(iter(row.values())), row["result"]) for row in csv.DictReader(file)]
     assert answers == [("a", f"<b>Say</b>\n{HTML}"), ("b", "<b>Say</b>\n你好")]
     page.locator("tbody a").first.click()
     expect(card(page, "Result").locator("pre")).to_have_text(f"<b>Say</b>\n{HTML}")

@@ -17,6 +17,7 @@ from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, Scheduler
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, MissingExtra, Unacknowledged, UnknownTask
+from wsaios.kernel.extras import install_command
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.sdk.admin.copy import copy
 from wsaios.sdk.admin.health import contradictions, examine
@@ -221,7 +222,8 @@ def test_without_its_extra_it_says_what_to_install(
     with pytest.raises(MissingExtra) as caught:
         uses("postgresql://db/work")
     assert str(caught.value) == (
-        "asyncpg, the driver of PostgreSQL, is not installed; run: pip install '/path/to/the/clone[postgres]'"
+        "asyncpg, the driver of PostgreSQL, is not installed; to add the extra 'postgres', run: "
+        + install_command("postgres")
     )
 
 

@@ -54,6 +54,14 @@ def test_only_a_submitter_downloads_an_unfinished_upload_with_its_arguments(serv
     assert [row[name] for name in ("input_id", "state", "input_state", "text")] == ["k1", "unfinished", "NY", "'=1+1"]
     problem(viewer.get(path, params={"keep_columns": True}), 403)
     assert "text" not in ok(viewer.get(path))
+    assert ok(viewer.get(path, params={"readable": True})) == {
+        "key": "k1",
+        "row": 1,
+        "result": None,
+        "error": "Unfinished",
+    }
+    text = submitter.get(path, params={"format": "csv", "keep_columns": True, "readable": True}).content
+    assert text.decode("utf-8-sig").splitlines() == ["key,state,text,row,result,error", "k1,NY,'=1+1,1,,Unfinished"]
 
 
 def test_the_arguments_of_a_batch_with_stages_cannot_be_downloaded(http):

@@ -63,7 +63,7 @@ async def test_items_that_run_are_waited_for_when_the_next_ones_cannot_begin(
         ended = await second.run_end(left.id, timeout_s=SOON)
         (step,) = await second.run_steps(left.id)
         assert step.state == "failed"
-        assert "CEL, the language of expressions, is not installed; run: pip install" in str(step.failure)
+        assert "CEL, the language of expressions, is not installed; to add the extra" in str(step.failure)
         if on_failure == "fail":
             assert ended.state == "failed"
             assert ended.failure is not None

@@ -45,6 +45,19 @@ def test_a_batch_run_is_exported_with_the_ids_and_columns_of_its_input(bench, ba
     assert list(bench.folder.glob(".*")) == []
 
 
+@pytest.mark.parametrize("name", ["e.jsonl", "e.xlsx", "e.parquet"])
+def test_a_readable_export_starts_with_the_input_and_has_no_traceback(bench, batch, name):
+    assert export(bench, batch, name, "--keep-columns", "--readable").exit_code == 0
+    header, _, failed, _ = read_back(bench.folder / name)
+    assert header == ["name", "text", "row", "result", "error"]
+    assert failed == ["n-b", "b", 2, None, "ValueError: b"]
+
+
+def test_a_readable_export_keeps_the_name_of_the_id_column(bench, batch):
+    assert export(bench, batch, "e.csv", "--readable").exit_code == 0
+    assert read_back(bench.folder / "e.csv")[:2] == [["name", "row", "result", "error"], ["n-a", "1", "a", ""]]
+
+
 def test_the_arguments_take_the_place_of_an_input_that_has_changed(bench, batch):
     bench.texts("x", "y", "z")
     done = export(bench, batch, "e.csv", "--keep-columns")

@@ -175,6 +175,10 @@ def export(
     keep_failed: Annotated[
         bool, typer.Option("--keep-failed", help="Add an error column. Failed rows always keep their place.")
     ] = False,
+    readable: Annotated[
+        bool,
+        typer.Option("--readable", help="Put the input's columns first, and leave out tracebacks."),
+    ] = False,
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace the --out file if it exists.")] = False,
     ledger: LedgerOption = None,
     as_json: JsonOption = False,
@@ -183,7 +187,14 @@ def export(
     from wsaios.cli.batch.export import export_batch
 
     export_batch(
-        batch_id, out, ledger, keep_columns=keep_columns, keep_failed=keep_failed, overwrite=overwrite, as_json=as_json
+        batch_id,
+        out,
+        ledger,
+        keep_columns=keep_columns,
+        keep_failed=keep_failed,
+        readable=readable,
+        overwrite=overwrite,
+        as_json=as_json,
     )
 
 

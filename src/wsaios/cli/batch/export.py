@@ -25,6 +25,7 @@ def export_batch(  # the options of the command
     *,
     keep_columns: bool,
     keep_failed: bool,
+    readable: bool,
     overwrite: bool,
     as_json: bool,
 ) -> None:
@@ -36,7 +37,12 @@ def export_batch(  # the options of the command
             _refuse_existing(path, client.url, batch, overwrite=overwrite)
             original = _original_input(batch, keep_columns=keep_columns)
             rows = await BatchExport.open(
-                client.asked, batch, keep_columns=keep_columns, keep_failed=keep_failed, original=original
+                client.asked,
+                batch,
+                keep_columns=keep_columns,
+                keep_failed=keep_failed,
+                readable=readable,
+                original=original,
             )
             await _write(rows, path)
             return rows.states

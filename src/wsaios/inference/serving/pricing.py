@@ -6,6 +6,7 @@ from wsaios.config.file import Config
 from wsaios.config.models import EndpointConfig, ModelConfig, name_on_server
 from wsaios.config.prices import Price
 from wsaios.inference.published_prices import installed, is_public, published_price
+from wsaios.kernel.extras import install_command
 from wsaios.kernel.prices import PriceList
 
 
@@ -25,7 +26,7 @@ def provider_price(endpoints: Sequence[EndpointConfig]) -> PriceList | None:
 def why_unpriced(endpoints: Sequence[EndpointConfig]) -> str:
     """Return what keeps a model without a price from getting a published one; empty if there can be none."""
     if not installed() and any(is_public(each.base_url) for each in endpoints):
-        return "providers' published prices need pip install 'wsaios[prices]'"
+        return f"providers' published prices need the extra 'prices': {install_command('prices')}"
     if provider_price(endpoints) is not None:
         return 'its published price is in US dollars, and is used only if all your prices have currency = "USD"'
     return ""

@@ -24,10 +24,11 @@ from wsaios.sdk.batch.result_files import in_thread
 from wsaios.sdk.batch.row_ids import OriginalInput
 from wsaios.sdk.trial.trial import sample_in
 from wsaios.tables.output.formats import writer_for
-from wsaios.tables.output.layout import INPUT_PREFIX, ResultLayout, error_text, free_names
+from wsaios.tables.output.layout import INPUT_PREFIX, ResultLayout, error_text, free_name, free_names
 
 Ask = Callable[[requests.Request[Any]], Awaitable[Any]]
 _COLUMNS: Final = ("row", "id", "state", "result", "failure")
+_READABLE_COLUMNS: Final = ("row", "result")
 _INPUT_ID: Final = "input_id"
 _PAGE_ROWS: Final = 1000
 _encode_lines: Final = msgspec.json.Encoder().encode_lines
@@ -47,6 +48,7 @@ class BatchExport:
         self._ask = ask
         self._batch = batch
         self._layout = layout
+        self._readable = layout.own[-2:] == _READABLE_COLUMNS
         self._names = names
         self._original = original
         self._sample = sample_in(batch.meta, batch.rows)
@@ -61,6 +63,7 @@ class BatchExport:
         *,
         keep_columns: bool = False,
         keep_failed: bool = False,
+        readable: bool = False,
         specs: Mapping[str, HandlerSpec] | None = None,
         original: OriginalInput | None = None,
     ) -> Self:
@@ -71,6 +74,8 @@ class BatchExport:
             batch: the batch to write.
             keep_columns: add the input's columns: those of `original`, or else those that the ledger has.
             keep_failed: add a column with each row's error as text.
+            readable: write the layout for people: the input's columns first, and each row's error as text in place
+                of its task's id, state and failure.
             specs: the scheduler's handlers. A model's schema applies to a batch that has none.
             original: the input file of a batch from ``batch run``.
 
@@ -86,21 +91,27 @@ class BatchExport:
             last = (specs or {}).get(batch.then[-1].handler if batch.then else batch.handler)
             if last is not None and last.model is not None and last.model.schema is not None:
                 fields, answer = schema_fields(last.model.schema), type_of(last.model.schema)
-        has_ids = ID_COLUMN in batch.meta or (original is not None and original.id_column is not None)
-        own = (_INPUT_ID, *_COLUMNS) if has_ids else _COLUMNS
+        id_column = batch.meta.get(ID_COLUMN, None if original is None else original.id_column)
         inputs: Sequence[str] = ()
         if keep_columns:
             inputs = await (_input_names(ask, batch) if original is None else asyncio.to_thread(original.columns))
+        own = _READABLE_COLUMNS if readable else _COLUMNS
+        if id_column is not None and not readable:
+            own = (_INPUT_ID, *own)
+        elif id_column is not None and id_column not in inputs:
+            own = (free_name(id_column, (*own, *inputs, "error", "model"), INPUT_PREFIX), *own)
         names = free_names(inputs, own, INPUT_PREFIX)
         layout = ResultLayout.of(
             own,
             tuple(names.values()),
             fields or (),
-            keep_failed=keep_failed,
+            keep_failed=keep_failed or readable,
             names_model=batch.cascade is not None,
             answer=answer,
             originals=None if original is None else original.originals(names, "row"),
         )
+        if readable:
+            layout = msgspec.structs.replace(layout, leading=(*own[: own.index("row")], *layout.inputs))
         return cls(ask, batch, layout, names, original)
 
     async def lines(self) -> AsyncIterator[bytes]:
@@ -154,15 +165,16 @@ class BatchExport:
 
     def _line(self, row: RowResult, input_id: str | int | None, inputs: Mapping[str, Any]) -> dict[str, Any]:
         layout, failure = self._layout, row.failure
-        line: dict[str, Any] = {
-            "row": row.row if self._sample is None else self._sample[row.row - 1],
-            "id": row.id,
-            "state": row.state,
-            "result": msgspec.Raw(row.result) if row.result else None,
-            "failure": None if failure is None else msgspec.structs.asdict(failure),
-        }
-        if _INPUT_ID in layout.own:
-            line[_INPUT_ID] = input_id
+        number = row.row if self._sample is None else self._sample[row.row - 1]
+        result = msgspec.Raw(row.result) if row.result else None
+        line: dict[str, Any] = dict.fromkeys(layout.leading)
+        if self._readable:
+            line |= {"row": number, "result": result}
+        else:
+            details = None if failure is None else msgspec.structs.asdict(failure)
+            line |= {"row": number, "id": row.id, "state": row.state, "result": result, "failure": details}
+        if layout.own[0] != "row":
+            line[layout.own[0]] = input_id
         if layout.model is not None:
             line[layout.model] = row.model or None
         if row.truncated:
@@ -174,6 +186,8 @@ class BatchExport:
         line.update((column, inputs[name]) for name, column in self._names.items() if name in inputs)
         if layout.error is not None:
             line[layout.error] = failure and error_text(failure.kind or row.state.capitalize(), failure.message)
+            if self._readable and failure is None and row.state != "succeeded":
+                line[layout.error] = row.state.capitalize()  # this layout has no other column that would say so
         return line
 
 

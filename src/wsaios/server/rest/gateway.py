@@ -39,7 +39,13 @@ class OpenExport(Protocol):
     """Prepares the download of a batch."""
 
     async def __call__(
-        self, ask: Callable[[Request[Any]], Awaitable[Any]], batch: BatchView, *, keep_columns: bool, keep_failed: bool
+        self,
+        ask: Callable[[Request[Any]], Awaitable[Any]],
+        batch: BatchView,
+        *,
+        keep_columns: bool,
+        keep_failed: bool,
+        readable: bool,
     ) -> Export:
         """Find the columns. Everything is read through `ask`, which checks the caller's rights."""
 

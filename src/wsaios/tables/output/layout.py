@@ -32,6 +32,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
         answer: The type that a schema gives to the results, or None if they have no schema.
         originals: The `inputs` with the types that they have in the input, or None if its format has only JSON's.
         correct: The column that says whether a result is the expected one, or None if none are expected.
+        leading: The columns that are moved to the front.
     """
 
     own: tuple[str, ...]
@@ -45,6 +46,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
     answer: ValueType | None = None
     originals: Originals | None = None
     correct: str | None = None
+    leading: tuple[str, ...] = ()
 
     @classmethod
     def of(
@@ -94,6 +96,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
         beside = (name for name in (self.correct, self.model) if name is not None)
         warning = (self.prompt_warning,) if any_warning else ()
         first = (*self.own, *beside, *marker, *warning, *thinking, *self.inputs)
+        first = tuple(dict.fromkeys((*self.leading, *first)))
         last = () if self.error is None else (self.error,)
         if as_lines:
             return Table((*first, *last), lines, stop, skip=skip)

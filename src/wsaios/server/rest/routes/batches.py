@@ -203,14 +203,18 @@ async def download_batch_results(
     *,
     keep_columns: bool = False,
     keep_failed: bool = False,
+    readable: bool = False,
 ) -> Response:
     """Download all rows of a batch, finished or not, with their results, in input order.
 
     `keep_columns` adds the input's columns, and needs the role submitter. Failed rows always keep their
-    place; `keep_failed` adds the column `error`, which has their `failure` as text.
+    place; `keep_failed` adds the column `error`, which has their `failure` as text. `readable` puts the input's
+    columns first, and has `error` in place of `id`, `state` and `failure`.
     """
     batch = await call.guard.ask(requests.BatchStatusOf(number_in_path(batch_id, "batch")))
-    rows = await call.gateway.open_export(call.guard.ask, batch, keep_columns=keep_columns, keep_failed=keep_failed)
+    rows = await call.gateway.open_export(
+        call.guard.ask, batch, keep_columns=keep_columns, keep_failed=keep_failed, readable=readable
+    )
     name = f"{batch_id}.{format}"
     if format == "jsonl":
         headers = {"Content-Disposition": f'attachment; filename="{name}"'}

@@ -70,7 +70,11 @@ function downloads(batch, hasInputs) {
   const keepColumns = () => document.getElementById("keep-columns").checked;
   const save = (format) =>
     busy(() =>
-      download(`/batches/${batch.id}/download`, { format, keep_columns: keepColumns() }, `${batch.id}.${format}`),
+      download(
+        `/batches/${batch.id}/download`,
+        { format, keep_columns: keepColumns(), readable: true },
+        `${batch.id}.${format}`,
+      ),
     );
   return h(
     "div",

@@ -137,7 +137,7 @@ def test_a_pyyaml_without_libyaml_is_reported_with_what_to_install(monkeypatch: 
     monkeypatch.delattr(yaml, "CSafeLoader")
     with pytest.raises(MissingExtra) as caught:
         value_of("a: 1")
-    assert caught.value.command == (
-        "pip install '/path/to/the/clone[workflows]' && pip install --force-reinstall --only-binary :all: PyYAML"
-    )
-    assert str(caught.value) == f"PyYAML with libyaml is not installed; run: {caught.value.command}"
+    reinstall = "pip install --force-reinstall --only-binary :all: PyYAML"
+    assert caught.value.command.endswith(f" && {reinstall}")
+    assert str(caught.value).startswith("PyYAML with libyaml is not installed; to add the extra 'workflows', run: pip")
+    assert str(caught.value).endswith(f", and then: {reinstall}")

@@ -1,0 +1,32 @@
+"""The command that errors give for a missing extra."""
+
+import shlex
+import tomllib
+from importlib import metadata
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+
+from wsaios.kernel.extras import install_command
+
+PROJECT = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+
+
+@pytest.mark.parametrize("extra", ["excel", "fast", "prices", "server"])
+def test_the_command_names_the_libraries_of_the_extra_and_never_the_package(extra):
+    pip, install, *arguments = shlex.split(install_command(extra))
+    named = {Requirement(each).name.lower() for each in arguments}
+    declared = {Requirement(each).name.lower() for each in PROJECT["optional-dependencies"][extra]}
+    assert (pip, install) == ("pip", "install")
+    assert declared - {"wsaios"} <= named
+    assert "wsaios" not in named
+    assert not any("extra" in each for each in arguments)
+
+
+def test_a_clone_that_is_not_installed_is_told_to_install_itself(monkeypatch):
+    def missing(name):
+        raise metadata.PackageNotFoundError(name)
+
+    monkeypatch.setattr(metadata, "requires", missing)
+    assert install_command("excel") == 'pip install ".[excel]"'
