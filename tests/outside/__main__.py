@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from pathlib import Path
 from xml.etree import ElementTree as ET
 
@@ -19,43 +20,38 @@ from tests.outside.servers import MODEL
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
 SERVERS = {"llama.cpp": servers.llama_cpp, "ollama": servers.ollama}
-SAMPLE = ("test_invoke", "test_stream", "test_conversation", "test_usage_metadata", "test_usage_metadata_streaming")
+SAMPLE = (
+    "test_invoke",
+    "test_stream",
+    "test_conversation",
+    "test_usage_metadata",
+    "test_usage_metadata_streaming",
+    "test_invoke_with_model_override",
+    "test_ainvoke_with_model_override",
+)
 """These hold whatever words the model writes."""
 BASELINES = {"passed_on": ["direct"], "translated": ["direct", "direct_responses"], "anthropic": ["direct"]}
 """The routes through WSAIOS, each with those on which a test must have passed for it to count."""
-_CONFIG = """
-[models.passed_on]
-model = "{model}"
-base_url = "{url}"
-[models.translated]
-model = "{model}"
-base_url = "{url}"
-responses_api = false
-[models.anthropic]
-backend = "anthropic"
-model = "{model}"
-base_url = "{url}"
-"""
+_SETTINGS = {"passed_on": "", "translated": "responses_api = false", "anthropic": 'backend = "anthropic"'}
 _FOREIGN = ("WSAIOS_", "OPENAI_", "ANTHROPIC_", "LANGCHAIN_", "LANGSMITH_")
+
+
+def configure(folder, url):
+    """Give each route a folder, whose configuration has the model under the server's own name for it.
+
+    An answer names the model as its server does, and LangChain's tests expect that to be the name they asked for.
+    """
+    for route, settings in _SETTINGS.items():
+        (folder / route).mkdir()
+        (folder / route / "wsaios.toml").write_text(f'[models.{MODEL}]\nbase_url = "{url}"\n{settings}\n')
 
 
 def batch_problems(folder):
     """Run a small batch on each backend, and return what is wrong with the results."""
     countries, problems = ["France", "Japan", "Italy"], []
     (folder / "in.csv").write_text("\n".join(["country", *countries]))
-    for model in ("passed_on", "anthropic"):
-        command = [
-            sys.executable,
-            "-m",
-            "wsaios",
-            "batch",
-            "run",
-            "in.csv",
-            "--model",
-            model,
-            "--out",
-            f"{model}.jsonl",
-        ]
+    for route in ("passed_on", "anthropic"):
+        command = [sys.executable, "-m", "wsaios", "batch", "run", "../in.csv", "--model", MODEL, "--out", "out.jsonl"]
         command += [
             "--prompt",
             "What is the capital of {country}?",
@@ -64,21 +60,22 @@ def batch_problems(folder):
             "--param",
             "temperature=0",
         ]
-        done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
-        lines = (folder / f"{model}.jsonl").read_text().splitlines() if done.returncode == 0 else []
+        done = subprocess.run(command, cwd=folder / route, capture_output=True, text=True, check=False)
+        lines = (folder / route / "out.jsonl").read_text().splitlines() if done.returncode == 0 else []
         answers = [json.loads(each)["result"] for each in lines]
-        print(f"  batch run, {model}: {answers}", flush=True)
+        print(f"  batch run, {route}: {answers}", flush=True)
         # The model's words may differ between processors, so they are not compared with fixed ones.
         if len(set(filter(None, answers))) != len(countries):
-            problems.append(f"batch run with the model {model} did not give each row its own answer:\n{done.stderr}")
+            problems.append(f"batch run on the route {route} did not give each row its own answer:\n{done.stderr}")
     return problems
 
 
 def langchain_results(name, folder, url, *, whole):
     """Return the outcome of each test that ran, by route: None if it passed, and otherwise the failure's message."""
-    with Served(folder) as gateway:
+    with ExitStack() as stack:
+        gateways = {each: stack.enter_context(Served(folder / each)) for each in BASELINES}
         routes = {each: {"base_url": url, "model": MODEL} for each in ("direct", "direct_responses")}
-        routes |= {each: {"base_url": f"{gateway.url}/v1", "model": each} for each in BASELINES}
+        routes |= {each: {"base_url": f"{gateway.url}/v1", "model": MODEL} for each, gateway in gateways.items()}
         for route, settings in routes.items():
             settings |= {"api_key": ADMIN_KEY, "use_responses_api": route in {"direct_responses", "translated"}}
         suite, report = f"{servers.HERE / 'langchain_suite.py'}::TestChat", folder / "report.xml"
@@ -137,7 +134,7 @@ def main():
         print(name, flush=True)
         begun_s = time.monotonic()
         with tempfile.TemporaryDirectory() as temporary, SERVERS[name](folder := Path(temporary)) as url:
-            (folder / "wsaios.toml").write_text(_CONFIG.format(model=MODEL, url=url))
+            configure(folder, url)
             found = batch_problems(folder)
             found += suite_problems(langchain_results(name, folder, url, whole=arguments.all))
         problems += [f"{name}: {each}" for each in found]
