@@ -213,7 +213,7 @@ def render_charts(report: Report) -> str:
     first = report.points[0].size["waiting"]
     about = (
         f"lanes, tenants and handlers with {int(first):,} waiting tasks; fdatasync p50 {report.disk.p50_ms:.2f} ms; "
-        f"{report.machine.processor}, commit {report.machine.commit[:10]}"
+        f"{report.machine.processor}"
     )
     title = f"Cost per task by backlog, lanes, tenants and handlers, on {report.ledger}"
     return render_svg(title, about, [row for row in rows if row])

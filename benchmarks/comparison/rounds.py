@@ -46,7 +46,7 @@ def measure(systems: list[System], runs: int, folder: Path, results: Path) -> in
     report = Report(host, began.isoformat(), rows, outcomes, failed)
     stem.with_suffix(".json").write_bytes(msgspec.json.format(msgspec.json.encode(report), indent=1))
     stem.with_suffix(".md").write_text(text, encoding="utf-8")
-    footnote = f"{host.processor}, {host.cores} cores; commit {host.commit[:12]}; {LEGEND}"
+    footnote = f"{host.processor}, {host.cores} cores; {LEGEND}"
     stem.with_suffix(".svg").write_text(render_svg(rows, footnote), encoding="utf-8")
     print(f"{stem}.json, .md, .svg")
     return 1 if failed else 0
