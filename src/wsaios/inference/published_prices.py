@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
 _PUBLIC_HOST: Final = re.compile(r".+\.(?!(?:local|localhost|internal|svc|test)$)[a-z]+")
 _EPOCH: Final = date(1970, 1, 1)
-_TIER_NAMES: Final = ({"service_tier"}, {"speed"})
-"""The conditions of the price variants that count as service tiers. Anthropic calls its tier ``fast`` a speed."""
+_TIER_NAMES: Final = ({"service_tier"}, {"speed"}, {"processing"})
+"""The conditions of the price variants that count as service tiers. ``fast`` is a speed, and ``batch`` a processing."""
 
 
 def installed() -> bool:

@@ -46,7 +46,7 @@ def bill(provider, info, context, **tokens):
 
 
 @pytest.mark.parametrize("form", ["whole", "streamed", "responses"])
-@pytest.mark.parametrize("asked, served", [(None, "priority"), ("flex", "default"), ("flex", None)])
+@pytest.mark.parametrize("asked, served", [(None, "priority"), ("flex", "default"), ("flex", None), ("batch", "batch")])
 async def test_the_tier_that_served_a_request_sets_its_price(charged, form, asked, served):
     provider, info = model_with("openai", {"service_tier": "flex"})
     params = {"service_tier": asked} if asked else {}
@@ -58,7 +58,7 @@ async def test_the_tier_that_served_a_request_sets_its_price(charged, form, aske
     elif form == "responses":
         arguments = {"url": "/v1/responses", "body": {"input": "hi", **params}}
         reply = Reply(200, {"status": "completed", "output": []} | said)
-    expected = bill(provider, info, {"service_tier": served or asked}, input_tokens=7000, output_tokens=2000)
+    expected = bill(provider, info, {"service_tier": served}, input_tokens=7000, output_tokens=2000)
     assert await charged(provider, info, arguments, reply) == expected
 
 

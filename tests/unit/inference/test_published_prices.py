@@ -28,7 +28,7 @@ def test_a_request_costs_what_the_library_says_at_any_length_time_and_service_ti
             continue
         for read in (1000, 200_000, 200_001, 300_000):
             at = datetime.now(UTC) + timedelta(days=random.uniform(0, 400))
-            tier = random.choice(["", "flex", "priority", "auto"])
+            tier = random.choice(["", "flex", "priority", "auto", "batch"])
             charge = Charge("model/m", read, 500, 300, 200, 100, service_tier=tier)
             usage = Usage(
                 input_tokens=read,
@@ -37,8 +37,10 @@ def test_a_request_costs_what_the_library_says_at_any_length_time_and_service_ti
                 cache_write_tokens=200,
                 output_reasoning_tokens=100,
             )
-            context = {"service_tier": tier} if tier else None
+            context = {"processing" if tier == "batch" else "service_tier": tier} if tier else None
             bill = info.calc_price(usage, provider, genai_request_timestamp=at, price_context=context).total_price
+            if tier == "batch" and not any(each.when == context for each in info.price_variants or ()):
+                bill /= 2
             assert price.nanocost(charge, int(at.timestamp() * 1e6)) == pytest.approx(float(bill) * 1e9, abs=1), info.id
             compared += 1
     assert compared >= 8

@@ -71,7 +71,8 @@ class CostEstimator:
         self.input_tokens += read
         if self.max_output_tokens is not None:
             self.max_output_tokens = self.max_output_tokens + written if written else None
-        online_tier = str(given.params.get("service_tier") or "")
+        asked_tier = str(given.params.get("service_tier") or "")
+        online_tier = "" if asked_tier == BATCH_TIER else asked_tier
         for name, price, _ in filter(None, (self._model, self._cheap)):
             if price is None:
                 continue

@@ -16,6 +16,7 @@ from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.estimates import estimate_input, estimate_output
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.prices import BATCH_TIER
 from wsaios.kernel.usage import Charge, Spend
 
 _MAX_TOKENS: Final = 10**9
@@ -93,9 +94,9 @@ class Meter:
                 self._reasons[given.row] = answer.finish_reason
             if unanswered or self._remote:
                 answer = _completed(answer, given, pieces, reported=known, broken=unanswered)
-            self._context._charge(given.row, self._charge_of(given, answer))  # noqa: SLF001  # not public
+            self._context._charge(given.row, self._charge_of(answer))  # noqa: SLF001  # not public
 
-    def _charge_of(self, given: ModelInput, answer: ModelOutput) -> Charge:
+    def _charge_of(self, answer: ModelOutput) -> Charge:
         """Return a request's counts, with no kind exceeding the total that includes it."""
         read, written = safe_count(answer.input_tokens), safe_count(answer.output_tokens)
         cached = min(safe_count(answer.cached_input_tokens), read)
@@ -109,9 +110,8 @@ class Meter:
             reasoning_tokens=min(safe_count(answer.reasoning_tokens), written),
             estimated=bool(answer.estimated),
             counted=answer.input_tokens is not None or answer.output_tokens is not None,
-            service_tier=safe_name(
-                answer.service_tier or given.params.get("speed") or given.params.get("service_tier") or ""
-            ),
+            # A server may echo the tier that was asked for. Only a call that we sent in a batch costs the batch price.
+            service_tier="" if answer.service_tier == BATCH_TIER else safe_name(answer.service_tier or ""),
             long_cache_write_tokens=min(safe_count(answer.long_cache_write_tokens), stored),
         )
 
