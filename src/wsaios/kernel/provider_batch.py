@@ -16,6 +16,8 @@ SHOWN: Final = "provider_batches"
 """The key of a batch's metadata for the views of its latest jobs."""
 PACE: Final = "provider_batch_pace"
 """The key of a batch's metadata for what is known about its online rate."""
+MEASURED: Final = "provider_batch_sizes"
+"""The key of a batch's metadata for the sizes that its rows were found to have, by handler."""
 PREPARING: Final = "preparing"
 """The state of a job whose creation has not been requested."""
 UNCONFIRMED: Final = "unconfirmed"
@@ -35,6 +37,8 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
         account: A short digest of the URL and the credentials.
         input_tokens: The estimated input of all rows.
         reserved_tokens, reserved_nanocost: The most that the rows may use, until all their results are committed.
+        margin_tokens: Further tokens that are reserved for attachments, and for answers without a limit.
+        attachments, attached_bytes: The most that one row has.
         state: `PREPARING`, `UNCONFIRMED`, or the provider's word for it.
         creating_us: When its creation was about to be requested.
         done: How many rows the provider says it has finished.
@@ -53,6 +57,9 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     input_tokens: int = 0
     reserved_tokens: int = 0
     reserved_nanocost: int = 0
+    margin_tokens: int = 0
+    attachments: int = 0
+    attached_bytes: int = 0
     state: str = PREPARING
     creating_us: int = 0
     id: str = ""

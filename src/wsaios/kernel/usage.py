@@ -193,6 +193,10 @@ class Subtotal(msgspec.Struct, frozen=True, array_like=True):
         return f"{owner}\x1f" if day is None else f"{owner}\x1f{day:07d}\x1f"
 
 
+QUOTA_USED_UP: Final = "QuotaUsedUp"
+"""The failure kind of an online call that did not start, because nothing was left of its tenant's quota."""
+
+
 class Cap(msgspec.Struct, frozen=True):
     """The tokens and the cost after which no more calls may start. None means no cap.
 

@@ -1,5 +1,7 @@
 """A batch's cap and a tenant's quota bound what the provider bills, however the batch was submitted."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, rows_of, until
@@ -42,6 +44,16 @@ def test_accepted_work_over_a_quota_waits_and_says_why(server, provider):
     assert sum(provider.bill) == 45
     batch_helpers.until(lambda: http.post("/batches", json=body).status_code == 429)
     assert sum(provider.bill) == 45
+
+
+def test_online_calls_that_arrive_together_keep_to_the_quota(server, provider):
+    http = server.client(server.new_key("bursty", "submitter"), base_url=f"{server.url}/v1")
+    body = {"model": "chat", "messages": [{"role": "user", "content": "hi"}]}
+    with ThreadPoolExecutor(12) as threads:
+        answers = list(threads.map(lambda _: http.post("/chat/completions", json=body), range(12)))
+    assert sum(provider.bill) == 18
+    assert sorted(each.status_code for each in answers) == [200] * 2 + [429] * 10
+    assert {each.json()["error"]["code"] for each in answers if each.is_error} == {"insufficient_quota"}
 
 
 def test_a_repeated_post_with_another_cap_is_refused(server):

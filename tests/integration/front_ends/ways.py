@@ -12,7 +12,7 @@ from wsaios import AsyncClient, Scheduler
 
 RUNNING = 4
 CONFIG = f"[models.chat]\nrunning = {RUNNING}\nonline_reserved = 0\nprice = {{input = 1000, output = 4000}}\n"
-CONFIG += "[models.unpriced]\n[access.quotas.small]\ntokens = 45\n"
+CONFIG += "[models.unpriced]\n[access.quotas.small]\ntokens = 45\n[access.quotas.bursty]\ntokens = 18\n"
 """An answer has 7 input and 2 output tokens, so it costs 0.015."""
 HANDLER = "model/chat"
 

@@ -159,6 +159,21 @@ async def test_cap_reserves_the_longest_answer_for_each_row_sent(openai):
     assert_paid_once(openai, results, usage)
 
 
+async def test_cap_sends_one_row_with_an_image_to_measure_it(openai):
+    image = {"type": "image_url", "image_url": {"url": "data:image/png;base64,AAAA"}}
+    rows = [{"messages": [{"role": "user", "content": each} for each in ([image], f"n{n}")]} for n in range(6)]
+    view, _, _ = await run(rows, params={"max_tokens": 20}, token_budget=1000)
+    assert (view.ended, [each.rows for each in view.provider_batches]) == ({"succeeded": 6}, [1, 5])
+
+
+async def test_cap_measures_a_later_model_whose_answers_have_no_limit(openai):
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_model("judge", backend="openai")
+        options = {"params": {"max_tokens": 20}, "token_budget": 1000, "then": ["model/judge"]}
+        view = await finished(scheduler, await submit(scheduler, **options))
+    assert (view.ended, [each.rows for each in view.provider_batches][:2]) == ({"succeeded": 6}, [6, 1])
+
+
 async def test_cap_without_a_limit_on_answers_sends_nothing(openai):
     async with Scheduler(LEDGER) as scheduler:
         with pytest.raises(InvalidInput, match=r'give params=."max_tokens"'):

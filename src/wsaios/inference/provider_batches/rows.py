@@ -28,6 +28,7 @@ from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, Unusa
 from wsaios.kernel.prices import BATCH_TIER
 from wsaios.kernel.provider_batch import Ref
 from wsaios.kernel.usage import Charge
+from wsaios.scheduler.planning.model_inputs import estimate_text_tokens
 from wsaios.scheduler.planning.provider_batch_options import ANSWER_LIMITS
 
 _EMBEDDINGS: Final = "/embeddings"
@@ -107,7 +108,10 @@ def line_for(attempt: Attempt, given: ModelInput, api: BatchApi, kind: str, sche
         len(formats) > 1,
     )
     limit = 0 if path == _EMBEDDINGS else _answer_limit(request.get("body") or request["params"])
-    size = RowSize((attempt.task, attempt.fence), estimate_input(given), limit)
+    # The model reads the schema too.
+    schema = (formats or [body.get("response_format")])[0]
+    read = estimate_input(given) + (estimate_text_tokens(msgspec.json.encode(schema).decode()) if schema else 0)
+    size = RowSize((attempt.task, attempt.fence), read, limit, *_attachments_of(given))
     return Line(size, path, msgspec.json.encode(request), msgspec.json.encode(reading), key)
 
 
@@ -220,6 +224,14 @@ def _request(given: ModelInput, kind: str) -> tuple[str, dict[str, Any]]:
     if kind == "completions":
         return "/completions", {**given.params, "prompt": given.text}
     return "/chat/completions", {**given.params, "messages": given.messages}
+
+
+def _attachments_of(given: ModelInput) -> tuple[int, int, int]:
+    """Return the number of images, the number of other attachments, and the size of all in bytes."""
+    contents = (each["content"] for each in given.messages if isinstance(each.get("content"), list))
+    parts = [part for content in contents for part in content if isinstance(part, dict) and "text" not in part]
+    images = sum("image_url" in part for part in parts)
+    return images, len(parts) - images, sum(len(msgspec.json.encode(part)) for part in parts)
 
 
 def _answer_limit(body: dict[str, Any]) -> int | None:

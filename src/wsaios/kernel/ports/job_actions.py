@@ -9,11 +9,22 @@ from wsaios.kernel.record import RecordChange
 
 
 class RowSize(msgspec.Struct, frozen=True, gc=False):
-    """An attempt with its estimated input, and the limit on its output; None if there is no limit."""
+    """An attempt with its estimated input, and the limit on its output; None if there is no limit.
+
+    The estimate leaves out its `images` and its `documents`, which are all other attachments.
+    """
 
     ref: Ref
     input_tokens: int
     output_tokens: int | None
+    images: int = 0
+    documents: int = 0
+    attached_bytes: int = 0
+
+    @property
+    def attachments(self) -> int:
+        """The number of its images and documents."""
+        return self.images + self.documents
 
 
 class WantRows(msgspec.Struct, frozen=True):

@@ -9,7 +9,7 @@ from wsaios.kernel.batch_definition import DEFINITION, STOP, BatchDefinition, pu
 from wsaios.kernel.cascade import CASCADE
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.provider_batch import PACE, SHOWN
+from wsaios.kernel.provider_batch import MEASURED, PACE, SHOWN
 from wsaios.kernel.reuse import AWAITED_JOBS, PAYS_AGAIN, REUSED
 from wsaios.kernel.stage import Meta, Stage
 from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
@@ -57,7 +57,7 @@ def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, s
     Raises:
         InvalidInput: an option could have no effect.
     """
-    own = {DEFINITION, STOP, REUSED, AWAITED_JOBS, PAYS_AGAIN, SHOWN, PACE, CASCADE}
+    own = {DEFINITION, STOP, REUSED, AWAITED_JOBS, PAYS_AGAIN, SHOWN, PACE, MEASURED, CASCADE}
     kept = {name: value for name, value in meta.items() if name not in own}
     put_definition(kept, new_definition(options, template.handler, template.then, specs))
     return kept

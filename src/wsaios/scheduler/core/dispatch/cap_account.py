@@ -71,6 +71,16 @@ class CapAccount:
         estimate.tokens += (spend.tokens - estimate.tokens) * weight
         estimate.nanocost += (spend.nanocost - estimate.nanocost) * weight
 
+    def has_average(self, handler: str) -> bool:
+        """Return whether a row of a handler has been measured."""
+        return handler in self._estimates
+
+    def reserved_by(self, running: Mapping[str, int]) -> Spend:
+        """Return what running rows reserve. `running` counts them by handler."""
+        rows = [(each, running.get(name, 0)) for name, each in self._estimates.items()]
+        tokens = sum(each.tokens * count for each, count in rows)
+        return Spend(tokens=round(tokens), nanocost=round(sum(each.nanocost * count for each, count in rows)))
+
     def rows_allowed(self, cap: Cap, handler: str, running: Mapping[str, int]) -> int:
         """Return how many rows of a handler may start. `running` counts the running rows by handler."""
         if self.spent is None:

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -11,7 +12,8 @@ from wsaios.kernel.batch_definition import DEFINITION, Stop, definition_of, hand
 from wsaios.kernel.limit import EACH
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.ports.ledger import Answer, RecordsBetween
-from wsaios.kernel.task import MODEL, Flag, Shard
+from wsaios.kernel.states import State
+from wsaios.kernel.task import MODEL, Failure, Flag, NewTask, Shard
 from wsaios.kernel.usage import (
     BILLION,
     BY_BATCH,
@@ -19,6 +21,7 @@ from wsaios.kernel.usage import (
     COST,
     DAY_US,
     NOTHING,
+    QUOTA_USED_UP,
     TOKENS,
     Cap,
     Spend,
@@ -29,6 +32,7 @@ from wsaios.kernel.usage import (
 from wsaios.kernel.views import amount, moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.cap_account import CapAccount
+from wsaios.scheduler.core.dispatch.online_sizes import OnlineSizes
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -50,8 +54,8 @@ class Caps:
 
     A batch that reaches its own cap stops. The work of a tenant that reaches its quota waits.
 
-    A quota applies to models, and to other handlers once they have reported usage. It does not delay online calls,
-    because their callers are waiting. Those are refused at submission instead.
+    A quota applies to models, and to other handlers once they have reported usage. An online call waits only for
+    running calls. If the quota has no room without them, it fails, because its caller is waiting.
 
     Attributes:
         quotas: By tenant, or by ``*`` for each tenant that is not listed. None exempts a tenant.
@@ -68,6 +72,8 @@ class Caps:
         self.quotas: Mapping[str, Cap | None] = {}
         self.accounts: dict[Owner, CapAccount] = {}
         self.reserved: Callable[[Owner], Spend | None] = lambda _: None
+        self._online = OnlineSizes(table)
+        table.online_call_made = self._note_online_call
 
     def set_quotas(self, quotas: Mapping[str, Cap | None]) -> None:
         """Replace the tenants' quotas. If they have changed, the tenants' usage is loaded again."""
@@ -81,11 +87,17 @@ class Caps:
         return bool(self.quotas) or (batch is not None and DEFINITION in batch.meta)
 
     def rows_allowed(self, window: ShardWindow, most: int) -> int:
-        """Return how many of `most` rows of a window may start now. If none may, park the window."""
+        """Return how many of `most` rows of a window may start now. If none may, park it or fail its online call."""
         shard, reason = window.shard, RESERVED
-        if (quota := self._cap(shard.tenant)) is not None and not _is_online(window):
+        if (quota := self._cap(shard.tenant)) is not None:
             account = self._account(shard.tenant, quota)
-            if account.spent is None or account.meters(shard.handler):
+            if account.spent is not None and account.meters(shard.handler) and _is_online(window):
+                left = quota.minus(account.spent + (self.reserved(shard.tenant) or NOTHING))
+                if left.reached(NOTHING):
+                    self._refuse(window)
+                    return 0
+                most = min(most, self._online_calls(window, account, left))
+            elif account.spent is None or account.meters(shard.handler):
                 most = min(most, self._rows(shard.tenant, quota, shard.handler))
                 reason = USED_UP if account.spent is not None and quota.reached(account.spent) else RESERVED
         if (cap := self._cap(shard.batch)) is not None:
@@ -110,7 +122,7 @@ class Caps:
         for (owner, cap), account in zip(caps, accounts, strict=True):
             if account.spent is None or account.uncounted:
                 return None
-            left.append(cap.minus(account.spent + (self.reserved(owner) or NOTHING)))
+            left.append(cap.minus(account.spent + (self.reserved(owner) or NOTHING) + self._in_flight(owner)))
         return left
 
     def record(self, shard: Shard, spend: Spend, *, whole: bool) -> None:
@@ -221,11 +233,41 @@ class Caps:
         account, executor = self.accounts[owner], self._table.executor
         if (reserved := self.reserved(owner)) is not None:
             cap = cap.minus(reserved)
+        if isinstance(owner, str):
+            cap = cap.minus(self._online.reserved(owner, account))
         # Counting the owner's running rows takes a pass over all slots, which is needless far from the cap.
         rows = account.rows_surely_allowed(cap, handler, executor.slots.attempts())
         if rows >= executor.handlers[handler].batch_size:
             return rows
         return account.rows_allowed(cap, handler, self._running(owner))
+
+    def _note_online_call(self, new: NewTask) -> None:
+        if self.quotas and self._cap(new.tenant) is not None and new.handler.startswith(MODEL):
+            self._online.add(new)
+
+    def _online_calls(self, window: ShardWindow, account: CapAccount, left: Cap) -> int:
+        """Return how many of a window's online calls fit into what is `left` of a quota, at most one micro-batch."""
+        shard = window.shard
+        reserved, most = self._in_flight(shard.tenant), self._table.executor.handlers[shard.handler].batch_size
+        for count, (_, number) in enumerate(islice(window, most)):
+            if left.reached(reserved):
+                return count
+            reserved += account.reserved_by({shard.handler: 1})
+            reserved += self._online.beyond_average(shard.tenant, account, number)
+        return most
+
+    def _refuse(self, window: ShardWindow) -> None:
+        reason = f"the quota of the tenant {window.shard.tenant!r} is used up, or reserved for a provider's batch"
+        (task,) = window.take(1, self._table.now_us)
+        self._table.close(task, State.FAILED, reason, failure=Failure(QUOTA_USED_UP, reason))
+        self._table.executor.touch(window)
+        self._online.forget(window.shard.tenant, task.id)
+
+    def _in_flight(self, owner: Owner) -> Spend:
+        """Return what the running calls of a batch or tenant reserve."""
+        account = self.accounts[owner]
+        reserved = account.reserved_by(self._running(owner))
+        return reserved + self._online.reserved(owner, account) if isinstance(owner, str) else reserved
 
     def _running(self, owner: Owner) -> Counter[str]:
         # A call that waits for subtasks must reserve none of its tenant's quota, or they might never start.

@@ -83,7 +83,8 @@ class ProviderRows:
         jobs = [job for job in self.jobs.values() if owner in (job.batch, job.tenant) and job.settled < job.rows]
         if not jobs:
             return None
-        return Spend(tokens=sum(j.reserved_tokens for j in jobs), nanocost=sum(j.reserved_nanocost for j in jobs))
+        tokens = sum(job.reserved_tokens + job.margin_tokens for job in jobs)
+        return Spend(tokens=tokens, nanocost=sum(j.reserved_nanocost for j in jobs))
 
     def is_live(self, ref: Ref) -> bool:
         """Return whether this is still the task's current attempt, and is in the provider lane."""

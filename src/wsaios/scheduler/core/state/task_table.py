@@ -18,7 +18,19 @@ from wsaios.kernel.provider_batch import AT_PROVIDER
 from wsaios.kernel.record import TRANSIENT_RESULT_US, TRANSIENT_RESULTS, RecordChange
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import ALLOWED, State
-from wsaios.kernel.task import CALLBACK_HANDLER, HISTORY_KEPT, Batch, Codec, Failure, Flag, Outcome, Shard, Task, keyed
+from wsaios.kernel.task import (
+    CALLBACK_HANDLER,
+    HISTORY_KEPT,
+    Batch,
+    Codec,
+    Failure,
+    Flag,
+    NewTask,
+    Outcome,
+    Shard,
+    Task,
+    keyed,
+)
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
@@ -50,7 +62,8 @@ class CascadeHooks(Protocol):
 class TaskTable(WorkingSet):
     """In-memory tasks; validates and records every state transition.
 
-    `key_freed` is called whenever capacity becomes free under a concurrency key.
+    `key_freed` is called whenever capacity becomes free under a concurrency key, and `online_call_made` with each new
+    online call.
     """
 
     key_freed: Callable[[Key], None]
@@ -61,6 +74,7 @@ class TaskTable(WorkingSet):
     def __init__(self, executor: Executor, opening: RecoveryState) -> None:
         super().__init__(executor, opening)
         self.stage_counts = StageCounts(self)
+        self.online_call_made: Callable[[NewTask], None] = lambda _: None
 
     def add(self, task: Task, payload: Payload) -> None:
         """Accept a new task. Its first history entry must already exist."""

@@ -277,6 +277,7 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
     body.depth, body.callback = depth or new.depth, new.callback
     if new.transient and not batch:
         body.flags = Flag.TRANSIENT
+        table.online_call_made(new)
     if new.max_cost is not None and not batch:
         body.durable = Durable(budget=Budget(round(new.max_cost * BILLION)))
     if new.path_us:

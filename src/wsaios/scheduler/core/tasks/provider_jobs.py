@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from wsaios.kernel import provider_batch as pb
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.cascade import CASCADE
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, Report, Returned, Verdict
 from wsaios.kernel.ports.events import ActOnJob
@@ -27,12 +28,13 @@ from wsaios.kernel.prices import BATCH_TIER
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.reuse import AWAITED_JOBS
 from wsaios.kernel.task import Shard
-from wsaios.kernel.usage import Charge, Spend
+from wsaios.kernel.usage import NOTHING, Cap, Charge, Spend
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, store_pace
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.kept_answers import KeptAnswers
+from wsaios.scheduler.core.tasks.measured_rows import measure, measured_of
 from wsaios.scheduler.core.tasks.reports import Reports
 from wsaios.scheduler.core.tasks.reuse import answered_entry
 from wsaios.scheduler.planning.provider_batch_options import NEEDS_ANSWER_LIMIT
@@ -91,26 +93,25 @@ class ProviderJobs:
         if not live or batch is None:
             return Admission(None, [], [])
         left = cycle.caps.left(shard)
-        if left and any(rows[at].output_tokens is None for at in live):
+        # Once other calls have been paid for, a stop would waste them, so answers without a limit are measured instead.
+        is_first = job.handler == batch.handler and CASCADE not in batch.meta
+        if left and is_first and any(rows[at].output_tokens is None for at in live):
             cycle.stops.stop(batch, _NO_LIMIT)
         if spec is None or not cycle.may_send(job.batch, job.tenant, job.handler):
             self._give_back(rows[at].ref for at in live)
             return Admission(None, [], [])
-        count = tokens = nanocost = 0
-        for row in (rows[at] for at in live) if left is not None else ():
-            if any(cap.reached(Spend(tokens=tokens, nanocost=nanocost)) for cap in left or ()):
-                break
-            charge = Charge(job.handler, row.input_tokens, row.output_tokens or 0, service_tier=BATCH_TIER)
-            count, tokens = count + 1, tokens + charge.input_tokens + charge.output_tokens
-            nanocost += 0 if spec.price is None or not left else spec.price.nanocost(charge, self._table.now_us)
+        count, total, margin = (0, NOTHING, 0) if left is None else self._fitting(job, [rows[at] for at in live], left)
         if not count:
             return Admission(None, [], live)
         job = replace(
             job,
             rows=count,
             input_tokens=sum(rows[at].input_tokens for at in live[:count]),
-            reserved_tokens=tokens if rows[live[0]].output_tokens is not None else 0,
-            reserved_nanocost=nanocost,
+            reserved_tokens=total.tokens - margin if left or rows[live[0]].output_tokens is not None else 0,
+            reserved_nanocost=total.nanocost,
+            margin_tokens=margin,
+            attachments=max(rows[at].attachments for at in live[:count]),
+            attached_bytes=max(rows[at].attached_bytes for at in live[:count]),
         )
         self._update(UpdateJob(job))
         tasks = self._rows.job_tasks[job.token] = {rows[at].ref[0] for at in live[:count]}
@@ -118,6 +119,26 @@ class ProviderJobs:
             IndexEntry(job.batch, task, job.handler, job=job.token) for task in sorted(tasks)
         ]
         return Admission(job, live[:count], live[count:])
+
+    def _fitting(self, job: pb.Job, rows: Sequence[RowSize], left: Sequence[Cap]) -> tuple[int, Spend, int]:
+        """Return how many rows fit into what is `left` of the caps, what they reserve, and its `margin_tokens`."""
+        table, total, margin = self._table, NOTHING, 0
+        price, measured = table.executor.handlers[job.handler].price, measured_of(table.batches[job.batch], job.handler)
+        own = [each for each in self._rows.jobs.values() if (each.batch, each.handler) == (job.batch, job.handler)]
+        sent, others = sum(each.rows - each.settled for each in own), self._rows.reserved(job.batch) or NOTHING
+        for count, row in enumerate(rows):
+            trusted = measured.covers(sent + count)
+            read, written = measured.margin(row, trusted=trusted) if left else (0, 0)
+            # Bounds are far too high, so they leave half of a cap to the tenant's other work.
+            is_bound = (read or written) and not trusted and (sent or count)
+            if any(cap.reached(total + total + others if is_bound else total) for cap in left):
+                return count, total, margin
+            margin += read + written
+            read, written = read + row.input_tokens, written + (row.output_tokens or 0)
+            charge = Charge(job.handler, read, written, service_tier=BATCH_TIER)
+            nanocost = price.nanocost(charge, table.now_us) if price is not None and left else 0
+            total += Spend(tokens=read + written, nanocost=nanocost)
+        return len(rows), total, margin
 
     def _update(self, update: UpdateJob) -> None:
         job, commit = update.job, self._table.commit
@@ -130,6 +151,9 @@ class ProviderJobs:
         commit.facts.append((pb.JOBS, job.token, None if update.close else msgspec.to_builtins(job)))
         commit.records += update.records
         self._show(job, hide=update.close and not job.id)
+        if job.margin_tokens and update.reports and (batch := self._table.batches.get(job.batch)) is not None:
+            measure(batch, job, update.reports)
+            self._table.touch_batch(batch)
         self._apply(job, update.reports)
 
     def _apply(self, job: pb.Job, reports: Sequence[Report]) -> None:

@@ -14,11 +14,12 @@ from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS, INP
 from wsaios.kernel.errors import InvalidInput, TaskFailed, WsaiosError
 from wsaios.kernel.ports.model import RESPONSE_LABEL
 from wsaios.kernel.task import BULK_TO, PRIORITY_MAX
+from wsaios.kernel.usage import QUOTA_USED_UP
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
 from wsaios.server.rest.gateway import Waits
 from wsaios.server.rest.online_calls import OnlineCall
-from wsaios.server.rest.openai.errors import Refusal, error_of, missing
+from wsaios.server.rest.openai.errors import ErrorDetail, ErrorObject, Refusal, error_of, missing
 from wsaios.server.rest.openai.models import handler_of
 from wsaios.server.rest.openai.routing import openai_routes
 from wsaios.server.rest.openai.stream_formats import ChatFormat, ResponsesFormat
@@ -119,6 +120,8 @@ def _failure(error: TaskFailed) -> tuple[int, object]:
     """Return the status and the body for a task that did not succeed."""
     if error.state == "expired":
         return error_of(Refusal(429, "The model is busy; the call did not start in time.", code="rate_limit_exceeded"))
+    if error.kind == QUOTA_USED_UP:
+        return 429, ErrorObject(ErrorDetail(error.message, "insufficient_quota", code="insufficient_quota"))
     if error.state in {"cancelled", "lost"}:
         return error_of(Refusal(503, f"The call was {error.state} before it finished."))
     return responses.error_response(error.kind, error.message, error.traceback)

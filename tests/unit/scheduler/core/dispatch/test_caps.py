@@ -1,5 +1,6 @@
 """Caps on the tokens and cost of batches and tenants, in simulated time."""
 
+import json
 from random import Random
 
 import pytest
@@ -151,3 +152,29 @@ def test_the_cost_from_an_older_worker_counts_only_if_the_scheduler_has_no_price
     job.step(HandlerRegistered(HandlerSpec(MODEL, "default", price=price)))
     job.pay()
     assert (job.stop.reason, job.ended) == ("cap", {"succeeded": rows})
+
+
+def online(job, calls, **body):
+    payload = json.dumps({"url": "/v1/chat/completions", "body": body}).encode()
+    job.submit(*(NewTask(MODEL, payload, transient=True) for _ in range(calls)))
+
+
+@pytest.mark.parametrize("quota, tokens, paid", [(30, 15, 2), (5000, 100, 50), (10**6, 100, 60)])
+def test_online_calls_that_arrive_together_reserve_the_quota(quota, tokens, paid):
+    job = Paying(0)
+    job.step(SetQuotas({"*": Cap(quota)}))
+    online(job, 60)
+    job.pay(lambda: tokens)
+    assert (job.bill.tokens, job.ended["succeeded"], job.ended["failed"]) == (paid * tokens, paid, 60 - paid)
+    assert paid < 60 or job.peak == 60, "far from the quota, no call waits"
+
+
+@pytest.mark.parametrize("body", [{"max_tokens": 1000}, {"max_output_tokens": 250, "n": 4}, {"input": "x" * 4000}])
+def test_an_online_call_that_is_larger_than_the_average_reserves_its_own_size(body):
+    job = Paying(0)
+    job.step(SetQuotas({"*": Cap(3000)}))
+    online(job, 1)
+    job.pay(lambda: 10)
+    online(job, 20, **body)
+    job.pay(lambda: 1000)
+    assert job.bill.tokens == 3010

@@ -11,7 +11,7 @@ from wsaios.kernel.ports.engine import Ended, Returned, Verdict
 from wsaios.kernel.ports.events import ActOnJob, HandlerRegistered, Reported, RequeueRunning, SetQuotas
 from wsaios.kernel.ports.job_actions import Admission, AdoptRows, OpenJob, RowSize, UpdateJob, WantRows
 from wsaios.kernel.task import HandlerSpec, ModelSpec, NewTask
-from wsaios.kernel.usage import Cap
+from wsaios.kernel.usage import Cap, Spend
 
 HANDLER = "model/chat"
 HOUR_S = 3600
@@ -108,3 +108,32 @@ def test_rows_of_a_paused_batch_are_not_sent():
     assert (provider.open(provider.sent), provider.works) == (Admission(None, [], []), [])
     provider.act("resume")
     assert [len(work.attempts) for work in provider.works] == [3]
+
+
+@pytest.mark.parametrize("budget, most_jobs", [(5000, 6), (200_000, 6), (10**8, 1)])
+@pytest.mark.parametrize("growth", [0, 40])
+def test_attachments_are_measured_before_a_cap_relies_on_their_size(budget, most_jobs, growth):
+    provider, spent, jobs = Provider(200, token_budget=budget), 0, 0
+    tokens = {ref: 1000 + growth * at for at, ref in enumerate(provider.sent)}
+    waiting = [RowSize(ref, 10, 5, images=1, attached_bytes=size) for ref, size in tokens.items()]
+    while waiting and spent < budget:
+        where = {"backend": "openai", "endpoint": None, "account": ""}
+        job = pb.Job(token=str(jobs), batch=provider.batch, tenant="default", handler=HANDLER, **where)
+        if (job := provider.tell(OpenJob(job, waiting)).job) is None:
+            continue
+        sent, waiting, jobs = [row.ref for row in waiting[: job.rows]], waiting[job.rows :], jobs + 1
+        ends = [Ended(*ref, Verdict.SUCCEEDED, b"1", spend=Spend(1, tokens[ref], 0, tokens[ref])) for ref in sent]
+        provider.tell(UpdateJob(job, ends, close=True))
+        spent += sum(tokens[ref] for ref in sent)
+        provider.restart()
+    assert spent < budget + tokens[sent[-1]]
+    assert jobs <= most_jobs
+
+
+def test_rows_that_are_not_measured_yet_leave_half_of_a_cap_free():
+    provider = Provider(40, token_budget=1_000_000)
+    where = {"backend": "openai", "endpoint": None, "account": "", "tenant": "default", "handler": HANDLER}
+    rows, sent = [RowSize(ref, 10, 5, images=1) for ref in provider.sent], 0
+    for token in "abc":
+        sent += len(provider.tell(OpenJob(pb.Job(token=token, batch=provider.batch, **where), rows[sent:])).admitted)
+    assert sent == 10
