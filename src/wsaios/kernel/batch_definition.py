@@ -11,6 +11,11 @@ from wsaios.kernel.usage import Cap
 
 DEFINITION: Final = "definition"
 STOP: Final = "stop"
+CAPS: Final = ("max_cost", "token_budget")
+OPERATOR_CAPS: Final = "operator_caps"
+"""The names of the caps that an operator has set. A submitter who repeats the submission cannot change them."""
+OPERATOR_PAUSE: Final = "operator_pause"
+"""Is set while a batch is paused on request, whether or not it has also stopped by itself."""
 DIGEST: Final = "idempotency_digest"
 """The digest of the submission, for a batch with an idempotency key."""
 PROMPT_START: Final = "prompt_start"
@@ -151,6 +156,12 @@ def put_definition(meta: Meta, definition: BatchDefinition) -> None:
         meta.pop(DEFINITION, None)
     else:
         meta[DEFINITION] = msgspec.to_builtins(definition)
+
+
+def operator_caps(meta: Meta) -> dict[str, Any]:
+    """Return the values of the caps that an operator has set, by name."""
+    definition = definition_of(meta)
+    return {name: getattr(definition, name) for name in CAPS if name in meta.get(OPERATOR_CAPS, ())}
 
 
 def stop_of(meta: Meta) -> Stop | None:

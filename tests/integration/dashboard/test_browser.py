@@ -56,8 +56,6 @@ def test_a_viewer_signs_in_and_sees_each_empty_page_in_both_languages(served, pa
         "Batches": "No batches yet",
         "Workflow runs": "No workflow runs yet",
         "Goals": "No goals yet",
-        "Alerts": "This page cannot be shown",
-        "Workers": "This page cannot be shown",
         "Models": "model/echo",
         "Limits": "No limits",
         "Usage": "No model calls yet",
@@ -65,6 +63,7 @@ def test_a_viewer_signs_in_and_sees_each_empty_page_in_both_languages(served, pa
     }.items():
         page.locator("nav").get_by_role("link", name=name).click()
         expect(page.locator("main")).to_contain_text(words)
+        expect(page.get_by_role("link", name=re.compile("New batch|Alerts|Workers|Administration"))).to_have_count(0)
     press(page, "中文")
     expect(page.locator("main")).to_contain_text("队列长度")
     press(page, "退出")
@@ -389,6 +388,20 @@ def test_a_viewer_sees_why_a_batch_is_held_but_not_what_it_asks(served, page, pr
     expect(page.locator("main")).not_to_contain_text("private")
     ok(http.post(f"{path}/cancel", json={}))
     shows_state(page, "cancelled")
+
+
+@pytest.mark.parametrize(
+    "role, offered",
+    [("viewer", []), ("submitter", ["Cancel"]), ("operator", ["Resume", "Cancel", "Save and resume"])],
+)
+def test_a_capped_batch_offers_only_what_the_key_may_do(served, page, provider, role, offered):
+    provider.reset()
+    key = served.new_key(unique(), role)
+    tenant = ok(served.client(key).get("/me"))["tenant"]
+    body = {"handler": "model/big", "rows": [{"prompt": "hi"}] * 8, "token_budget": 1, "tenant": tenant}
+    sign_in(page, key, f"#/batches/{ok(served.http.post('/batches', json=body), 201)['id']}")
+    expect(page.locator(".attention")).to_contain_text("Why it stopped")
+    expect(page.get_by_role("button", name=re.compile("Pause|[Rr]esume|Cancel|Delete|Replay"))).to_have_text(offered)
 
 
 def test_the_charts_come_from_the_server_and_leave_gaps(page):

@@ -141,12 +141,16 @@ class AbortBatch(msgspec.Struct):
 
 
 class DefineBatch(msgspec.Struct):
-    """Change a sealed batch's definition by validated `options`. With `anew`, all others return to their defaults."""
+    """Change a sealed batch's definition by validated `options`. With `anew`, all others return to their defaults.
+
+    A `restricted` change is a submitter's. It keeps an operator's caps, and is refused during an operator's pause.
+    """
 
     token: Token
     batch: int
     options: dict[str, Any]
     anew: bool = False
+    restricted: bool = False
 
 
 class ReleaseBatch(msgspec.Struct):
@@ -241,13 +245,15 @@ class Scope(msgspec.Struct, frozen=True):
 class Act(msgspec.Struct):
     """Cancel, pause, resume or replay the tasks in a scope.
 
-    For a task or a run the reply is its state number; otherwise it is the number of tasks affected.
+    For a task or a run the reply is its state number; otherwise it is the number of tasks affected. A `restricted`
+    resume ends a batch's stop, but does nothing during an operator's pause.
     """
 
     token: Token
     verb: Verb
     scope: Scope
     reason: str = ""
+    restricted: bool = False
 
 
 class HandlerRegistered(msgspec.Struct):

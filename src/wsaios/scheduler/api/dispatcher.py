@@ -154,7 +154,11 @@ class Dispatcher:
             ),
             BatchLookUp: lambda request: service.batch_runs.look_up(request.key),
             BatchResume: lambda request: service.batch_runs.resume(
-                request.key, request.options, request.out, pauses_others=request.pauses_others
+                request.key,
+                request.options,
+                request.out,
+                pauses_others=request.pauses_others,
+                restricted=request.restricted,
             ),
             BatchProgressOf: lambda request: service.batch_runs.progress(request.batch, explain=request.explain),
             HandlerOf: lambda request: service.batch_runs.handler(request.name),
@@ -324,7 +328,13 @@ class Dispatcher:
         handle = self._new_handle(self._feeds)
         self._feeds[handle] = BatchFeed(
             lambda rows: service.submissions.submit_many(
-                request.handler, rows, request.options, keep=request.keep, key=request.key or None, meta=meta
+                request.handler,
+                rows,
+                request.options,
+                keep=request.keep,
+                key=request.key or None,
+                meta=meta,
+                restricted=request.restricted,
             )
         )
         return handle

@@ -141,7 +141,8 @@ class SubmitOne(Write[int], frozen=True, tag="submit"):
 class BatchOpen(Write[int], frozen=True, tag="batch_open"):
     """Open a batch upload on this connection and return its handle.
 
-    Closing the connection aborts the upload. `key` identifies the batch for `BatchFind`.
+    Closing the connection aborts the upload. `key` identifies the batch for `BatchFind`. `restricted` is as for
+    `BatchResume`, if the option ``idempotency_key`` finds an earlier batch.
     """
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
@@ -151,6 +152,7 @@ class BatchOpen(Write[int], frozen=True, tag="batch_open"):
     keep: bool
     meta: dict[str, Any]
     key: Token
+    restricted: bool = False
 
 
 class BatchRows(Request[None], frozen=True, tag="batch_rows"):
@@ -201,12 +203,14 @@ class BatchResume(Write[Batch], frozen=True, tag="batch_resume"):
 
     It replaces the unfinished batches that have the same key, or the output file `out`. They are cancelled, or paused
     if `pauses_others` is set. For a batch that has just been accepted, `options` is None, and nothing else happens.
+    A server sets `restricted` for a submitter, who cannot override an operator's caps or pause.
     """
 
     key: Token
     options: dict[str, Any] | None
     out: str = ""
     pauses_others: bool = False
+    restricted: bool = False
 
     def changes(self) -> Changes:
         """Return ``"tasks"``: it cancels and replays rows."""

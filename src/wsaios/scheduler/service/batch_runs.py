@@ -79,16 +79,23 @@ class BatchRunService:
         return FoundBatch(batch, not _is_finished(batch) or bool(await self._replaced_rows(batch)))
 
     async def resume(
-        self, key: str, options: Mapping[str, Any] | None, out: str, *, pauses_others: bool = False
+        self,
+        key: str,
+        options: Mapping[str, Any] | None,
+        out: str,
+        *,
+        pauses_others: bool = False,
+        restricted: bool = False,
     ) -> Batch:
         """Let the newest batch with this key continue, and return it.
 
         `options` replace the batch's earlier options, and a stopped batch continues. The tenant's other unfinished
         batches with the same key or the same output file `out` are cancelled, or with `pauses_others` paused, because
         this one replaces them. If this batch was itself replaced earlier, that is undone. If `options` is None, the
-        other batches are replaced and nothing else happens.
+        other batches are replaced and nothing else happens. If `restricted`, an operator's caps stay as they are.
 
         Raises:
+            NotPossible: the call is `restricted`, and an operator has paused the batch.
             UnknownBatch: no accepted batch has this key.
             InvalidInput: an option is invalid or could have no effect.
         """
@@ -102,13 +109,13 @@ class BatchRunService:
         if options is None or (_is_finished(batch) and not rows):
             return batch
         # On a running scheduler, rows start at once, so the new caps must come first.
-        await control.define(batch.id, options, anew=True)
+        await control.define(batch.id, options, anew=True, restricted=restricted)
         for first in range(0, len(rows), _CHUNK_ROWS):
             some = rows[first : first + _CHUNK_ROWS]
             await asyncio.gather(*(control.act("replay", Scope("task", row)) for row in some))
         was_replaced = await self._records.get(_PAUSED, [str(batch.id)])
         if STOP in batch.meta or was_replaced:
-            await control.act("resume", Scope("batch", batch.id))
+            await control.end_stop(batch.id, restricted=restricted)
         if was_replaced:
             await self._records.write([RecordChange(_PAUSED, str(batch.id), None)])
         return await self._newest(key) or batch

@@ -59,14 +59,22 @@ class ControlService:
             return RunState(answer).word
         return State(answer).word if scope.kind == "task" else answer + in_intake
 
-    async def define(self, batch: int, options: Mapping[str, Any], *, anew: bool = False) -> None:
+    async def define(
+        self, batch: int, options: Mapping[str, Any], *, anew: bool = False, restricted: bool = False
+    ) -> None:
         """Change options of a batch as a whole. With `anew`, those that are not given return to their defaults.
 
+        A `restricted` change is a submitter's, which cannot override an operator's caps or pause.
+
         Raises:
-            InvalidInput, UnknownBatch: nothing changed.
+            InvalidInput, NotPossible, UnknownBatch: nothing changed.
         """
         own = changes_of(options)
-        await self._post(lambda token: DefineBatch(token, batch, own, anew))
+        await self._post(lambda token: DefineBatch(token, batch, own, anew, restricted))
+
+    async def end_stop(self, batch: int, *, restricted: bool) -> None:
+        """Resume a batch. If `restricted`, one that an operator has paused stays paused."""
+        await self._post(lambda token: Act(token, "resume", Scope("batch", batch), restricted=restricted))
 
     async def release(self, batch: int) -> None:
         """Let a batch that was submitted with `keep` be pruned. Raises `UnknownBatch`."""

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from wsaios.kernel.batch_definition import DIGEST, definition_of, pauses, stop_of
+from wsaios.kernel.batch_definition import DIGEST, definition_of, operator_caps, pauses, stop_of
 from wsaios.kernel.blobs import MODEL_BYTES, Blob
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import (
@@ -31,6 +31,7 @@ from wsaios.kernel.errors import (
     WsaiosError,
 )
 from wsaios.kernel.ids import encode
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import (
     AbortBatch,
     Act,
@@ -236,15 +237,17 @@ class SubmitService:
         key: str | None = None,
         meta: Mapping[str, Any] | None = None,
         checked: bool = False,
+        restricted: bool = False,
         seal: Callable[[Token, int], Event] = SealBatch,
     ) -> Batch:
         """Accept a batch atomically: if any row cannot be read or is invalid, no row is accepted.
 
-        If a batch already has the option `idempotency_key`, return that one. The options of the batch as a whole are
-        applied to it, and it is resumed if a stop has paused it. `checked` says that the caller has already checked the
-        rows against the definition and the stages. The reply to the event from `seal` is returned.
+        If a batch already has the option `idempotency_key`, return that one as it was. The options of the batch as a
+        whole are then applied to it, and it is resumed if a stop has paused it. `checked` says that the caller has
+        already checked the rows against the definition and the stages. The reply to the event from `seal` is returned.
 
         Raises:
+            NotPossible: the caller is `restricted`, and would override an operator's caps or pause.
             IdempotencyConflict: the key belongs to a batch with other handlers, rows, prompts or callback.
             InvalidInput: a row is invalid; the error gives its 1-based number.
             Interrupted: the ledger became unavailable during the upload; nothing was accepted.
@@ -275,14 +278,16 @@ class SubmitService:
         if template.idempotency_key:
             gathered = KeyedRowBuffer(calls, spec, check, template.digest + identity_of(own))
             running = {name: value for name, value in own.items() if name in CHANGEABLE}
-            return await self._submit_once(batch, template, rows, gathered, running)
+            found = await self._submit_once(batch, template, rows, gathered)
+            if found.id != batch.id:
+                found = msgspec.structs.replace(found, meta=dict(found.meta))
+                await self._rejoin(found, running, restricted=restricted)
+            return found
         sealed: Batch = await self._upload(batch, template, rows, RowBuffer(calls, spec, check), seal)
         return sealed
 
-    async def _submit_once(
-        self, batch: Batch, template: NewTask, rows: Rows, gathered: KeyedRowBuffer, options: dict[str, Any]
-    ) -> Batch:
-        """Accept a batch unless its idempotency key has one. `options` are those that can be changed."""
+    async def _submit_once(self, batch: Batch, template: NewTask, rows: Rows, gathered: KeyedRowBuffer) -> Batch:
+        """Accept a batch unless its idempotency key has one."""
         key, tenant, window_us = template.idempotency_key, template.tenant, template.idempotency_window_us
         found: Batch | None = await self._staged(self._post(lambda token: FindKeyedBatch(token, tenant, key)), 0)
         if found is None:
@@ -297,16 +302,18 @@ class SubmitService:
                 pass
         if found.meta.get(DIGEST) != gathered.digest:
             raise IdempotencyConflict(key, encode(found.id, "batch"))
-        if found.id != batch.id:
-            await self._rejoin(found, options)
         return found
 
-    async def _rejoin(self, batch: Batch, options: dict[str, Any]) -> None:
+    async def _rejoin(self, batch: Batch, options: dict[str, Any], *, restricted: bool) -> None:
         definition, stop = definition_of(batch.meta), stop_of(batch.meta)
+        for name, value in operator_caps(batch.meta).items() if restricted else ():
+            if options.get(name, value) != value:
+                state = "capped by an operator at " + option(name, value)
+                raise NotPossible("repeat", encode(batch.id, "batch"), state, "give that value, or none")
         if msgspec.structs.replace(definition, **options) != definition:
-            await self._post(lambda token: DefineBatch(token, batch.id, options))
+            await self._post(lambda token: DefineBatch(token, batch.id, options, restricted=restricted))
         if stop is not None and pauses(definition, stop):
-            await self._post(lambda token: Act(token, "resume", Scope("batch", batch.id), ""))
+            await self._post(lambda token: Act(token, "resume", Scope("batch", batch.id), restricted=restricted))
 
     async def _upload(
         self, batch: Batch, template: NewTask, rows: Rows, gathered: RowBuffer, seal: Callable[[Token, int], Event]

@@ -9,7 +9,7 @@ from typing import Any, Final, Literal, Protocol
 
 from msgspec.structs import replace
 
-from wsaios.kernel.batch_definition import BatchDefinition, Stop, pauses
+from wsaios.kernel.batch_definition import BatchDefinition, Stop, operator_caps, pauses
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
 from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler, WrongVersion
 from wsaios.kernel.ids import encode
@@ -148,6 +148,7 @@ class BatchDriver:
         self.before = 0
         self.spent = NOTHING
         self.stopped: Stop | None = None
+        self._kept_caps: dict[str, Any] = {}
 
     async def find(self, is_own_file: Callable[[Batch], bool] = lambda _: False) -> FoundBatch | None:
         """Return the earlier batch of the same plan, unless there is none or its results must not be used."""
@@ -190,8 +191,16 @@ class BatchDriver:
         options = None if accepted else plan.request.changeable()
         out = plan.meta().get("out", "")
         self.batch = await self._host.ask(BatchResume(plan.key, options, out, bool(out) and not plan.request.fresh))
+        self._keep_operator_caps(self.batch)
         self.before = 0 if accepted else sum(self.batch.ended.values())
         return self.batch
+
+    def _keep_operator_caps(self, batch: Batch) -> None:
+        """Note the caps that are in effect in place of the request's, because an operator has set them."""
+        caps, request = operator_caps(batch.meta), self._plan.request
+        self._kept_caps = {name: value for name, value in caps.items() if value != getattr(request, name)}
+        for name, value in () if is_finished(batch) else self._kept_caps.items():
+            self._listener.note("an operator has set " + option(name, value) + ", which only an operator can change")
 
     async def follow(self, batch: Batch) -> None:
         """Report the progress of the batch that `start` returned, until it has finished or stopped."""
@@ -288,6 +297,8 @@ class BatchDriver:
             message = "the model reports no token counts, so " + caps + " cannot work"
         elif stop.reason != "cap":
             return stop
+        elif self._kept_caps:
+            message = f"{stop.message}; ask an operator for a higher cap"
         elif request.token_budget is not None and spent.tokens >= request.token_budget:
             cap = option("token_budget", request.token_budget)
             message = f"the batch has used {amount(spent.tokens, 'token')}, which reaches " + cap

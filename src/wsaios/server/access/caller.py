@@ -15,6 +15,7 @@ from wsaios.kernel.task import (
     HandlerSpec,
 )
 from wsaios.scheduler.api.requests import BatchStatusOf, Request, Responder, RunStatus, StatusOf
+from wsaios.server.access.audit import AuditLog
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.access.quotas import Quotas
 
@@ -47,7 +48,13 @@ class Caller:
     """
 
     def __init__(
-        self, identity: Identity, responder: Responder, specs: Mapping[str, HandlerSpec], quotas: Quotas, owners: Owners
+        self,
+        identity: Identity,
+        responder: Responder,
+        specs: Mapping[str, HandlerSpec],
+        quotas: Quotas,
+        owners: Owners,
+        log: AuditLog,
     ) -> None:
         self.identity = identity
         self.is_global = identity.is_global
@@ -59,6 +66,11 @@ class Caller:
         self.online = False
         self.expected = 0, 0
         self._owners = owners
+        self._log = log
+
+    async def audit(self, action: str, target: str) -> None:
+        """Log a change that this caller has made."""
+        await self._log.add(self.identity, action, target)
 
     def require(self, role: Role) -> None:
         """Raise `Forbidden` unless the caller has at least this role."""

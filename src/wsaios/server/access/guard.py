@@ -1,32 +1,18 @@
 """`Guard`: a responder that applies the rules for one identity."""
 
 import asyncio
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable
 from typing import Any
 
-from wsaios.kernel.task import HandlerSpec
-from wsaios.scheduler.api.requests import A, Request, Responder
-from wsaios.server.access.audit import AuditEntry, AuditLog
-from wsaios.server.access.caller import Caller, Owners
-from wsaios.server.access.identity import Identity, Role
-from wsaios.server.access.quotas import Quotas
-from wsaios.server.access.rules import NEVER, RULES
+from wsaios.scheduler.api.requests import A, Request
+from wsaios.server.access.audit import AuditEntry
+from wsaios.server.access.caller import Caller
+from wsaios.server.access.identity import Role
+from wsaios.server.access.rules import NEVER, RULES, decides_approval
 
 
 class Guard(Caller):
     """Answers the requests of one identity. Like a connection, it owns the uploads and streams that it opens."""
-
-    def __init__(
-        self,
-        identity: Identity,
-        responder: Responder,
-        specs: Mapping[str, HandlerSpec],
-        quotas: Quotas,
-        owners: Owners,
-        log: AuditLog,
-    ) -> None:
-        super().__init__(identity, responder, specs, quotas, owners)
-        self._log = log
 
     async def ask(self, request: Request[A]) -> A:
         """Check a request, and return its answer.
@@ -39,13 +25,13 @@ class Guard(Caller):
         rule = RULES.get(type(request), NEVER)
         self.require(rule.role)
         answer: Awaitable[A] = rule.answer(self, request)
-        if rule.audit is None or self.identity.role < Role.OPERATOR:
+        if rule.audit is None and not rule.audits_itself:
             return await answer
 
         async def audited() -> A:
             found = await answer
             change = rule.audit and rule.audit(request)
-            if change:
+            if change and (self.identity.role >= Role.OPERATOR or decides_approval(request)):
                 await self.audit(*change)
             return found
 
@@ -53,10 +39,6 @@ class Guard(Caller):
         task = asyncio.ensure_future(audited())
         task.add_done_callback(_retrieve_exception)
         return await asyncio.shield(task)
-
-    async def audit(self, action: str, target: str) -> None:
-        """Log a change that this caller has made."""
-        await self._log.add(self.identity, action, target)
 
     async def audit_log(self, tenant: str = "", before: str = "", limit: int = 100) -> list[AuditEntry]:
         """Return the audit entries of an admin's tenant, newest first. A global admin gets those of any or all."""

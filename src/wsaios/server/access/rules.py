@@ -23,12 +23,15 @@ class Rule(NamedTuple):
     Attributes:
         role: the lowest role that may make it.
         answer: checks the request, forwards it, and removes from the answer what the caller may not see.
-        audit: returns the (action, target) to log if an operator or admin makes it, or None if it changes nothing.
+        audit: returns the (action, target) to log, or None if the request changes nothing. A submitter's request is
+            logged only if it `decides_approval`.
+        audits_itself: whether `answer` logs, because the request alone does not show what changes.
     """
 
     role: Role
     answer: Answer
     audit: Callable[[Any], tuple[str, str] | None] | None = None
+    audits_itself: bool = False
 
 
 def owned(kind: Kind) -> Answer:
@@ -102,6 +105,28 @@ def _acted(request: requests.ActOn) -> tuple[str, str]:
     return request.verb, encode(scope.number, scope.kind)
 
 
+def decides_approval(request: object) -> bool:
+    """Return whether a request can answer a wait for approval. A workflow's step is rejected by cancelling its run."""
+    ends_run = isinstance(request, requests.ActOn) and request.scope.kind == "run"
+    return ends_run or isinstance(request, requests.SignalTask | requests.SignalOn)
+
+
+def _signalled(request: requests.SignalTask | requests.SignalOn) -> tuple[str, str]:
+    """Name the recipient, the event and the decision. Other data stays out of the log, which is never pruned."""
+    if isinstance(request, requests.SignalTask):
+        target = encode(request.task)
+    else:
+        target = (encode(request.run, "run") if request.run else "all runs") + f" step={request.step}" * bool(
+            request.step
+        )
+    approved = request.data.get("approved") if isinstance(request.data, dict) else request.data
+    return "signal", f"{target} event={request.event}" + (f" approved={approved}" if isinstance(approved, bool) else "")
+
+
+def _defined(request: requests.BatchDefine) -> tuple[str, str]:
+    return tasks.batch_change(request.batch, request.options)
+
+
 def _ordered(request: requests.OrderBy) -> tuple[str, str] | None:
     given = f"policy={request.policy!r} fair_share={request.fair_share!r}"
     return ("set policy", given) if settings.changes_order(request) else None
@@ -129,7 +154,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.WhyOf: Rule(Role.VIEWER, tasks.why),
     requests.ListTasks: Rule(Role.VIEWER, of_tenant),
     requests.ActOn: Rule(Role.SUBMITTER, tasks.act, _acted),
-    requests.SignalTask: Rule(Role.SUBMITTER, _signal_task),
+    requests.SignalTask: Rule(Role.SUBMITTER, _signal_task, _signalled),
     requests.TaskSteps: Rule(Role.VIEWER, owned("task")),
     requests.ListWaits: Rule(Role.VIEWER, of_tenant),
     requests.LoadSteps: NEVER,
@@ -144,17 +169,17 @@ RULES: Final[dict[type, Rule]] = {
     requests.FollowEnd: Rule(Role.VIEWER, tasks.close_stream),
     requests.BatchOpen: Rule(Role.SUBMITTER, tasks.open_batch),
     requests.BatchRows: Rule(Role.SUBMITTER, tasks.add_rows),
-    requests.BatchSeal: Rule(Role.SUBMITTER, tasks.seal_batch),
+    requests.BatchSeal: Rule(Role.SUBMITTER, tasks.seal_batch, audits_itself=True),
     requests.BatchAbort: Rule(Role.SUBMITTER, tasks.abort_batch),
     requests.BatchFind: Rule(Role.VIEWER, tasks.find_batch),
     requests.BatchLookUp: Rule(Role.SUBMITTER, tasks.look_up_batch),
-    requests.BatchResume: Rule(Role.SUBMITTER, tasks.resume_batch),
+    requests.BatchResume: Rule(Role.SUBMITTER, tasks.resume_batch, audits_itself=True),
     requests.AnsweredRequests: Rule(Role.SUBMITTER, tasks.answered_requests),
     requests.PutBlob: Rule(Role.SUBMITTER, tasks.put_blob),
     requests.BatchProgressOf: Rule(Role.VIEWER, owned("batch")),
     requests.HandlerOf: Rule(Role.SUBMITTER, tasks.describe_handler),
     requests.BatchStatusOf: Rule(Role.VIEWER, lambda caller, request: caller.status("batch", request.batch)),
-    requests.BatchDefine: Rule(Role.OPERATOR, owned("batch")),
+    requests.BatchDefine: Rule(Role.OPERATOR, owned("batch"), _defined),
     requests.BatchDelete: Rule(Role.OPERATOR, _delete_batch, lambda each: ("delete", encode(each.batch, "batch"))),
     requests.BatchEnd: Rule(Role.VIEWER, owned("batch")),
     requests.BatchResults: Rule(Role.VIEWER, owned("batch")),
@@ -170,7 +195,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.RunSteps: Rule(Role.VIEWER, owned("run")),
     requests.RunDefinition: Rule(Role.VIEWER, workflows.definition_of),
     requests.ListRuns: Rule(Role.VIEWER, workflows.runs),
-    requests.SignalOn: Rule(Role.SUBMITTER, workflows.signal),
+    requests.SignalOn: Rule(Role.SUBMITTER, workflows.signal, _signalled),
     requests.PublishOn: Rule(Role.OPERATOR, workflows.publish, lambda each: ("publish", workflows.name_in(each))),
     requests.RouteOn: Rule(Role.OPERATOR, workflows.route, lambda each: ("route", f"{each.name} {each.shares}")),
     requests.StartRollout: Rule(Role.ADMIN, workflows.roll_out, lambda each: ("roll out", workflows.name_in(each))),

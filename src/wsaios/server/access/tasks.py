@@ -1,13 +1,15 @@
 """The rules for requests about tasks and batches."""
 
+from collections.abc import Mapping
 from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.kernel.batch_definition import CAPS, OPERATOR_CAPS, OPERATOR_PAUSE, STOP, BatchDefinition, definition_of
 from wsaios.kernel.batch_progress import FoundBatch, HandlerInfo
 from wsaios.kernel.errors import InvalidInput, UnknownBatch, UnknownHandler, UnknownTask
-from wsaios.kernel.ids import IdRange
+from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import State
@@ -34,6 +36,7 @@ class _Upload(msgspec.Struct):
     tenant: str
     key: str
     reservation: Reservation
+    caps: dict[str, Any]
     rows: int = 0
     size_bytes: int = 0
 
@@ -64,10 +67,14 @@ async def _check_dependencies(caller: Caller, given: object) -> None:
 async def open_batch(caller: Caller, request: requests.BatchOpen) -> int:
     """Open a batch upload for the caller's tenant."""
     options = call_options(caller, request.handler, continued(request.options))
-    for key in (THEN, "callback"):
-        # The scheduler keeps a batch's stages and callback under these keys.
+    for key in (THEN, "callback", OPERATOR_CAPS, OPERATOR_PAUSE):
+        # The scheduler keeps its own data under these keys.
         if key in request.meta:
             raise InvalidInput("meta", f"the key {key!r} is reserved")
+    caps = {name: options[name] for name in CAPS if options.get(name) is not None}
+    restricted = caller.identity.role < Role.OPERATOR
+    meta = request.meta | {OPERATOR_CAPS: list(caps)} if caps and not restricted else request.meta
+    checked = replace(request, options=options, meta=meta, key=caller.token(request.key), restricted=restricted)
     tenant, (rows, size_bytes) = options["tenant"], caller.expected
     caller.expect_upload(0, 0)
     caller.quotas.check_batch(tenant, rows)
@@ -75,11 +82,11 @@ async def open_batch(caller: Caller, request: requests.BatchOpen) -> int:
     try:
         if rows:
             await reservation.grow_to(rows, size_bytes)
-        handle = await caller.forward(replace(request, options=options, key=caller.token(request.key)))
+        handle = await caller.forward(checked)
     except BaseException:
         reservation.release()
         raise
-    caller.uploads[handle] = _Upload(tenant, request.key, reservation)
+    caller.uploads[handle] = _Upload(tenant, request.key, reservation, caps)
     return handle
 
 
@@ -103,7 +110,19 @@ async def seal_batch(caller: Caller, request: requests.BatchSeal) -> Batch:
     batch = await caller.forward(request)
     upload.reservation.accept()
     caller.uploads.pop(request.handle, None)
+    # If an idempotency key has found an earlier batch, this is that batch before it got the upload's caps.
+    await _log_caps(caller, batch.id, definition_of(batch.meta), upload.caps)
     return replace(batch, key=upload.key or None)
+
+
+def batch_change(batch: int, options: Mapping[str, Any]) -> tuple[str, str]:
+    """Return the audit log's action and target for a change of a batch's options."""
+    return "change batch", " ".join([encode(batch, "batch"), *(f"{name}={value}" for name, value in options.items())])
+
+
+async def _log_caps(caller: Caller, batch: int, before: BatchDefinition, caps: Mapping[str, Any]) -> None:
+    if changes := {name: value for name, value in caps.items() if value != getattr(before, name)}:
+        await caller.audit(*batch_change(batch, changes))
 
 
 async def abort_batch(caller: Caller, request: requests.BatchAbort) -> None:
@@ -140,14 +159,26 @@ async def look_up_batch(caller: Caller, request: requests.BatchLookUp) -> FoundB
 
 
 async def resume_batch(caller: Caller, request: requests.BatchResume) -> Batch:
-    """Resume a batch that the caller's tenant opened. The key gives that right, as an idempotency key does."""
+    """Resume a batch that the caller's tenant opened. The key gives that right, as an idempotency key does.
+
+    A submitter's request leaves an operator's caps as they are, and is refused during an operator's pause.
+    """
+    if request.pauses_others:
+        caller.require(Role.OPERATOR)
     found = await find_batch(caller, requests.BatchFind(request.key))
     if found is None:
         raise UnknownBatch(request.key)
-    scoped = replace(request, key=caller.token(request.key))
+    before, was_stopped = definition_of(found.meta), STOP in found.meta
+    scoped = replace(request, key=caller.token(request.key), restricted=caller.identity.role < Role.OPERATOR)
     if found.ended.get(State.CANCELLED):  # such rows may run again, which counts like a replay
-        return replace(await caller.quotas.charge(found.tenant, 1, 0, caller.forward, scoped), key=request.key)
-    return replace(await caller.forward(scoped), key=request.key)
+        batch = await caller.quotas.charge(found.tenant, 1, 0, caller.forward, scoped)
+    else:
+        batch = await caller.forward(scoped)
+    after = definition_of(batch.meta)
+    await _log_caps(caller, batch.id, before, {name: getattr(after, name) for name in CAPS})
+    if was_stopped and request.options is not None and STOP not in batch.meta:
+        await caller.audit("resume", encode(batch.id, "batch"))
+    return replace(batch, key=request.key)
 
 
 async def put_blob(caller: Caller, request: requests.PutBlob) -> bool:

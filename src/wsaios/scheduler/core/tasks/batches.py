@@ -5,8 +5,18 @@ from functools import partial
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
-from wsaios.kernel.batch_definition import definition_of, handlers_of, put_definition
+from wsaios.kernel.batch_definition import (
+    CAPS,
+    OPERATOR_CAPS,
+    OPERATOR_PAUSE,
+    STOP,
+    definition_of,
+    handlers_of,
+    operator_caps,
+    put_definition,
+)
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownBatch
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.ports.events import AbortBatch, DefineBatch, OpenBatch, ReleaseBatch, SealBatch, StageRows, Token
@@ -110,11 +120,18 @@ class Batches:
         """Change the definition of a batch. A stop stays in effect until the batch is resumed."""
 
         def change(batch: Batch) -> None:
-            before = definition_of(batch.meta)
-            before = fixed_part(before) if event.anew else before
-            put_definition(
-                batch.meta, changed(before, event.options, handlers_of(batch), self._table.executor.handlers.get)
-            )
+            meta, table = batch.meta, self._table
+            # Earlier releases did not mark a pause.
+            is_paused = OPERATOR_PAUSE in meta or (f"batch:{batch.id}" in table.paused and STOP not in meta)
+            if event.restricted and is_paused:
+                raise NotPossible("run", encode(batch.id, "batch"), "paused", "ask an operator to resume it")
+            before, kept = definition_of(meta), operator_caps(meta) if event.restricted else {}
+            before = replace(fixed_part(before), **kept) if event.anew else before
+            put_definition(meta, changed(before, event.options | kept, handlers_of(batch), table.executor.handlers.get))
+            if not event.restricted:
+                earlier = meta.pop(OPERATOR_CAPS, ())
+                if names := [name for name in CAPS if name in event.options or (name in earlier and not event.anew)]:
+                    meta[OPERATOR_CAPS] = names
 
         self._change(event.token, event.batch, change)
 
@@ -138,7 +155,7 @@ class Batches:
             return
         try:
             change(batch)
-        except InvalidInput as error:
+        except (InvalidInput, NotPossible) as error:
             table.reply(token, error=error)
             return
         table.batches[batch.id] = batch

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import STOP
+from wsaios.kernel.batch_definition import OPERATOR_PAUSE, STOP
 from wsaios.kernel.cascade import is_held
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
 from wsaios.kernel.ids import IdRange, encode, of_ledger
@@ -352,7 +352,14 @@ class TaskControl:
     def _pause_or_resume(self, event: Act) -> None:
         """Pause or resume a batch, a lane or everything, by writing a fact that dispatch checks. No task changes."""
         table, key = self._table, event.scope.key
+        batch = table.batches.get(event.scope.number) if event.scope.kind == "batch" else None
+        if event.restricted and batch is not None and OPERATOR_PAUSE in batch.meta:
+            table.reply(event.token, 0)
+            return
         if event.verb == "pause":
+            if batch is not None:
+                batch.meta[OPERATOR_PAUSE] = True
+                table.touch_batch(batch)
             table.paused.add(key)
             table.effects.recalls = True
             free_keys(table)
@@ -360,8 +367,7 @@ class TaskControl:
             table.paused.discard(key)
         table.commit.facts.append(("pause", key, event.reason or "paused" if event.verb == "pause" else None))
         if event.verb == "resume":
-            batch = table.batches.get(event.scope.number) if event.scope.kind == "batch" else None
-            if batch is not None and batch.meta.pop(STOP, None) is not None:
+            if batch is not None and any([batch.meta.pop(STOP, None), batch.meta.pop(OPERATOR_PAUSE, None)]):
                 table.touch_batch(batch)
             for window in list(table.executor.windows.values()):
                 if window.parked == "pause":

@@ -3,6 +3,7 @@ import { credential } from "./lib/api.js";
 import { h } from "./lib/dom.js";
 import { language, switchLanguage, t } from "./lib/language.js";
 import { hideNotice, showError } from "./lib/notice.js";
+import { hasRole, loadRole } from "./lib/roles.js";
 import { loadCurrencies } from "./lib/usage.js";
 import { empty } from "./lib/widgets.js";
 import { administrationPage } from "./pages/administration.js";
@@ -21,17 +22,18 @@ const sections = () => [
   { path: "overview", title: t("Overview"), list: overviewPage },
   { path: "tasks", title: t("Tasks"), list: taskList, one: taskPage },
   { path: "batches", title: t("Batches"), list: batchList, one: batchPage },
-  { path: "upload", title: t("New batch"), list: uploadPage },
+  { path: "upload", title: t("New batch"), list: uploadPage, role: "submitter" },
   { path: "runs", title: t("Workflow runs"), list: runList, one: runPage },
   { path: "approvals", title: t("Approvals"), list: approvalsPage },
   { path: "goals", title: t("Goals"), list: goalList, one: goalPage },
-  { path: "alerts", title: t("Alerts"), list: alertList },
-  { path: "workers", title: t("Workers"), list: workerList },
+  { path: "alerts", title: t("Alerts"), list: alertList, role: "global admin" },
+  { path: "workers", title: t("Workers"), list: workerList, role: "global admin" },
   { path: "models", title: t("Models"), list: modelList },
   { path: "limits", title: t("Limits"), list: limitList },
   { path: "usage", title: t("Usage"), list: usagePage },
-  { path: "administration", title: t("Administration"), list: administrationPage },
+  { path: "administration", title: t("Administration"), list: administrationPage, role: "admin" },
 ];
+const isOffered = ({ role }) => !role || hasRole(role);
 let shown = new AbortController();
 // The notice of alerts outlives a page, so that it does not flicker.
 const banner = h("div", { id: "banner", role: "status" });
@@ -71,9 +73,9 @@ function preferences() {
 }
 
 function navigation(current) {
-  const links = sections().map(({ path, title }) =>
-    h("a", { href: `#/${path}`, "aria-current": path === current && "page" }, title),
-  );
+  const links = sections()
+    .filter(isOffered)
+    .map(({ path, title }) => h("a", { href: `#/${path}`, "aria-current": path === current && "page" }, title));
   const brand = h("div", { class: "brand" }, h("img", { src: "icon.svg", alt: "" }), "WSAIOS");
   return h("aside", {}, brand, h("nav", {}, links), preferences());
 }
@@ -91,12 +93,17 @@ async function show() {
   const section = sections().find((each) => each.path === name);
   const page = id ? section?.one : section?.list;
   const root = h("main", { "data-loading": t("Loading…") });
-  app.replaceChildren(navigation(name), h("div", { class: "content" }, banner, root));
+  const menu = navigation(name);
+  app.replaceChildren(menu, h("div", { class: "content" }, banner, root));
   document.title = section ? `${section.title} · WSAIOS` : "WSAIOS";
   if (!page) return root.append(empty(t("There is no such page.")));
   try {
-    await loadCurrencies();
+    await Promise.all([loadCurrencies(), loadRole()]);
     signal.throwIfAborted();
+    if (menu.querySelectorAll("nav a").length !== sections().filter(isOffered).length)
+      menu.replaceWith(navigation(name));
+    if (!isOffered(section))
+      return root.append(empty(t("This page cannot be shown."), t("The key's role does not allow it.")));
     await page({ root, id, query: new URLSearchParams(search), signal });
   } catch (error) {
     if (signal.aborted) return;

@@ -117,8 +117,7 @@ async def openai_get_file_content(call: Call, file_id: str) -> Response:
 async def openai_delete_file(call: Call, file_id: str) -> DeletedFile:
     """Delete a file. A batch that has validated it goes on."""
     await call.gateway.openai.files.delete(call.identity.tenant, await file_of(call, file_id))
-    if call.identity.role >= Role.OPERATOR:
-        await call.guard.audit("delete file", file_id)
+    await call.guard.audit("delete file", file_id)
     return DeletedFile(file_id)
 
 

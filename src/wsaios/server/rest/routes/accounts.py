@@ -40,6 +40,22 @@ class Key(ApiKey, frozen=True):
     state: str = ""
 
 
+class Caller(msgspec.Struct):
+    """Who a credential is. A `global_admin` sees every tenant, and changes what they share."""
+
+    subject: str
+    tenant: str
+    role: str
+    global_admin: bool
+
+
+@routes.add("GET", "/me", Role.VIEWER)
+async def get_caller(call: Call) -> Caller:
+    """Get the tenant and the role of the credential."""
+    identity = call.identity
+    return Caller(identity.subject, identity.tenant, identity.role.word, identity.is_global)
+
+
 @routes.add("POST", "/keys", Role.ADMIN, status=201)
 async def create_key(call: Call, body: NewKey) -> CreatedKey:
     """Create an API key."""
@@ -70,7 +86,7 @@ async def revoke_key(call: Call, key_id: str) -> Key:
 async def list_audit_entries(
     call: Call, tenant: Filter = "", cursor: Cursor = "", limit: PageSize = PAGE_SIZE
 ) -> Page[AuditEntry]:
-    """List the changes that operators and admins have made, newest first."""
+    """List what operators and admins have changed, and anyone's caps, deletions and approvals, newest first."""
     return page(await call.guard.audit_log(tenant, cursor, limit), limit, lambda entry: entry.id)
 
 

@@ -296,6 +296,7 @@ export const CHINESE = {
   "This is not JSON: {0}": "这不是有效的 JSON：{0}",
   "This month (UTC)": "本月（UTC）",
   "This no longer waits for an answer.": "该事项已不再等待答复。",
+  "The key's role does not allow it.": "此密钥的角色没有这项权限。",
   "This page cannot be shown.": "无法显示此页面。",
   "Thresholds and responses are set under [alerts] in wsaios.toml.": "阈值和应对措施在 wsaios.toml 的 [alerts] 下设置。",
   "Throughput": "吞吐量",

@@ -4,6 +4,7 @@ import { h } from "./dom.js";
 import { moment } from "./format.js";
 import { t } from "./language.js";
 import { showError } from "./notice.js";
+import { hasRole } from "./roles.js";
 import { valueView } from "./values.js";
 import { badge, busy, facts, link, note } from "./widgets.js";
 
@@ -137,7 +138,7 @@ function waitCard(wait) {
     wait.show !== null && valueView(wait.show),
     wait.earlierResults && resultsSection(wait.earlierResults),
     wait.kept > 0 && note(t("Events that its filter has rejected: {0}", wait.kept)),
-    answers,
+    hasRole("submitter") && answers,
   );
   return { element, close };
 }

@@ -4,6 +4,7 @@ import { h, refresh } from "./dom.js";
 import { failure } from "./format.js";
 import { t } from "./language.js";
 import { hideNotice, showError } from "./notice.js";
+import { hasRole } from "./roles.js";
 
 export const heading = (title, state, ...actions) =>
   h("header", {}, h("h1", {}, title), state && badge(state), h("div", { class: "actions" }, actions));
@@ -86,8 +87,12 @@ export const busy = (work) => async (event) => {
   control.disabled = false;
 };
 
-/** Return a button that posts to `path`, after `question` if there is one, and then draws the page again. */
-export function action(label, path, { body, question, kind } = {}) {
+/**
+ * Return a button that posts to `path`, after `question` if there is one, and then draws the page again. A key without
+ * `role` gets none.
+ */
+export function action(label, path, { body, question, kind, role = "operator" } = {}) {
+  if (!hasRole(role)) return null;
   const onclick = busy(async () => {
     if (question && !confirm(question)) return;
     await post(path, body);
@@ -99,5 +104,5 @@ export function action(label, path, { body, question, kind } = {}) {
 /** Return the buttons that pause, resume and cancel unfinished work. */
 export const controls = (path, paused) => [
   paused ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`),
-  action(t("Cancel"), `${path}/cancel`, { question: t("Cancel this work?"), kind: "danger" }),
+  action(t("Cancel"), `${path}/cancel`, { question: t("Cancel this work?"), kind: "danger", role: "submitter" }),
 ];

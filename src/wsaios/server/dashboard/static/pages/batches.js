@@ -5,6 +5,7 @@ import { moment, number, shortened, text } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { address, pagedList, pager } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
+import { hasRole } from "../lib/roles.js";
 import { unsuccessful } from "../lib/samples.js";
 import { cost, currencyOf, details, money } from "../lib/usage.js";
 import {
@@ -38,10 +39,11 @@ function stateOf(batch) {
 
 const nameOf = (batch) => text(batch.meta.name ?? batch.id);
 
-export const newBatchButton = () => h("a", { class: "button primary", href: "#/upload" }, t("New batch"));
+export const newBatchButton = () =>
+  hasRole("submitter") && h("a", { class: "button primary", href: "#/upload" }, t("New batch"));
 
 export const noBatches = () =>
-  empty(t("No batches yet"), t("Choose “New batch” to run a file of prompts through a model."));
+  empty(t("No batches yet"), hasRole("submitter") && t("Choose “New batch” to run a file of prompts through a model."));
 
 export const batchColumns = () => [
   [t("Batch"), (batch) => link("batches", batch.id, shortened(nameOf(batch), 48))],
@@ -67,7 +69,7 @@ export const batchList = (page) =>
 
 function downloads(batch, hasInputs) {
   // The page is redrawn while the batch runs, and keeps the elements that have not changed. So look the box up.
-  const keepColumns = () => document.getElementById("keep-columns").checked;
+  const keepColumns = () => document.getElementById("keep-columns")?.checked;
   const save = (format) =>
     busy(() =>
       download(
@@ -79,7 +81,8 @@ function downloads(batch, hasInputs) {
   return h(
     "div",
     { class: "downloads" },
-    h("label", {}, h("input", { type: "checkbox", id: "keep-columns", checked: hasInputs }), t("With input columns")),
+    hasRole("submitter") &&
+      h("label", {}, h("input", { type: "checkbox", id: "keep-columns", checked: hasInputs }), t("With input columns")),
     t("Download"),
     FORMATS.map((format) => h("button", { onclick: save(format) }, format.toUpperCase())),
   );
@@ -167,7 +170,7 @@ export function batchPage({ root, id, query, signal }) {
         stateOf(batch),
         failed > 0 && action(t("Replay failed rows"), `${path}/replay`),
         !batch.finished && batch.state === "sealed" && controls(path, batch.paused),
-        batch.finished && deleteButton(path),
+        batch.finished && hasRole("operator") && deleteButton(path),
       ),
       summaryCard(batch),
       h("div", {}, statusCard(batch, hold)),

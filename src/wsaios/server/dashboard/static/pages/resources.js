@@ -4,6 +4,7 @@ import { h, update } from "../lib/dom.js";
 import { duration, moment, number, pairs, percent } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
+import { hasRole } from "../lib/roles.js";
 import { cost, details } from "../lib/usage.js";
 import { action, badge, bar, card, empty, heading, table, tiles } from "../lib/widgets.js";
 
@@ -62,6 +63,7 @@ export const modelList = (page) =>
       [
         "",
         (model) =>
+          hasRole("submitter") &&
           h("a", { class: "button", href: `#/upload?${new URLSearchParams({ model: model.name })}` }, t("New batch")),
       ],
     ],

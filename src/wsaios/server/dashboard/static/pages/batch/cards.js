@@ -2,6 +2,7 @@
 import { h } from "../../lib/dom.js";
 import { duration, failure, number, pairs, percent, shortened, text } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
+import { hasRole } from "../../lib/roles.js";
 import { currencyOf, money } from "../../lib/usage.js";
 import { bar, card, facts, link, note, table } from "../../lib/widgets.js";
 import { raiseCapsForm } from "./caps.js";
@@ -27,7 +28,7 @@ const stopReasons = () => ({
 export function statusCard(batch, hold, { changeable = true } = {}) {
   if (batch.stopped) {
     const { reason, message } = batch.stopped;
-    const raisable = changeable && reason === "cap" && !batch.finished;
+    const raisable = changeable && hasRole("operator") && reason === "cap" && !batch.finished;
     return attention(
       t("Why it stopped"),
       h("p", {}, stopReasons()[reason]),
