@@ -115,3 +115,15 @@ async def test_changes_by_operators_are_logged_for_their_tenant(service):
     assert await root.guard.audit_log(before=entries[0].id, limit=1) == entries[1:2]
     assert await service.user("a", "admin").guard.audit_log() == entries[1:]
     assert await service.user("b", "admin").guard.audit_log() == []
+
+
+async def test_a_submitters_answers_to_a_waiting_step_are_logged(service):
+    submitter, waiting = service.user("a", "submitter"), flow(wait_for={"event": "review"})
+    await submitter.signal("review")
+    approved, rejected = await submitter.run(waiting), await submitter.run(waiting)
+    await submitter.signal("review", {"approved": True}, run=approved)
+    await submitter.cancel(rejected)
+    assert [(each.action, each.target) for each in await service.root.guard.audit_log()] == [
+        ("cancel", rejected),
+        ("signal", f"{approved} event=review approved=True"),
+    ]

@@ -109,7 +109,7 @@ def line_for(attempt: Attempt, given: ModelInput, api: BatchApi, kind: str, sche
     )
     limit = 0 if path == _EMBEDDINGS else _answer_limit(request.get("body") or request["params"])
     # The model reads the schema too.
-    schema = (formats or [body.get("response_format")])[0]
+    schema = formats[0] if formats else body.get("response_format")
     read = estimate_input(given) + (estimate_text_tokens(msgspec.json.encode(schema).decode()) if schema else 0)
     size = RowSize((attempt.task, attempt.fence), read, limit, *_attachments_of(given))
     return Line(size, path, msgspec.json.encode(request), msgspec.json.encode(reading), key)

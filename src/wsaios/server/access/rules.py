@@ -88,6 +88,13 @@ async def _signal_task(caller: Caller, request: requests.SignalTask) -> Any:
     return await caller.quotas.charge(caller.identity.tenant, 0, size_bytes, caller.forward, scoped)
 
 
+async def _signal_runs(caller: Caller, request: requests.SignalOn) -> int:
+    accepted = await workflows.signal(caller, request)
+    if accepted or request.run:
+        await caller.audit(*_signalled(request))
+    return accepted
+
+
 async def _lock(caller: Caller, request: requests.LockAct) -> Any:
     if caller.tenant_filter(request.tenant) == SERVER_TENANT:
         raise Forbidden(f"the locks of the tenant {SERVER_TENANT!r} are not available over the network")
@@ -106,9 +113,9 @@ def _acted(request: requests.ActOn) -> tuple[str, str]:
 
 
 def decides_approval(request: object) -> bool:
-    """Return whether a request can answer a wait for approval. A workflow's step is rejected by cancelling its run."""
+    """Return whether a request is a task's approval, or may reject a workflow's step by cancelling its run."""
     ends_run = isinstance(request, requests.ActOn) and request.scope.kind == "run"
-    return ends_run or isinstance(request, requests.SignalTask | requests.SignalOn)
+    return ends_run or isinstance(request, requests.SignalTask)
 
 
 def _signalled(request: requests.SignalTask | requests.SignalOn) -> tuple[str, str]:
@@ -195,7 +202,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.RunSteps: Rule(Role.VIEWER, owned("run")),
     requests.RunDefinition: Rule(Role.VIEWER, workflows.definition_of),
     requests.ListRuns: Rule(Role.VIEWER, workflows.runs),
-    requests.SignalOn: Rule(Role.SUBMITTER, workflows.signal, _signalled),
+    requests.SignalOn: Rule(Role.SUBMITTER, _signal_runs, audits_itself=True),
     requests.PublishOn: Rule(Role.OPERATOR, workflows.publish, lambda each: ("publish", workflows.name_in(each))),
     requests.RouteOn: Rule(Role.OPERATOR, workflows.route, lambda each: ("route", f"{each.name} {each.shares}")),
     requests.StartRollout: Rule(Role.ADMIN, workflows.roll_out, lambda each: ("roll out", workflows.name_in(each))),
