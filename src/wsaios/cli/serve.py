@@ -46,6 +46,10 @@ def serve(  # noqa: C901  # one argument for each option
     ] = None,
     host: Annotated[str, typer.Option("--host", help="Address to listen on; 0.0.0.0 for all.")] = "127.0.0.1",
     port: Annotated[int, typer.Option("--port", min=0, max=65535, help="HTTP port; 0 picks a free one.")] = 8420,
+    root_path: Annotated[
+        str,
+        typer.Option("--root-path", metavar="PATH", help="The prefix under which a proxy publishes it, such as /jobs."),
+    ] = "",
     grpc_port: Annotated[
         int | None, typer.Option("--grpc-port", min=0, max=65535, help="Also serve gRPC, on this port.")
     ] = None,
@@ -97,6 +101,7 @@ def serve(  # noqa: C901  # one argument for each option
         from wsaios.server import run
         from wsaios.server.app import Server
         from wsaios.server.http import HttpListener, Tls
+        from wsaios.server.root_path import serve_under
 
         if grpc_port is not None:
             # grpcio's fork handlers abort the child of a task that forks. It reads this when it is imported.
@@ -119,6 +124,7 @@ def serve(  # noqa: C901  # one argument for each option
             if rules is not None:
                 await scheduler.watch_rules(origin / rules)
             server = Server(scheduler)
+            serve_under(server.app, root_path)
             await scheduler.watch_config()
             listeners: list[run.Listener] = [HttpListener(server, host, port, tls, drain)]
             if grpc_port is not None:

@@ -95,7 +95,10 @@ def _workflow_addresses(call: Call, name: str) -> dict[str, Address]:
 
 
 def _url(call: Call, path: str) -> str:
-    return str(call.request.url.replace(path=call.request.scope.get("root_path", "") + path, query=""))
+    request = call.request
+    # The header needs no trusted proxy, since it changes only the answer to the caller who sent it.
+    scheme = "https" if request.headers.get("x-forwarded-proto", "").startswith("https") else request.url.scheme
+    return str(request.url.replace(scheme=scheme, path=request.scope.get("root_path", "") + path, query=""))
 
 
 def _grpc(call: Call, method: str, fields: dict[str, str], values: str) -> dict[str, Address]:
