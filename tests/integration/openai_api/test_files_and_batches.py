@@ -172,6 +172,15 @@ def test_a_batch_whose_lines_all_fail_is_completed_without_output(client):
     assert lines_of(client, batch.error_file_id).keys() == {"0", "1", "2"}
 
 
+def test_an_invalid_request_fails_only_its_own_line(client):
+    faults = [{"messages": [{"speaker": "user"}]}] * 60 + [{"messages": None}, {"messages": 7}, {"n": "two"}]
+    batch = poll(client, create(client, [*(chat(n, **each) for n, each in enumerate(faults)), chat("good")]))
+    assert (batch.status, counts(batch), answers(client, batch)) == ("completed", (64, 1, 63), {"good": "hello"})
+    assert {each["response"]["status_code"] for each in lines_of(client, batch.error_file_id).values()} == {400}
+    lines = [embedding("a", []), embedding("b", None), embedding("c", "abc")]
+    assert counts(poll(client, create(client, lines, "/v1/embeddings"))) == (3, 1, 2)
+
+
 def test_completions_and_embeddings_run_in_batches(client):
     line = chat("a") | {"url": "/v1/completions", "body": {"model": "echo", "prompt": "one"}}
     batch = poll(client, create(client, [line], "/v1/completions"))

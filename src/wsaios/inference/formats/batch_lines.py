@@ -9,6 +9,7 @@ from wsaios.inference.formats.requests import INPUT_FIELDS, check_request
 from wsaios.inference.formats.responses import error_response
 from wsaios.kernel.errors import InvalidInput, InvalidLine
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.model import ApiRequest
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
 
@@ -40,8 +41,12 @@ def standard_url(url: str) -> str:
     return _AZURE_URLS.get(url, url)
 
 
-def parse_line(values: Mapping[str, Any], *, url: str | None = None, model: str | None = None) -> BatchLine:
+def parse_line(
+    values: Mapping[str, Any], *, url: str | None = None, model: str | None = None, any_content: bool = False
+) -> BatchLine:
     """Validate a decoded line, which must have this `url` and `model` if they are given. Ids may repeat.
+
+    With `any_content`, a request whose input or parameters are invalid passes. Its task then fails without a call.
 
     Raises:
         InvalidLine: names the field.
@@ -59,7 +64,9 @@ def parse_line(values: Mapping[str, Any], *, url: str | None = None, model: str 
     try:
         request = check_request(given, values["body"])
     except InvalidInput as error:
-        raise InvalidLine(_CODES.get(error.field, "invalid_request"), error.field, error.reason) from None
+        if not any_content or error.field in {*_CODES, "body"}:
+            raise InvalidLine(_CODES.get(error.field, "invalid_request"), error.field, error.reason) from None
+        request = ApiRequest(given, values["body"])
     named = request.body.get("model")
     if not isinstance(named, str | None):
         raise InvalidLine("invalid_request", "body.model", "must be a string")

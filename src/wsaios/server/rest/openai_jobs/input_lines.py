@@ -64,7 +64,8 @@ class InputLines:
                     return
                 continue
             body = line.arguments["body"]
-            requests += outputs_of(ApiRequest(line.url, body)) if line.url == EMBEDDINGS else 1
+            has_inputs = line.url == EMBEDDINGS and isinstance(body.get("input"), list) and body["input"]
+            requests += outputs_of(ApiRequest(line.url, body)) if has_inputs else 1
             if requests > MAX_LINES:
                 what = "inputs" if line.url == EMBEDDINGS else "requests"
                 self.errors.append(LineError("too_many_tasks", f"A batch may have {MAX_LINES:,} {what}.", None, number))
@@ -114,7 +115,7 @@ class InputLines:
             raise InvalidLine("invalid_request", error.field, error.reason) from None
         except (ValueError, msgspec.DecodeError) as error:
             raise InvalidLine("invalid_json_line", "", f"This line is not a valid JSON object: {error}") from None
-        line = parse_line(values, url=self._endpoint, model=self.model)
+        line = parse_line(values, url=self._endpoint, model=self.model, any_content=True)
         if len(line.custom_id) > MAX_CUSTOM_ID_CHARS:
             raise InvalidLine("invalid_request", "custom_id", f"may have at most {MAX_CUSTOM_ID_CHARS} characters")
         if line.model is None:
@@ -132,7 +133,7 @@ def _check_unique(custom_id: str, first: int, number: int) -> None:
 
 def _system_prompt(url: str, body: dict[str, Any]) -> bytes:
     """Return a digest of a request's instructions, and of its system and developer messages."""
-    items = body[INPUT_FIELDS[url]]
+    items = body.get(INPUT_FIELDS[url])
     messages = [each for each in items if isinstance(each, dict)] if isinstance(items, list) else []
     given = [each.get("content") for each in messages if each.get("role") in ("system", "developer")]
     return blake2b(msgspec.json.encode([body.get("instructions"), given]), digest_size=16).digest()
