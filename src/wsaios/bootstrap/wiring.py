@@ -18,6 +18,7 @@ from wsaios.bootstrap.settings import Settings, callback_keys, check_settings
 from wsaios.bootstrap.step_handlers import StepHandlers
 from wsaios.bootstrap.unpriced_models import UnpricedModels
 from wsaios.config.lanes import RemoteLane
+from wsaios.config.secrets import add_settings
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.owner import LocalOwner
@@ -95,6 +96,7 @@ class Wiring:
     ) -> None:
         """Build the parts without starting them. `specs` may grow until `start`; after that, use `register_handler`."""
         check_settings(settings)
+        add_settings({"ledger": url, "secret": settings.callback_secret})
         self.settings = self.core_settings = settings
         """`settings` change with the configuration; `core_settings` are those that the core started with."""
         self.fair_by_default = False

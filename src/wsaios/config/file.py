@@ -22,6 +22,7 @@ from wsaios.config.payloads import PayloadsConfig
 from wsaios.config.plugins import PluginsConfig
 from wsaios.config.prices import Price, check_one_currency
 from wsaios.config.scheduling import PolicyConfig, limits_config, policy_config, rules_config
+from wsaios.config.secrets import add_settings
 from wsaios.config.traces import TracesConfig, traces_config
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.limit import Limit
@@ -104,6 +105,7 @@ def parse_config(document: dict[str, Any], source: str, folder: Path, file_name:
         tables = {name: _SECTIONS[name](name, table) for name, table in document.items()}
         config = Config(folder, file_name=file_name, document=document, **tables)
         check_one_currency("prices", config.own_prices)
+        add_settings(document)
         return msgspec.structs.replace(
             config, lanes=with_app_lanes(with_file(config.lanes, config.file), config.celery)
         )

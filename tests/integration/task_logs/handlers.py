@@ -24,6 +24,11 @@ async def flaky_coroutine(context):
     flaky(context)
 
 
+def leak():
+    log.warning("%s %s %s", os.environ["SHOP_LOGIN"], os.environ["SHOP_URL"], os.environ["SHOP_WORD_KEY"])
+    log.warning("%s%s", "x" * 1985, os.environ["OPENAI_API_KEY"])
+
+
 def crash(path: str):
     log.warning("about to crash")
     while not Path(path).exists():

@@ -177,3 +177,20 @@ async def test_the_command_shows_the_lines_until_their_task_is_pruned(scheduler,
     for older_than_days, records in ((1, 2), (0, 0)):
         await asyncio.to_thread(prune, str(tmp_path / "work.db"), older_than_days)
         assert stored(tmp_path) == records
+
+
+@pytest.mark.parametrize("kind", ["thread", pytest.param("process", marks=pytest.mark.slow)])
+async def test_configured_secrets_are_removed(tmp_path, monkeypatch, kind):
+    monkeypatch.setenv("SHOP_LOGIN", secrets.token_hex(12))
+    monkeypatch.setenv("SHOP_URL", f"redis://shop:{secrets.token_hex(8)}@db/0")
+    monkeypatch.setenv("SHOP_WORD_KEY", "none")
+    monkeypatch.setenv("OPENAI_API_KEY", secrets.token_hex(20))
+    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"own": LaneSpec("own", 1, kind)})
+    scheduler.add_model("shop", api_key_env="SHOP_LOGIN")
+    scheduler.handler(name="leak", lane="own")(handlers.leak)
+    async with scheduler:
+        lines = await (await finished(scheduler, "leak")).logs()
+    assert [each.message.lstrip("x") for each in lines] == [
+        "<redacted> redis://shop:<redacted>@db/0 none",
+        "<redacted>",
+    ]

@@ -10,7 +10,9 @@ from datetime import UTC, datetime
 from typing import Any, Final, Protocol, runtime_checkable
 
 import msgspec
+from msgspec.structs import replace
 
+from wsaios.config.secrets import without_secrets
 from wsaios.engines.invoke.failures import shortened
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.engine import Attempt, Work
@@ -96,6 +98,12 @@ def add_record(run: LoggingCall, record: logging.LogRecord) -> None:
         _add(run, record.levelname, message, record.name)
 
 
+def redacted_lines(lines: bytes) -> bytes:
+    """Remove this process's secrets from the lines of a worker process, which has not read the configuration."""
+    decoded = msgspec.json.decode(lines, type=list[LogLine])
+    return msgspec.json.encode([replace(each, message=without_secrets(each.message)) for each in decoded])
+
+
 def recording_logger(run: LoggingCall) -> Any:
     """Return a structlog logger with the configured processors, which also adds its events to a call's lines."""
     import structlog  # noqa: PLC0415  # slower to import than the whole engine, and few handlers use it
@@ -142,6 +150,7 @@ def _traceback(exc_info: object) -> str:
 
 
 def _with_traceback(message: str, trace: str) -> str:
-    """Join the beginning of a message and the end of its traceback."""
+    """Join the beginning of a message and the end of its traceback. Secrets go first, so that none is cut in two."""
+    message, trace = without_secrets(message), without_secrets(trace)
     message, trace = shortened(message, _MAX_CHARS), storable(trace.rstrip()[-_MAX_CHARS:])
     return f"{message}\n{trace}" if trace else message

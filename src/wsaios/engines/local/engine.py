@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Literal
 
+from wsaios.config.secrets import add_environment
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.outcomes import failed
@@ -82,6 +83,7 @@ class LocalEngine:
     async def start(self, sink: OutcomeSink) -> None:
         """Create the lanes. Each attempt gets its own copy of the context variables that are set now."""
         await self.stop()
+        add_environment()
         capture_records()
         self._tracker = tracker = Tracker(asyncio.get_running_loop(), sink, self._warn)
         tracker.owner = self.connect(tracker)

@@ -5,6 +5,7 @@ import os
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
+from wsaios.engines.invoke.call_log import redacted_lines
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.execution import Execution, Key, Lane
 from wsaios.engines.invoke.handlers import Handler
@@ -272,6 +273,8 @@ class Tracker:
         lines = self._logs.pop(run, None)
         if run.log is not None and run.log.changed:
             lines = run.log.take()
+        elif lines is not None:
+            lines = redacted_lines(lines)
         if lines is not None:
             first = run.attempts[0]
             self._reports.append(ProgressReport(first.task, first.fence, log=AttemptLog(first.tenant, lines)))

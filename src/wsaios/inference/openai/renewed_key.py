@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
+from wsaios.config.secrets import add_secrets
 from wsaios.inference.backend import KeyFunction
 from wsaios.inference.openai.api_key import ApiKey
 from wsaios.kernel.errors import ModelUnavailable
@@ -89,6 +90,7 @@ class RenewedKey(ApiKey):
         self._read_s = time.monotonic()
         if not self._keys or key != self._keys[-1]:
             self._keys.append(key)
+            add_secrets(self._keys, source=self.account)
             headers, secrets, private = self._credentials(key)
             # The health checks hold this dict.
             self.headers.update(headers)

@@ -20,6 +20,7 @@ from typing import Any, Final, NoReturn
 
 import msgspec
 
+from wsaios.config.secrets import add_environment
 from wsaios.engines.invoke.annotations import conversion_of
 from wsaios.engines.invoke.arguments import arguments_of
 from wsaios.engines.invoke.batch_call import BatchCall
@@ -125,6 +126,7 @@ class Child:
         for name, level in self._boot.log_levels.items():
             logging.getLogger(name).setLevel(level)
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
+        add_environment()
         capture_records()
         IN_WORKER.set()
         OWNER.set(self._channel.owner)
