@@ -63,6 +63,7 @@ class BatchApi(ModelService):
         honours_cancel: If false, a batch stays in the state ``cancelling``.
         queue_tokens: The most input tokens of all unfinished batches.
         hidden_lists: How many lists leave out the newest batch.
+        batch_only: The models that refuse online calls.
     """
 
     def reset(self) -> None:
@@ -82,6 +83,7 @@ class BatchApi(ModelService):
         self.honours_cancel = True
         self.queue_tokens: int | None = None
         self.hidden_lists = 0
+        self.batch_only: set[str] = set()
         self._outcome: dict[str, str] = {}
         self._numbers = count(1)
 
@@ -122,7 +124,13 @@ class BatchApi(ModelService):
                 return self.after(step) or reply
         if method != "POST":
             return error(404, "no such path")
-        request = Request(target, headers, json.loads(data))
+        return self._online(Request(target, headers, json.loads(data)))
+
+    def _online(self, request: Request) -> Reply:
+        if request.body.get("model") in self.batch_only:
+            return Reply(400, {"error": {"code": "OperationNotSupported", "message": "The operation does not work."}})
+        if request.body.get("messages") == [] and request.path.startswith("/v1/"):
+            return error(400, "messages is empty")
         reply = self.reply(request)
         self.online += [request] * (reply.status == 200)
         return reply

@@ -11,6 +11,7 @@ import msgspec
 from wsaios.config.convert import check_table, check_variable, convert, key_path
 from wsaios.config.health import HealthConfig, health_config
 from wsaios.config.prices import Price
+from wsaios.config.secrets import add_settings
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MAX_BATCH_SIZE
 from wsaios.scheduler.planning.json_schema import check_schema
@@ -31,7 +32,7 @@ _OWN_CLASS: Final = "MODULE:CLASS"
 _ONLY_FOR: Final = {
     **dict.fromkeys(("base_url", "api_key_env", "endpoints", "timeout_s", "health"), ON_SERVER),
     **dict.fromkeys(("api_key_file", "api_key_header", "headers_env"), ON_SERVER),
-    "responses_api": (OPENAI,),
+    **dict.fromkeys(("responses_api", "online_model"), (OPENAI,)),
     "model": (*ON_SERVER, TRANSFORMERS),
     "batch_tokens": (OPENAI, TRANSFORMERS),
     **dict.fromkeys(("pool_size", "memory_mib"), (TRANSFORMERS, _OWN_CLASS)),
@@ -54,6 +55,7 @@ class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
         api_key_file: The file with this server's key, in place of `api_key_env`. By default the model's.
         api_key_header: The header that carries the key. By default the model's.
         headers_env: Extra headers, each with the environment variable that holds its value. By default the model's.
+        online_model: This server's deployment for online calls. By default the model's, unless `model` is given here.
     """
 
     base_url: str
@@ -63,6 +65,7 @@ class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
     api_key_header: str | None = None
     headers_env: dict[str, str] | None = None
     api_key_file: _Name | None = None
+    online_model: _Name | None = None
 
 
 class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -106,6 +109,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
             after status 401. Only a node's own configuration file can set it.
         conversation_memory_s: How long signed thinking and translated responses stay in memory after their last use, so
             that clients can continue a conversation. With 0, nothing is kept.
+        online_model: The deployment that takes the online calls, if `model` takes only the provider's batches, as on
+            Azure. It must run the same model, because the answers of both are reused alike.
     """
 
     backend: str = OPENAI
@@ -141,6 +146,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     responses_api: bool | None = None
     api_key_file: _Name | None = None
     conversation_memory_s: Annotated[float, msgspec.Meta(ge=0, le=30 * 86_400)] = 3600.0
+    online_model: _Name | None = None
 
 
 class PoolConfig(msgspec.Struct, frozen=True):
@@ -164,6 +170,7 @@ def model_config(path: str, table: object) -> ModelConfig:
         raise InvalidInput(key_path(path, "api"), f"must be one of {', '.join(get_args(Api))}")
     config = convert(path, given, ModelConfig, health=health_config, endpoints=_endpoint)
     _check_backend(path, config, given)
+    add_settings(given)
     _check_server(path, config)
     if config.endpoints and config.base_url is not None:
         raise InvalidInput(key_path(path, "base_url"), "give either base_url or endpoints")
@@ -254,6 +261,8 @@ def _check_backend(path: str, config: ModelConfig, given: Mapping[str, object]) 
     if kind not in {*ON_SERVER, TRANSFORMERS, _OWN_CLASS}:
         reason = f'must be "openai", "anthropic", "transformers" or "{_OWN_CLASS}", not {config.backend!r:.80}'
         raise InvalidInput(key_path(path, "backend"), reason)
+    if kind == ANTHROPIC and any(each.online_model for each in config.endpoints):
+        raise InvalidInput(key_path(path, "endpoints"), "online_model applies only to the openai backend")
     if kind == ANTHROPIC and config.api not in {None, "chat"}:
         raise InvalidInput(key_path(path, "api"), 'must be "chat", because Anthropic has no other API')
     if kind in ON_SERVER and config.options:

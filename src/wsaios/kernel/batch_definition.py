@@ -115,7 +115,7 @@ class Stop(msgspec.Struct, frozen=True):
 
     Attributes:
         reason: ``outage``, ``account``, ``refused``, ``unusable``, ``cap``, ``uncounted``, ``reuse``,
-            ``provider_batch`` or ``cheap_model``.
+            ``provider_batch``, ``not_online``, ``not_found`` or ``cheap_model``.
         message: The provider's last error, or the cap that was reached.
     """
 
@@ -135,6 +135,8 @@ _REASONS: Final = {
     "unusable": "all of the first rows were paid for, and none gave a usable answer",
     "reuse": "the answers of earlier batches could not be read",
     "provider_batch": "the provider's batch API cannot be used",
+    "not_online": "the time limit needs online calls",
+    "not_found": "a provider's batch cannot be found",
     "cheap_model": "the cheap model cannot be used",
 }
 _DEFAULT: Final = BatchDefinition()

@@ -256,3 +256,37 @@ async def test_key_function_that_fails_before_the_creation_leaves_no_batch_to_lo
         scheduler.add_model("m", "anthropic", api_key_function=key)
         batch = await scheduler.submit_many("model/m", [{"prompt": "row n1"}], provider_batch=True)
         assert ((await batch.wait()).ended, anthropic.steps[0]) == ({"succeeded": 1}, "create")
+
+
+async def test_queue_quota_is_known_to_the_next_scheduler(openai):
+    openai.queue_tokens = 80
+    await run(30)
+    earlier = set(openai.jobs)
+    await run([{"prompt": f"new n{number}"} for number in range(30)])
+    sizes = [len(each.requests) for name, each in openai.jobs.items() if name not in earlier]
+    assert max(sizes) < 30
+
+
+async def test_batch_is_not_cancelled_while_online_calls_are_refused(openai, capfd):
+    openai.outcomes, openai.batch_only = ["stall"], {"chat"}
+    async with Scheduler(LEDGER) as scheduler:
+        batch = await submit(scheduler, finish_within_s=3600)
+        await until(lambda: openai.batched)
+        await scheduler.update_batch(batch, finish_within_s=1)
+        await until(lambda: "cancel" in openai.steps or "cannot go online" in capfd.readouterr().err)
+        openai.finish()
+        _, usage, results = await outcome(scheduler, batch)
+    assert "cancel" not in openai.steps
+    assert_paid_once(openai, results, usage)
+
+
+async def test_late_rows_go_to_the_online_deployment(openai):
+    openai.outcomes, openai.batch_only = ["stall"], {"night"}
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_model("night", online_model="day")
+        batch = await scheduler.submit_many("model/night", rows_of(6), provider_batch=True, keep=True)
+        await until(lambda: openai.batched)
+        await scheduler.update_batch(batch.id, finish_within_s=1)
+        _, usage, results = await outcome(scheduler, batch.id)
+    assert_paid_once(openai, results, usage)
+    assert [each.body["model"] for each in (*openai.batched, *openai.online)] == ["night"] * 3 + ["day"] * 3

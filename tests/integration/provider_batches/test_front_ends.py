@@ -33,6 +33,30 @@ def test_map_that_does_not_wait_collects_the_results_later(openai):
     assert (len(openai.jobs), openai.online, openai.stored) == (1, [], set())
 
 
+@pytest.mark.parametrize("setting", ["", 'online_model = "wrong"'])
+def test_time_limit_on_azure_needs_an_online_deployment(openai, monkeypatch, tmp_path, setting):
+    monkeypatch.setenv("OPENAI_BASE_URL", openai.url.removesuffix("/v1") + "/openai/deployments/chat")
+    with (tmp_path / "wsaios.toml").open("a") as file:
+        file.write(setting)
+    options = {"model": "chat", "provider_batch": True, "quiet": True}
+    with pytest.raises(BatchStopped, match=r"set online_model .* or leave out finish_within"):
+        wsaios.map(rows_of(4), finish_within="8h", **options)
+    assert not openai.steps
+    assert [each.path for each in openai.requests] == ["/openai/deployments/wrong/chat/completions"] * bool(setting)
+    assert [each["result"] for each in wsaios.map(rows_of(4), **options)] == ANSWERS
+
+
+def test_way_on_after_a_lost_batch_keeps_the_finished_rows(openai):
+    openai.outcomes, options = ["expire", "stall"], {"model": "chat", "provider_batch": True, "quiet": True}
+    openai.before = lambda step: error(404, "No such batch") if step == "poll" and len(openai.jobs) == 2 else None
+    with pytest.raises(BatchStopped, match="with retry_failed=True") as stopped:
+        wsaios.map(rows_of(4), **options)
+    with wsaios.Client() as client:
+        client.cancel(str(stopped.value).partition("wsaios batch cancel ")[2].partition("`")[0])
+    assert [each["result"] for each in wsaios.map(rows_of(4), retry_failed=True, **options)] == ANSWERS
+    assert [len(each.requests) for each in openai.jobs.values()] == [4, 2, 2]
+
+
 def test_batch_that_a_server_refuses_continues_online_without_the_option(openai):
     openai.before = lambda _: error(404, "no such path")
     with pytest.raises(BatchStopped, match="send the rows online instead"):

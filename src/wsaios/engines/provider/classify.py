@@ -67,7 +67,7 @@ _BY_TEXT: Final = (
             r"""code['"]: ?['"]?(1113|1211)\b""",  # GLM: no credit, unknown model
             r"\bArrearage\b|free allocated quota exceeded",  # Qwen
             r"model identifier is invalid",  # Bedrock
-            r"DeploymentNotFound",  # Azure
+            r"DeploymentNotFound|OperationNotSupported",  # Azure
             r"""\bmodels?[ /]\S+ (does not exist|(is )?not found)|not_found_error.{0,20}['"]model: """,
         ),
     ),

@@ -19,7 +19,7 @@ from wsaios.inference.openai.failover import CauseOf, Failover, Warn
 from wsaios.inference.openai.forwarding import Forwarder
 from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.openai.responses import ResponsesApi
-from wsaios.inference.openai.server import Server, endpoints_of, server_of
+from wsaios.inference.openai.server import Server, endpoints_of, for_online_calls, server_of
 from wsaios.inference.openai.stream_options import CountedStreams
 from wsaios.inference.openai.streamed_answer import StreamedAnswer
 from wsaios.kernel.ports.engine import Cause
@@ -81,7 +81,8 @@ class OpenAiModel(Backend):
 
     def servers(self) -> list[Server]:
         """Read keys, proxies and certificates from the environment. Raises `ModelUnavailable` if one is invalid."""
-        return [server_of(self._name, each, self._provider, self.key_function) for each in self.endpoints]
+        endpoints = map(for_online_calls, self.endpoints)
+        return [server_of(self._name, each, self._provider, self.key_function) for each in endpoints]
 
     def health(self) -> list[str]:
         """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""

@@ -1,10 +1,12 @@
 """The address, key, proxy and certificates of one endpoint, resolved from its settings and the environment."""
 
 import os
+import re
 import ssl
 from functools import partial
 from pathlib import Path
-from urllib.parse import urlsplit
+from typing import Final
+from urllib.parse import quote, urlsplit
 
 import msgspec
 
@@ -14,6 +16,9 @@ from wsaios.inference.openai.api_key import ApiKey, credentials_of, public_url, 
 from wsaios.inference.openai.providers import PROVIDERS, Provider
 from wsaios.inference.openai.renewed_key import RenewedKey
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
+
+DEPLOYMENT: Final = re.compile(r"/openai/deployments/[^/?]+")
+"""The part of an Azure URL that names the deployment."""
 
 
 class Server(msgspec.Struct, frozen=True):
@@ -45,6 +50,7 @@ def endpoints_of(name: str, config: ModelConfig) -> list[EndpointConfig]:
             each,
             base_url=_with_version(each.base_url) if config.backend == ANTHROPIC else each.base_url,
             model=each.model or config.model or name,
+            online_model=each.online_model or (None if each.model else config.online_model),
             api_key_env=each.api_key_env or (None if each.api_key_file else config.api_key_env),
             api_key_file=each.api_key_file or (None if each.api_key_env else config.api_key_file),
             api_key_header=each.api_key_header or config.api_key_header,
@@ -52,6 +58,14 @@ def endpoints_of(name: str, config: ModelConfig) -> list[EndpointConfig]:
         )
         for each in config.endpoints or (EndpointConfig(base_url=default),)
     ]
+
+
+def for_online_calls(endpoint: EndpointConfig) -> EndpointConfig:
+    """Return an endpoint with its `online_model`, if it has one, in place of its model and its deployment."""
+    if endpoint.online_model is None:
+        return endpoint
+    base_url = DEPLOYMENT.sub(f"/openai/deployments/{quote(endpoint.online_model, safe='')}", endpoint.base_url)
+    return msgspec.structs.replace(endpoint, base_url=base_url, model=endpoint.online_model)
 
 
 def server_of(

@@ -3,7 +3,6 @@
 import asyncio
 import hashlib
 import time
-from collections import defaultdict
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
@@ -19,7 +18,7 @@ from wsaios.inference.provider_batches.anthropic_api import AnthropicBatches
 from wsaios.inference.provider_batches.api import BatchApi
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.inference.provider_batches.openai_api import OpenAiBatches
-from wsaios.inference.provider_batches.queue_quota import QueueQuota
+from wsaios.inference.provider_batches.queue_quota import QueueQuotas
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -56,7 +55,6 @@ class Host:
 
     Attributes:
         writer: Encodes results.
-        quotas: By account digest and handler.
     """
 
     def __init__(
@@ -67,7 +65,7 @@ class Host:
         self.writer = writer
         self.log = log
         self.stopping = False
-        self.quotas = defaultdict[tuple[str, str], QueueQuota](QueueQuota)
+        self.quotas = QueueQuotas(records)
         self.http = BatchHttp()
         self._models = models
         self._changed = asyncio.Event()
@@ -163,7 +161,10 @@ class Failures:
         self.count = 0
 
     async def add(self, error: Exception, *, sending: bool, hint: str = "") -> float:
-        """Record a failure, and return how long to wait. Rows that are at the provider never fail because of it."""
+        """Record a failure, and return how long to wait. Rows that are at the provider never fail because of it.
+
+        A `hint` says how to go on after a job's batch was not found.
+        """
         host, cause = self._host, cause_of(error)
         if not self.count:
             self._since_s = time.monotonic()
@@ -172,7 +173,7 @@ class Failures:
         self.count += 1
         definition, stop = host.definition(self._batch), None
         if cause in {Cause.ACCOUNT, Cause.REQUEST} or (not isinstance(error, OSError) and cause == Cause.NONE):
-            reason = "account" if cause == Cause.ACCOUNT and not hint else "provider_batch"
+            reason = "not_found" if hint else "account" if cause == Cause.ACCOUNT else "provider_batch"
             stop = Stop(reason, f"{error}{hint}") if self.count >= _ACCOUNT_FAILURES else None
         elif cause != Cause.RATE_LIMIT and time.monotonic() - self._since_s >= definition.outage_timeout_s:
             stop = Stop("outage", str(error)) if sending or definition.on_stop == "pause" else None

@@ -15,6 +15,7 @@ from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.provider_batches.api import CANCELLING, BatchApi, Status, line_of
 from wsaios.inference.provider_batches.host import BACKOFF, FIRST_POLL_S, LAST_POLL_S, Failures, Host
+from wsaios.inference.provider_batches.online_check import online_refusal
 from wsaios.inference.provider_batches.queue_quota import is_too_large
 from wsaios.inference.provider_batches.results import JobResults
 from wsaios.inference.provider_batches.rows import Line, SentRows, attempt_of, sent_rows
@@ -39,8 +40,8 @@ _CANCELLING_POLL_S: Final = 10.0
 _DELETE_TRIES: Final = 5
 _NOT_CREATED: Final = frozenset({*range(400, 500), HTTPStatus.NOT_IMPLEMENTED}) - {HTTPStatus.REQUEST_TIMEOUT, 499}
 _NOT_SENT_AGAIN: Final = (
-    "; its rows are not sent again, since they may have been paid for: "
-    "use the key and the server that created it, or start the batch over"
+    "; its rows are not sent again, since they may have been paid for: use the key and the server that created it. "
+    "Or keep the finished rows and pay for the others: run `wsaios batch cancel {batch}`, then retry the cancelled rows"
 )
 
 
@@ -60,6 +61,7 @@ class RunningJob:
         self._host = host
         self._failures = Failures(host, job.batch, job.handler)
         self._is_cancelling = False
+        self._online_refusal = ""
         self._error: Exception | None = None
         self.job = job
         self.sent = sent
@@ -90,7 +92,7 @@ class RunningJob:
                         await self._close()
                         return
                     self._confirm()
-                    hint = _NOT_SENT_AGAIN if _is_gone(error) else ""
+                    hint = _NOT_SENT_AGAIN.format(batch=encode(self.job.batch, "batch")) if _is_gone(error) else ""
                     await self._rest(await self._failures.add(error, sending=False, hint=hint), busy=bool(hint))
         except NotRunning:
             pass
@@ -193,7 +195,7 @@ class RunningJob:
             # A download that fails is repeated from here, and its failures have to add up.
             if not status.ended or safe_name(status.state) != self.job.state:
                 self._failures.count = 0
-            if not status.ended and self._has_to_cancel():
+            if not status.ended and self._has_to_cancel() and await self._may_cancel():
                 if not self._is_cancelling:
                     self._is_cancelling, wait_s = True, FIRST_POLL_S
                 elif (polls := polls + 1) == 1 and not self._is_abandoned():
@@ -230,8 +232,9 @@ class RunningJob:
     async def _rest(self, seconds: float, *, busy: bool = False, cancels: bool = False) -> None:
         """Wait. With `cancels`, the wait ends as soon as the batch has to be cancelled."""
         self.waits = not busy
+        is_due = self._is_abandoned if self._online_refusal else self._has_to_cancel
         try:
-            await self._host.sleep(seconds, lambda: cancels and self._has_to_cancel())
+            await self._host.sleep(seconds, lambda: cancels and is_due())
         finally:
             self.waits = False
 
@@ -250,6 +253,16 @@ class RunningJob:
     def _has_to_cancel(self) -> bool:
         core = self._host.loop.core
         return self._is_abandoned() or (core is not None and core.cycle.provider_rows.is_late(self.job.batch))
+
+    async def _may_cancel(self) -> bool:
+        """Return whether the job's rows are no longer wanted, or can be sent online after a cancellation."""
+        if self._is_cancelling or self._is_abandoned() or self.job.state in CANCELLING:
+            return True
+        refusal = await online_refusal(self._host, self.job.handler, always_ask=True)
+        if refusal and not self._online_refusal:
+            self._warn("the rows stay with the provider past the time limit, as they cannot go online", reason=refusal)
+        self._online_refusal = refusal
+        return not refusal
 
     def _confirm(self) -> None:
         if not self.creation.done():

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL
 from wsaios.inference.openai.errors import ApiError
-from wsaios.inference.openai.server import Server
+from wsaios.inference.openai.server import DEPLOYMENT, Server
 from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, error_of
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.kernel.provider_batch import Job
@@ -22,7 +22,7 @@ _MEGABYTE: Final = 1_000_000
 _TOKEN_KEY: Final = "wsaios_token"  # noqa: S105  # the name of a field
 _ENDED: Final = frozenset({"completed", "failed", "expired", "cancelled", "canceled"})
 _NOT_RUN: Final = frozenset({"batch_expired", "batch_cancelled", "batch_canceled"})
-_DEPLOYMENT: Final = re.compile(r"/openai/deployments/[^/?]+")
+AZURE_URL: Final = r"\.azure\.(com|us|cn)[:/]|/openai/deployments/|api-version="
 _FILE_CHECKS: Final = 300
 _UNKNOWN_FILE: Final = re.compile(r"cannot find file|no such file", re.IGNORECASE)
 FILE_WAITS_S: Final = (1.0, 2.0, 4.0, 8.0, 16.0)
@@ -39,7 +39,7 @@ class Dialect(NamedTuple):
 
 
 DIALECTS: Final = (
-    Dialect(r"\.azure\.(com|us|cn)[:/]|/openai/deployments/|api-version=", Limits(100_000, 200 * _MEGABYTE), ""),
+    Dialect(AZURE_URL, Limits(100_000, 200 * _MEGABYTE), ""),
     Dialect(r"\.aliyuncs\.com[:/]|/compatible-mode/", Limits(50_000, 500 * _MEGABYTE)),
     Dialect(r"/paas/v4\b", Limits(50_000, 100 * _MEGABYTE), "/v4", {"auto_delete_input_file": False}),
     Dialect("", Limits(50_000, 200 * _MEGABYTE)),
@@ -54,9 +54,9 @@ class OpenAiBatches:
         self._dialect = next(each for each in DIALECTS if re.search(each.url, server.base_url))
         self._model = server.model
         # Azure has files and batches beside its deployments.
-        self.server = replace(server, base_url=_DEPLOYMENT.sub("/openai", server.base_url))
+        self.server = replace(server, base_url=DEPLOYMENT.sub("/openai", server.base_url))
         self.limits = self._dialect.limits
-        if deployment := _DEPLOYMENT.search(server.base_url):
+        if deployment := DEPLOYMENT.search(server.base_url):
             self._model = deployment[0].rpartition("/")[2]
 
     def request(self, path: str, body: dict[str, Any]) -> dict[str, Any]:

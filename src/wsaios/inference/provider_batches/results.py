@@ -41,7 +41,7 @@ class JobResults:
     async def commit(self, commit: Commit) -> None:
         """Download the results, and commit those that are not committed yet."""
         job, model = self._job, self._host.model(self._job.handler)
-        self._read_refusal()
+        await self._read_refusal()
         with tempfile.TemporaryFile() as file:
             await self._api.download(self._status, file)
             places = await asyncio.to_thread(self._places, file)
@@ -67,22 +67,21 @@ class JobResults:
                     await commit(count, reports)
                     reports, answers, size_bytes = [], {}, 0
 
-    def _read_refusal(self) -> None:
+    async def _read_refusal(self) -> None:
         """Learn from a batch that has failed as a whole. Unless a row or the queue is at fault, ours has to stop."""
         host, job = self._host, self._job
-        quota = host.quotas[job.account, job.handler]
         for row, error in self._status.errors:
             if is_queue_full(error):
                 too_long = job.rows == 1 and (stated_limit(error) or job.input_tokens) < job.input_tokens
                 self._invalid = {0: error} if too_long else {}
-                quota.refused(error, job.input_tokens, host.queued_tokens(job.account, job.handler) - job.input_tokens)
+                await host.quotas.refused(job, error, host.queued_tokens(job.account, job.handler) - job.input_tokens)
                 return
             if cause_of(error) == Cause.ACCOUNT:
                 self._stop, self._invalid = Stop("account", str(error)), {}
             elif row not in self._invalid:
                 self._stop = self._stop or Stop("provider_batch", f"{self._status.id} has failed: {error}")
         if not self._status.errors:
-            quota.accepted()
+            await host.quotas.accepted(job)
 
     def _places(self, file: IO[bytes]) -> dict[int, tuple[bool, int]]:
         """Return by row whether its line lacks an answer, and the line's offset."""

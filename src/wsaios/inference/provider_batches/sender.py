@@ -19,7 +19,8 @@ from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.provider_batches.host import BACKOFF, FIRST_POLL_S, LAST_POLL_S, Account, Failures, Host
 from wsaios.inference.provider_batches.job import RunningJob
-from wsaios.inference.provider_batches.queue_quota import is_queue_full
+from wsaios.inference.provider_batches.online_check import online_refusal
+from wsaios.inference.provider_batches.queue_quota import QueueQuota, is_queue_full
 from wsaios.inference.provider_batches.rows import Line, line_for
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.results import result_of, with_thinking
@@ -95,6 +96,10 @@ class Sender:
         if model is None:
             raise ModelUnavailable(name, "it is no longer a model on a server")
         account = host.account(name, model.config.backend, host.endpoints(name)[0])
+        may_go_online = host.definition(self._batch).finish_within_s is not None and not self._own_jobs()
+        if may_go_online and (refusal := await online_refusal(host, name, always_ask=False)):
+            await host.act(StopSending(self._batch, name, Stop("not_online", refusal)))
+            return
         limits = account.api.limits
         while True:
             while self._inbox:
@@ -168,7 +173,8 @@ class Sender:
     async def _send(self, model: ServedModel, account: Account) -> None:
         """Create a job for the first lines, or wait until there may be room for one."""
         host, name = self._host, self._handler.name
-        lines = self._first_lines(account) if self._may_send() else self._lines
+        quota = await host.quotas.get(account.digest, name)
+        lines = self._first_lines(account, quota) if self._may_send() else self._lines
         job = Job(
             token=secrets.token_hex(12),
             batch=self._batch,
@@ -196,10 +202,9 @@ class Sender:
             self._wait_s = min(LAST_POLL_S, self._wait_s * BACKOFF)
             self.waits &= self._unsettled() == before
 
-    def _first_lines(self, account: Account) -> list[Line]:
+    def _first_lines(self, account: Account, quota: QueueQuota) -> list[Line]:
         """Return the lines that fit into one job now. They have one path, and at least one fits into an empty queue."""
-        host, limits = self._host, account.api.limits
-        quota, queued = host.quotas[account.digest, self._handler.name], 0
+        host, limits, queued = self._host, account.api.limits, 0
         if time.monotonic() < quota.not_before_s or sum(job.rows for job in self._own_jobs()) >= MAX_SENT_ROWS:
             return []
         if quota.tokens is not None:
@@ -225,7 +230,7 @@ class Sender:
             self._failures.count = 0
         elif isinstance(error, ApiError) and (is_queue_full(error) or self._is_limited_by_size(job, error)):
             others = sum(each.input_tokens for each in self._unsettled() if each.token != job.token)
-            host.quotas[job.account, job.handler].refused(error, job.input_tokens, others)
+            await host.quotas.refused(job, error, others)
         elif isinstance(error, ApiError) and error.status_code in _NO_API:
             stop = Stop("provider_batch", f"the server seems to have none, so send the rows online instead: {error}")
             await host.act(StopSending(job.batch, job.handler, stop, no_api=True))

@@ -34,6 +34,8 @@ from wsaios.sdk.batch.reusable_rows import answered_rows_on
 
 Phase = Literal["check", "accept", "run", "write"]
 TICK_S: Final = 0.1
+_STOP_CHARS: Final = 1500
+"""Enough for a provider's error and the advice that follows it."""
 STALL_S: Final = 10.0
 CHUNK_ROWS: Final = 1000
 _TRANSIENT: Final = frozenset({"slot", "order", "nothing"})
@@ -265,7 +267,7 @@ class BatchDriver:
                     self._listener.note(option("max_cost") + f" leaves out {unpriced}")
                 self._report(batch, progress)
                 if view.stopped is not None and not view.finished and not self._fails_rows(view.stopped):
-                    stop = replace(view.stopped, message=one_line(view.stopped.message))
+                    stop = replace(view.stopped, message=one_line(view.stopped.message, _STOP_CHARS))
                     self.stopped = self._explained(stop)
                     return
                 if (waiting := self.provider.stop(progress)) is not None:
@@ -290,8 +292,12 @@ class BatchDriver:
         return self._plan.request.on_stop == "fail" and not pauses(BatchDefinition(on_stop="fail"), stop)
 
     def _explained(self, stop: Stop) -> Stop:
-        """Return a stop at a cap in the terms of the request's options, and any other stop as it is."""
+        """Return a stop in the terms of the request's options, if these offer a way on."""
         request, spent = self._plan.request, self.spent
+        if stop.reason == "not_online":
+            return replace(stop, message=stop.message + ", or leave out " + option("finish_within_s"))
+        if stop.reason == "not_found":
+            return replace(stop, message=stop.message + " with " + option("retry_failed", value=True))
         if stop == UNCOUNTED:
             caps = option("max_cost") + " and " + option("token_budget")
             message = "the model reports no token counts, so " + caps + " cannot work"

@@ -43,7 +43,7 @@ def top_errors(outcomes: Iterable[Outcome]) -> tuple[ErrorCount, ...]:
     return tuple(ErrorCount(group[0], examples[group], rows) for group, rows in counts.most_common(TOP_ERRORS))
 
 
-def one_line(message: str) -> str:
+def one_line(message: str, chars: int = _MESSAGE_CHARS) -> str:
     """Shorten an error message to one line without control characters."""
     line = " ".join(_NOISE.sub(" ", message).split())
-    return line if len(line) <= _MESSAGE_CHARS else f"{line[: _MESSAGE_CHARS - 1]}…"
+    return line if len(line) <= chars else f"{line[: chars - 1]}…"

@@ -21,6 +21,8 @@ const stopReasons = () => ({
   unusable: t("None of the first rows gave a usable answer."),
   reuse: t("The answers of earlier batches could not be read."),
   provider_batch: t("The provider's batch API cannot be used."),
+  not_online: t("The time limit needs online calls."),
+  not_found: t("The provider's batch cannot be found."),
   cheap_model: t("The cheap model cannot be used."),
 });
 

@@ -1,0 +1,45 @@
+"""Check that a model takes online calls, which a batch with a time limit needs when its provider is too slow."""
+
+import re
+from typing import Final
+
+import msgspec
+
+from wsaios.config.models import OPENAI
+from wsaios.engines.provider.classify import cause_of
+from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS, INPUT_FIELDS
+from wsaios.inference.openai.errors import ApiError
+from wsaios.inference.openai.providers import PROVIDERS
+from wsaios.inference.openai.server import for_online_calls, server_of
+from wsaios.inference.provider_batches.host import Host
+from wsaios.inference.provider_batches.openai_api import AZURE_URL
+from wsaios.kernel.ports.engine import Cause
+
+_URLS: Final = {"chat": CHAT, "completions": COMPLETIONS, "embeddings": EMBEDDINGS}
+
+
+async def online_refusal(host: Host, handler: str, *, always_ask: bool) -> str:
+    """Return why no server of a handler's model takes online calls; empty if one may.
+
+    The servers are asked if the model names an online deployment, or with `always_ask`. The request has no input, so
+    it costs nothing: a server that takes online calls rejects only that request.
+    """
+    model, endpoints = host.model(handler), host.endpoints(handler)
+    if model is None or model.config.backend != OPENAI:
+        return ""
+    hint = f"set online_model in the settings of {model.name} to a deployment of the same model that takes them"
+    is_named = any(each.online_model for each in endpoints)
+    if not is_named and len(endpoints) == 1 and re.search(AZURE_URL, endpoints[0].base_url):
+        return f"Azure's batch deployments refuse online calls; {hint}"
+    url, refusal = _URLS[model.backend.api], ""
+    for endpoint in endpoints if is_named or always_ask else ():
+        server = server_of(model.name, for_online_calls(endpoint), PROVIDERS[OPENAI], model.backend.key_function)
+        body = msgspec.json.encode({"model": server.model, INPUT_FIELDS[url]: []})
+        try:
+            await host.http.send(server, url.removeprefix("/v1"), body)
+        except (ApiError, OSError) as error:
+            if cause_of(error) == Cause.ACCOUNT:
+                refusal = f"online calls are refused ({error}); check the key, or {hint}"
+                continue
+        return ""
+    return refusal
