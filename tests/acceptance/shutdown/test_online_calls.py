@@ -23,7 +23,7 @@ CONFIG = """
 [models.m]
 base_url = "{url}"
 responses_api = false
-running = 12
+running = 16
 online_reserved = 8
 price = {{ input = 1000, output = 2000 }}
 """
