@@ -12,8 +12,9 @@ from itertools import islice
 from math import ceil, floor, inf, log, sqrt
 from typing import Final
 
+from wsaios.kernel.betting import MAX_RISK, log_gain, log_goal
+
 _CANDIDATES: Final = 20
-_MAX_STAKE: Final = 0.75
 _MIN_DRAWS: Final = 30
 """A candidate's test draws this many rows before it estimates how many more it would need to pass."""
 _PATIENCE: Final = 3
@@ -94,15 +95,13 @@ def count_to_keep(
 class _Test:
     """A sequential test of the hypothesis that more than `errors` of `rows` rows disagree.
 
-    It is a test by betting. A notional wealth starts at 1, and part of it is staked on each drawn row agreeing. If the
-    hypothesis is true, the wealth is not expected to grow. So the hypothesis is rejected, and `passed` is set, when the
-    wealth reaches 1 / (1 − confidence).
+    It bets on each drawn row agreeing; see `wsaios.kernel.betting`. `passed` is set when the hypothesis is rejected.
     """
 
     def __init__(self, rows: int, errors: int, confidence: float) -> None:
         self._rows = rows
         self._errors = errors
-        self._goal = -log(1 - confidence)
+        self._goal = log_goal(confidence)
         self._draws = self._agreed = 0
         self._log_wealth = 0.0
         self.passed = False
@@ -119,8 +118,8 @@ class _Test:
             # Use the Kelly stake for an optimistic estimate of the agreement, capped so that one disagreement cannot
             # take the wealth to zero.
             hope = max(mean, (1 + limit) / 2)
-            stake = min((hope - limit) / (limit * (1 - limit)), _MAX_STAKE / limit)
-            self._log_wealth += log(1 + stake * (agrees - limit))
+            stake = min((hope - limit) / (limit * (1 - limit)), MAX_RISK / limit)
+            self._log_wealth += log_gain(agrees, limit, stake)
         self._draws += 1
         self._agreed += agrees
         self.passed = self._log_wealth >= self._goal or self._agreed >= self._rows - self._errors

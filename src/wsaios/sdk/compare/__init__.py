@@ -1,0 +1,1 @@
+"""Comparisons of models and prompts on random rows of an input."""
