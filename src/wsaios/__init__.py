@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from wsaios.kernel.views import BatchView, RunView, Status, StepView, Transition, Why
     from wsaios.monitoring.json_log import use_json_logs
     from wsaios.scheduler.service.submit import Limits
+    from wsaios.sdk.compare.function import compare
     from wsaios.sdk.embedded.components import GoalQueue, ParamOptimizer, RelationStore, RuleEngine, StateStore
     from wsaios.sdk.embedded.scheduler import Scheduler
     from wsaios.sdk.embedded.standalone import TaskExecutor
@@ -81,6 +82,7 @@ __all__ = [
     "Why",
     "Workflow",
     "__version__",
+    "compare",
     "errors",
     "policies",
     "restart_after_each_step",
@@ -135,6 +137,7 @@ _EXPORTS = {
     "UsageRow": "wsaios.kernel.usage",
     "Why": "wsaios.kernel.views",
     "Workflow": "wsaios.sdk.workflows",
+    "compare": "wsaios.sdk.compare.function",
     "map": "wsaios.sdk.map_function",
     "submit_in": "wsaios.sdk.remote.transaction",
     "use_json_logs": "wsaios.monitoring.json_log",

@@ -14,6 +14,7 @@ from wsaios.cli.terminal.streams import prepare
 
 COMMANDS: Final = {
     "batch": "batch.commands:batch",
+    "compare": "compare.command:compare",
     "task": "task:task",
     "workflow": "workflow.commands:workflow",
     "trigger": "trigger.commands:trigger",
@@ -52,7 +53,7 @@ Run each row of a file through a model:
 
 class _Root(GroupedCommands):
     groups: ClassVar[Groups] = {
-        "Run files and models": ("batch", "model", "usage"),
+        "Run files and models": ("batch", "compare", "model", "usage"),
         "Run tasks and workflows": ("task", "workflow", "trigger", "emit", "goal", "state"),
         "Start a scheduler or workers": ("work", "serve", "worker", "cluster"),
         "Configure": ("config", "limit", "policy", "key", "plugin"),

@@ -548,7 +548,7 @@ class BatchStopped(WsaiosError):
     """
 
     def __init__(self, batch: str, reason: str, message: str, rows: Any) -> None:
-        super().__init__(f"{batch} stopped: {message}")
+        super().__init__(f"{batch} stopped: " + message)
         self.batch = batch
         self.reason = reason
         self.rows = rows

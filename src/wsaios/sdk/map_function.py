@@ -83,7 +83,7 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
         if job.call.run.dry_run:
             return job.preview(plan.models.served.get, answered_rows(plan, job.call.run.ledger))
         if plan.checked.rows:
-            _in_background(_run(job), lambda: job.note(_stopping(job)))
+            in_background(_run(job), lambda: job.note(_stopping(job)))
         return job.rows()
 
 
@@ -117,7 +117,7 @@ def _stopping(job: MapJob) -> str:
     return f"stopping; running rows have {job.call.run.grace_s:g} s to finish, and the same call resumes"
 
 
-def _in_background(work: Coroutine[Any, Any, None], on_interrupt: Callable[[], None]) -> None:
+def in_background(work: Coroutine[Any, Any, None], on_interrupt: Callable[[], None]) -> None:
     """Run `work` on an event loop in another thread, since this one may have a running loop, and wait for it.
 
     An interrupt cancels the work, and is raised once that has ended. A second one is raised at once.

@@ -1,0 +1,1 @@
+"""``wsaios compare``."""

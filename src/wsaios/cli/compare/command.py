@@ -1,0 +1,57 @@
+"""The flags of ``wsaios compare``. Those that ``batch run`` also has are taken from there."""
+
+from typing import Annotated, Any, Final, get_type_hints
+
+import msgspec
+import typer
+
+from wsaios.cli.batch.flags import RunFlags
+from wsaios.cli.struct_options import command_of
+
+_SHARED: Final = (
+    *("labels", "labels_file", "schema", "system", "params", "attach", "id_column", "limit", "base_url", "config"),
+    *("format", "encoding", "delimiter", "decimal", "header_line", "sheet", "ledger"),
+    *("running", "rpm", "tpm", "request_timeout_s", "retry_failed", "quiet", "as_json"),
+)
+_OWN: Final = (
+    ("model", list[str], "NAME", "A model to compare, named as for batch run. Repeatable."),
+    ("prompt", list[str], "TEMPLATE", "A prompt with {column} placeholders. Repeatable."),
+    ("prompt_file", list[str], "FILE", "Read a further prompt from a file. Repeatable."),
+    ("expect", str, "COLUMN", "Column with the right answers. Without it, only the agreement is shown."),
+    ("sample", int, "N", "Compare at most this many random rows. Default: 2000, or 200 without --expect."),
+    ("tolerance", float, "SHARE", "How much less accurate than the best the recommended one may be. Default: 0.03."),
+    ("confidence", float, "PROBABILITY", "The probability that it is within --tolerance. Default: 0.95."),
+    ("max_cost", float, "AMOUNT", "Stop once all candidates together have cost this much. Needs their prices."),
+    ("price", list[str], "INPUT,OUTPUT", "The price per million tokens. Give one for each --model, in order."),
+    ("out", str, "FILE", "Write the answers side by side, disagreements first: .jsonl, .csv, .xlsx or .parquet."),
+    ("report", str, "FILE", "Write an HTML page with a plot of accuracy against cost, and the confusions."),
+)
+
+
+def _fields() -> list[Any]:
+    hints = get_type_hints(RunFlags, include_extras=True)
+    source = typer.Argument(metavar="INPUT", help="A CSV, TSV, text, JSON, JSONL, .xlsx or Parquet file.")
+    overwrite = typer.Option("--overwrite", help="Replace an --out or --report file that was edited or is another's.")
+    own = [
+        (name, Annotated[kind | None, typer.Option("--" + name.replace("_", "-"), metavar=metavar, help=text)], None)
+        for name, kind, metavar, text in _OWN
+    ]
+    shared = [(name, hints[name], getattr(RunFlags(source=""), name)) for name in _SHARED]
+    return [("source", Annotated[str, source]), *own, ("overwrite", Annotated[bool, overwrite], False), *shared]
+
+
+def _compare(flags: Any) -> None:
+    """Find the cheapest model and prompt that is about as accurate as the best.
+
+    Each combination answers the same random rows, and more of them only while the result is undecided.
+    Neither a repeated comparison nor the full run, whose command is printed, pays for those answers again.
+
+    Exit status: 0 (compared, with or without a recommendation), 2 (bad usage or input),
+    75 (a provider is down or refuses the calls, or --max-cost is too low for the first round).
+    """
+    from wsaios.cli.compare.run import run_compare
+
+    run_compare(msgspec.structs.asdict(flags))
+
+
+compare = command_of(_compare, msgspec.defstruct("CompareFlags", _fields()), "compare")

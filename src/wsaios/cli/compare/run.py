@@ -1,0 +1,61 @@
+"""``wsaios compare``: run the comparison, and print its result and the command for the full run."""
+
+import os
+import re
+import shlex
+import signal
+import sys
+from collections.abc import Mapping
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from wsaios.cli.errors import reporting_errors
+from wsaios.cli.exit_codes import TERMINATED
+from wsaios.cli.flags import flag_spelling
+from wsaios.cli.start_up import START_UP
+from wsaios.cli.terminal.output import print_json, print_lines, printable
+from wsaios.kernel.message import Option, spell
+from wsaios.sdk.compare.function import run_comparison
+
+
+def run_compare(flags: dict[str, Any]) -> None:
+    """Compare the candidates that these flags describe."""
+    source, as_json = flags.pop("source"), flags.pop("as_json")
+    START_UP.finish()
+    before = signal.signal(signal.SIGTERM, lambda *_: sys.exit(TERMINATED))
+    try:
+        with reporting_errors(as_json=as_json):
+            result = run_comparison(source, flags, flag_spelling)
+    finally:
+        signal.signal(signal.SIGTERM, before)
+    chosen = result.recommended or result.leader
+    command = None if chosen is None else full_run_command(source, chosen.options)
+    if as_json:
+        print_json(msgspec.to_builtins(result) | {"command": command})
+    elif not flags["quiet"]:
+        lines = [*result.table_lines(), "", *(spell(line, flag_spelling) for line in result.findings())]
+        lines += [f"{name}: {flags[name]}" for name in ("out", "report") if flags[name]]
+        print_lines(map(printable, lines))
+        if command is not None:
+            print_lines([f"to run {'it' if result.recommended else 'the leader'} on all rows:", f"  {command}"])
+
+
+def full_run_command(source: str, options: Mapping[str, Any], *, windows: bool = os.name == "nt") -> str:
+    """Return the command that runs one candidate on all rows, and writes a file that does not exist yet."""
+    words = ["wsaios", "batch", "run", f"./{source}" if source.startswith("-") else source]
+    for name, value in options.items():
+        for each in value if isinstance(value, list | tuple) else [value]:
+            words += [flag_spelling(Option(name)), str(each)]
+    names = (f"{Path(source).stem}-results{f'-{number}' if number > 1 else ''}.csv" for number in count(1))
+    words += ["--out", next(name for name in names if not Path(name).exists())]
+    return " ".join(map(_quoted_for_windows, words)) if windows else shlex.join(words)
+
+
+def _quoted_for_windows(word: str) -> str:
+    """Quote a word for cmd.exe. A quote is doubled, and so are the backslashes before one."""
+    if re.fullmatch(r"[\w./:\\-]+", word):
+        return word
+    return '"' + re.sub(r'(\\+)(?="|\Z)', r"\1\1", word).replace('"', '""') + '"'

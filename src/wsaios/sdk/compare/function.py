@@ -1,0 +1,74 @@
+"""`wsaios.compare`, which the command ``wsaios compare`` also runs."""
+
+import os
+import sys
+from collections.abc import Mapping
+from typing import Any
+
+from wsaios.kernel.message import Spelling, python_spelling, spell
+from wsaios.scheduler.planning.batch_definitions import no_effect
+from wsaios.sdk.compare.files import check_files, write_files
+from wsaios.sdk.compare.findings import result_of
+from wsaios.sdk.compare.options import parse_comparison
+from wsaios.sdk.compare.result import Comparison
+from wsaios.sdk.compare.rounds import Rounds
+from wsaios.sdk.map.inputs import frame_of
+from wsaios.sdk.map_function import in_background
+from wsaios.sdk.progress.displays import LineProgress, SilentProgress
+from wsaios.sdk.progress.notebook import notebook_progress
+from wsaios.sdk.progress.streams import try_write
+from wsaios.tables.options import TableOptions
+
+
+def compare(data: Any, /, **options: Any) -> Comparison:
+    """Let each combination of some models and prompts answer the same random rows, and recommend one.
+
+    Further rows are asked only while the result is undecided. The answers are stored in the ledger, so neither a
+    repeated call nor the full run, ``wsaios.map(data, **result.recommended.options)``, pays for them again.
+
+    Args:
+        data: anything that `map` takes.
+        **options: the options of ``wsaios compare``, as `map` spells them. `model`, `prompt` and `prompt_file` take
+            one value or a list, and `price` takes a list with a pair for each model. `expect` names the column of right
+            answers; without it, nothing is recommended. `sample` and `max_cost` limit the whole comparison.
+
+    Returns:
+        The `candidates` with their `accuracy` and `projected_cost`, and the one that is `recommended`, or None.
+
+    Raises:
+        BatchStopped: a provider is down or refuses the calls, or `max_cost` is too low for the first round.
+        InvalidInput, InputError, UnknownModel: an option or the input cannot be used.
+    """
+    return run_comparison(data, options, python_spelling)
+
+
+class _Notes(SilentProgress):
+    """Shows messages, and no progress bar for each of the many small batches."""
+
+    def __init__(self, spelling: Spelling) -> None:
+        self._spelling = spelling
+
+    def note(self, text: str) -> None:
+        """Print a message."""
+        progress = notebook_progress() or LineProgress(sys.stderr)
+        try_write(lambda: progress.note(spell(text, self._spelling)), sys.stderr)
+
+
+def run_comparison(data: Any, options: Mapping[str, Any], spelling: Spelling) -> Comparison:
+    """Do what `compare` does, and name options in this `spelling`."""
+    source = os.fsdecode(data) if isinstance(data, str | os.PathLike) else None
+    own, candidates = parse_comparison(source or "", options)
+    for name in TableOptions.__struct_fields__:
+        if source is None and options.get(name) is not None:
+            raise no_effect(name, "applies only to a file")
+    rounds, notes = Rounds(candidates, own, frame_of(data) if source is None else None), _Notes(spelling)
+
+    async def work() -> None:
+        await rounds.check(notes.note)
+        await check_files(rounds)
+        await rounds.run(SilentProgress() if options.get("quiet") else notes)
+        for warning in await write_files(rounds, result_of(rounds), spelling):
+            notes.note(warning)
+
+    in_background(work(), lambda: notes.note("stopping after the running rows; a repeated comparison resumes"))
+    return result_of(rounds)

@@ -1,0 +1,102 @@
+"""The options of a comparison, and the batch request of each of its candidates."""
+
+import os
+from collections.abc import Mapping
+from itertools import product
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import msgspec
+
+from wsaios.config.file import read_config
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
+from wsaios.scheduler.planning.batch_options import Rule, check_options, number, text
+from wsaios.sdk.batch.input_file import STANDARD_INPUT
+from wsaios.sdk.map.options import MapCall, parse
+
+FOR_FULL_RUN: Final = (
+    *("system", "labels", "labels_file", "schema", "params", "attach", "id_column", "limit", "base_url", "config"),
+    *("format", "encoding", "delimiter", "decimal", "header_line", "sheet", "ledger"),
+    *("running", "rpm", "tpm", "request_timeout_s"),
+)
+"""The options of `map` that every candidate gets, and that the full run needs too."""
+_ONLY_COMPARING: Final = ("expect", "sample", "max_cost", "retry_failed", "quiet")
+_VARYING: Final = ("model", "prompt", "prompt_file", "price")
+_SAMPLE: Final = 2000
+_UNGRADED_SAMPLE: Final = 200
+
+
+class CompareOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options that `map` does not have."""
+
+    tolerance: Annotated[float, Rule(number(0, 0.5))] = 0.03
+    confidence: Annotated[float, Rule(number(0.5, 0.9999))] = 0.95
+    out: Annotated[str | None, Rule(text)] = None
+    report: Annotated[str | None, Rule(text)] = None
+    overwrite: bool = False
+
+
+class Candidate(msgspec.Struct, frozen=True):
+    """A model with a prompt. `options` are those of `map` for its full run, and `call` runs its sample."""
+
+    name: str
+    options: dict[str, Any]
+    call: MapCall
+
+
+def parse_comparison(source: str, options: Mapping[str, Any]) -> tuple[CompareOptions, list[Candidate]]:
+    """Return the options, and a candidate for each combination of a model and a prompt. None counts as not given.
+
+    Raises:
+        InvalidInput: names an option that is unknown, has an invalid value or would have no effect.
+    """
+    given = {name: _plain(value) for name, value in options.items() if value is not None}
+    for name in given.keys() - {*FOR_FULL_RUN, *_ONLY_COMPARING, *_VARYING, *CompareOptions.__struct_fields__}:
+        raise InvalidInput(option(name), "compare has no such option", code="unknown_option")
+    if source == STANDARD_INPUT:
+        raise InvalidInput("standard input", "a comparison reads its input in every round; save it as a file")
+    for name in () if "expect" in given else given.keys() & {"tolerance", "confidence"}:
+        raise InvalidInput(option(name), "applies only with " + option("expect"), code="no_effect")
+    own = CompareOptions(**check_options(given, CompareOptions))
+    models = _models(given)
+    prompts = [{name: _plain(each)} for name in ("prompt", "prompt_file") for each in _each(given, name)] or [{}]
+    if len(models) * len(prompts) <= 1:
+        reason = "give at least two models, or a model and two prompts; to try one, use " + option("sample")
+        raise InvalidInput(option("model"), reason + " of a batch")
+    shared = {name: given[name] for name in FOR_FULL_RUN if name in given and name != "base_url"}
+    sampling = {"sample": _SAMPLE if "expect" in given else _UNGRADED_SAMPLE}
+    sampling |= {name: given[name] for name in _ONLY_COMPARING if name in given}
+    candidates = []
+    for model, (place, prompt) in product(models, enumerate(prompts, 1)):
+        name, full = model["model"] + (f", prompt {place}" if len(prompts) > 1 else ""), model | prompt | shared
+        candidates.append(Candidate(name, full, parse(source, full | sampling)))
+    return own, candidates
+
+
+def _models(given: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Return the options that belong to each model."""
+    models: list[dict[str, Any]] = [{"model": text(option("model"), each)} for each in _each(given, "model")]
+    if prices := given.get("price"):
+        if not isinstance(prices, list | tuple) or len(prices) != len(models):
+            raise InvalidInput(option("price"), "give one for each " + option("model") + ", in the same order")
+        models = [model | {"price": price} for model, price in zip(models, prices, strict=True)]
+    if "base_url" in given:
+        # A declared model has its own address. If all are declared, their batches refuse the option.
+        declared = read_config(given.get("config"), Path.cwd()).models
+        for model in [each for each in models if each["model"] not in declared] or models:
+            model["base_url"] = given["base_url"]
+    return models
+
+
+def _each(given: Mapping[str, Any], name: str) -> list[Any]:
+    value = given.get(name, [])
+    values = list(value) if isinstance(value, list | tuple) else [value]
+    for at, each in enumerate(values):
+        if each in values[:at]:
+            raise InvalidInput(option(name), f"{each!r:.80} is given twice")
+    return values
+
+
+def _plain(value: Any) -> Any:
+    return os.fspath(value) if isinstance(value, os.PathLike) else value

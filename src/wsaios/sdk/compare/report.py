@@ -1,0 +1,87 @@
+"""Render a comparison as HTML that has no scripts and loads nothing."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from html import escape
+from typing import Final
+
+from wsaios.kernel.message import Spelling, python_spelling, spell
+from wsaios.kernel.usage import format_cost
+from wsaios.sdk.compare.result import Comparison
+
+_LEFT, _RIGHT, _TOP, _BOTTOM = 60, 560, 20, 280
+_TICKS: Final = 4
+_CONFUSIONS: Final = 15
+_CELL: Final = 'style="text-align:left;padding:.3em .8em;border-bottom:1px solid #8884"'
+
+
+def page(result: Comparison, spelling: Spelling) -> str:
+    """Return a complete document."""
+    return (
+        '<!doctype html><html lang="en"><head><meta charset="utf-8"><title>Comparison</title>'
+        "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">"
+        '<meta name="viewport" content="width=device-width"></head>'
+        '<body style="font:15px/1.4 system-ui,sans-serif;max-width:56em;margin:2em auto;padding:0 1em">'
+        f"<h1>Comparison</h1>{fragment(result, spelling)}</body></html>\n"
+    )
+
+
+def fragment(result: Comparison, spelling: Spelling = python_spelling) -> str:
+    """Return the table and the findings and, if the answers are graded, the plot and the confusions."""
+    findings = "".join(f"<li>{escape(spell(line, spelling))}</li>" for line in result.findings())
+    parts = [_table(result.table()), f"<ul>{findings}</ul>"]
+    if result.leader is not None:
+        parts += ["<h2>Accuracy against cost</h2>", *_plot(result)]
+        parts += ["<h2>The most frequent confusions</h2>", _table(_confusions(result))]
+    return f"<div>{''.join(parts)}</div>"
+
+
+def _table(lines: Iterable[Sequence[str]]) -> str:
+    rows = []
+    for at, line in enumerate(lines):
+        tag = "td" if at else "th"
+        rows.append("<tr>" + "".join(f"<{tag} {_CELL}>{escape(cell)}</{tag}>" for cell in line) + "</tr>")
+    return f'<table style="border-collapse:collapse">{"".join(rows)}</table>'
+
+
+def _confusions(result: Comparison) -> Iterator[list[str]]:
+    """Yield a header, and the share of each candidate's rows that has each confusion."""
+    shares = [
+        {(pair.expected, pair.answer): pair.rows / each.rows for pair in each.accuracy.confusions}
+        for each in result.candidates
+        if each.accuracy is not None
+    ]
+    pairs = dict.fromkeys(pair for each in shares for pair in each)
+    yield ["expected", "answer", *(each.name for each in result.candidates)]
+    for pair in sorted(pairs, key=lambda pair: -sum(each.get(pair, 0) for each in shares))[:_CONFUSIONS]:
+        answer = "(failed)" if pair[1] is None else pair[1][:100]
+        yield [pair[0][:100], answer, *(f"{each[pair]:.1%}" if pair in each else "" for each in shares)]
+
+
+def _plot(result: Comparison) -> Iterator[str]:
+    """Yield an SVG with a point and an interval for each candidate. Those without a cost stand right of the axis."""
+    graded = [(each, each.accuracy) for each in result.candidates if each.accuracy is not None]
+    lowest = min(int(5 * score.low) / 5 for _, score in graded)
+    most = max(each.projected_cost or 0 for each, _ in graded) or 1
+
+    def height(share: float) -> int:
+        return round(_BOTTOM - (share - lowest) / (1 - lowest) * (_BOTTOM - _TOP))
+
+    yield '<svg viewBox="0 0 860 330" role="img" aria-label="Accuracy against cost" font-size="13" fill="currentColor">'
+    for step in range(_TICKS + 1):
+        share, x = lowest + (1 - lowest) * step / _TICKS, _LEFT + (_RIGHT - _LEFT) * step // _TICKS
+        yield f'<path d="M{_LEFT} {height(share)}H850" stroke="#8884"/>'
+        yield f'<text x="{_LEFT - 12}" y="{height(share) + 4}" text-anchor="end">{share:.0%}</text>'
+        yield f'<text x="{x}" y="{_BOTTOM + 20}" text-anchor="middle">{format_cost(most * step / _TICKS)}</text>'
+    yield f'<text x="{_LEFT}" y="{_BOTTOM + 42}">projected cost of all rows; the bars are 95% intervals</text>'
+    if any(each.projected_cost is None for each, _ in graded):
+        yield f'<text x="{_RIGHT + 80}" y="{_BOTTOM + 20}" text-anchor="middle">unknown</text>'
+    label_y = 0
+    for each, score in sorted(graded, key=lambda pair: -pair[1].share):
+        cost, y = each.projected_cost, height(score.share)
+        x = _RIGHT + 80 if cost is None else round(_LEFT + cost / most * (_RIGHT - _LEFT))
+        colour = "#059669" if each is result.recommended else "#6b7280" if each.dropped else "#2563eb"
+        label_y = max(y + 4, label_y + 14)  # no two names share a line
+        yield f'<path d="M{x} {height(score.low)}V{height(score.high)}" stroke="{colour}" stroke-width="2"/>'
+        yield f'<circle cx="{x}" cy="{y}" r="5" fill="{colour}"/>'
+        yield f'<text x="{x + 10}" y="{label_y}" fill="{colour}">{escape(each.name)}</text>'
+    yield "</svg>"

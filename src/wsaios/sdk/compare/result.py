@@ -1,0 +1,135 @@
+"""The result of a comparison, and its description in words."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import msgspec
+
+from wsaios.kernel.message import option
+from wsaios.kernel.usage import Usage, format_cost, format_usage
+from wsaios.kernel.views import amount
+from wsaios.sdk.trial.grading import Accuracy
+
+
+class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):
+    """How one model did with one prompt.
+
+    Attributes:
+        options: The options of `map` that run this candidate on all rows, and reuse its answers.
+        rows, failed: The rows that it was asked, and those of them without an answer.
+        accuracy: The `share` of right answers, its 95% interval from `low` to `high`, and the `confusions`.
+        projected_cost: What the whole input would cost; None if that is unknown.
+        dropped: Whether it was shown to be worse than another.
+    """
+
+    name: str
+    model: str
+    prompt: str | None
+    options: dict[str, Any]
+    rows: int
+    failed: int
+    first_error: str | None
+    accuracy: Accuracy | None
+    projected_cost: float | None
+    dropped: bool
+
+
+class Agreement(msgspec.Struct, frozen=True):
+    """The `share` of their common `rows` on which two candidates gave the same answer."""
+
+    first: str
+    second: str
+    rows: int
+    share: float
+
+
+class Comparison(msgspec.Struct, frozen=True, kw_only=True):
+    """What `compare` found. Printing it gives a summary, and a notebook shows it as a report.
+
+    Attributes:
+        recommended: The cheapest candidate that is shown to be within `tolerance` of the best, or None.
+        leader: The most accurate candidate; None without expected answers.
+        supported_tolerance: The tolerance that the rows support for the leader.
+        more_rows: About how many more rows a recommendation needs; None if there is one, or none is in sight.
+        undecided: The names of cheaper candidates than the recommended one, which may also be good enough.
+        rows, input_rows: The rows that were compared, and those of the whole input.
+        ended_by: ``decision``, ``max_cost``, ``sample``, or ``rows`` if no further row could be compared.
+        usage: What the comparison's batches have used, including their earlier runs.
+    """
+
+    candidates: list[CandidateResult]
+    recommended: CandidateResult | None = None
+    leader: CandidateResult | None = None
+    tolerance: float
+    confidence: float
+    supported_tolerance: float | None = None
+    more_rows: int | None = None
+    undecided: list[str] = []
+    agreement: list[Agreement]
+    rows: int
+    input_rows: int
+    ended_by: str
+    usage: Usage
+
+    def table(self) -> list[list[str]]:
+        """Return a header, and the cells of each candidate."""
+        graded = [] if self.leader is None else ["accuracy", "95% interval"]
+        lines = [["candidate", "rows", *graded, f"cost of {amount(self.input_rows, 'row')}", ""]]
+        for each in self.candidates:
+            score = each.accuracy
+            cells = [] if score is None else [f"{score.share:.1%}", f"{score.low:.1%} to {score.high:.1%}"]
+            cost = "unknown" if each.projected_cost is None else format_cost(each.projected_cost)
+            state = "recommended" if each is self.recommended else "dropped" if each.dropped else ""
+            lines.append([each.name, f"{each.rows:,}", *cells, cost, state])
+        return lines
+
+    def findings(self) -> Iterator[str]:
+        """Yield the sentences that follow the table."""
+        for place, prompt in enumerate(prompts := dict.fromkeys(each.prompt for each in self.candidates), 1):
+            if len(prompts) > 1:
+                yield f"prompt {place}: {' '.join(str(prompt).split()):.100}"
+        for each in self.candidates:
+            if each.failed:
+                yield f"{each.name}: {amount(each.failed, 'row')} failed; the first error: {each.first_error}"
+        if self.usage.tokens:
+            yield f"usage: {format_usage(self.usage)}"
+        if self.ended_by == "max_cost":
+            yield "the comparison reached " + option("max_cost") + "; raise it to continue"
+        if self.leader is None:
+            for pair in self.agreement:
+                yield f"{pair.first} and {pair.second} agree on {pair.share:.1%} of {amount(pair.rows, 'row')}"
+            yield "agreement does not say who is right; for a recommendation, add " + option("expect")
+        else:
+            yield from self._verdict(self.leader)
+
+    def _verdict(self, leader: CandidateResult) -> Iterator[str]:
+        yield f"the accuracies describe the rows that have an expected answer, of which {self.rows:,} were compared"
+        if any(each.projected_cost is None for each in self.candidates):
+            yield "a candidate whose cost is unknown counts as the most expensive; to set prices, add " + option(
+                "price"
+            )
+        sure = f"of the best, with {100 * self.confidence:g}% confidence"
+        if self.recommended is not None:
+            yield f"recommended: {self.recommended.name}; it is within {100 * self.tolerance:g} points {sure}"
+            for name in self.undecided:
+                yield f"{name} costs less, but these rows do not show whether it is good enough"
+            return
+        yield f"no recommendation: these rows do not show that any candidate is within {100 * self.tolerance:g} points"
+        supported = self.supported_tolerance or 0
+        yield f"the leader is {leader.name}; it is within {100 * supported:.1f} points {sure}"
+        if self.more_rows is not None:
+            how = "give more rows an expected answer" if self.ended_by == "rows" else "raise " + option(self.ended_by)
+            yield f"about {self.more_rows:,} more rows would be needed; " + how
+
+    def table_lines(self) -> list[str]:
+        """Return the table as aligned text."""
+        widths = [max(map(len, column)) for column in zip(*self.table(), strict=True)]
+        return ["  ".join(map(str.ljust, line, widths)).rstrip() for line in self.table()]
+
+    def __str__(self) -> str:
+        return "\n".join((*self.table_lines(), *self.findings()))
+
+    def _repr_html_(self) -> str:
+        from wsaios.sdk.compare.report import fragment  # noqa: PLC0415  # it imports this module
+
+        return fragment(self)

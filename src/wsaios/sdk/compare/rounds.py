@@ -1,0 +1,213 @@
+"""Run the rounds of a comparison. In each, every remaining candidate answers further rows in an ordinary batch.
+
+The rounds always have the same rows, so a repeated comparison finds its batches, including their failed rows.
+"""
+
+import hashlib
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from math import inf
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from wsaios.kernel.errors import BatchStopped, InvalidInput
+from wsaios.kernel.ids import encode
+from wsaios.kernel.message import option
+from wsaios.kernel.usage import BILLION, NOTHING
+from wsaios.ledger.location import is_service
+from wsaios.sdk.batch.driver import BatchDriver, Host
+from wsaios.sdk.batch.own_scheduler import OwnScheduler
+from wsaios.sdk.batch.plan import BatchPlan, prepare
+from wsaios.sdk.batch.projection import project
+from wsaios.sdk.batch.supplied import InputRows, Supplied
+from wsaios.sdk.compare.decision import Decision, round_ends
+from wsaios.sdk.compare.options import Candidate, CompareOptions
+from wsaios.sdk.map.frames import Frame
+from wsaios.sdk.map.job import HANDLER_WAIT_S
+from wsaios.sdk.map.results import Results
+from wsaios.sdk.progress.displays import SilentProgress
+from wsaios.sdk.remote.batch_run import OwningScheduler
+from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
+from wsaios.sdk.trial.grading import Grader, Score
+from wsaios.sdk.trial.order import random_order
+from wsaios.sdk.trial.report import Projection
+from wsaios.sdk.working_dir import ledger_from
+
+
+class Answers:
+    """What one candidate has answered. `values` and `errors` are by row number, and `correct` is if rows are graded."""
+
+    def __init__(self, grader: Grader) -> None:
+        self.grader = grader
+        self.score = Score(grader)
+        self.values: dict[int, Any] = {}
+        self.errors: dict[int, str] = {}
+        self.correct: dict[int, bool] = {}
+        self.projections: list[Projection] = []
+
+    def add(self, rows: Sequence[int], results: Results, expected: dict[int, object]) -> None:
+        """Add the results of these rows."""
+        for row, value, error in zip(rows, results.values, results.errors, strict=True):
+            self.values[row] = self.grader.answer(value)
+            if error is not None:
+                self.errors[row] = error
+            if (is_right := self.score.add(expected.get(row), value, failed=error is not None)) is not None:
+                self.correct[row] = is_right
+
+    @property
+    def cost(self) -> float | None:
+        """The projected cost of the whole input, or None if it is unknown."""
+        priced = [(each.cost, each.measured_rows) for each in self.projections if each.cost is not None]
+        return sum(cost * rows for cost, rows in priced) / sum(rows for _, rows in priced) if priced else None
+
+
+class Rounds:
+    """One comparison: call `check`, and then `run`. `frame` is None if the input is a file.
+
+    Attributes:
+        order: The numbers of the rows that may be asked, in their random order.
+        inputs: By row number, the columns that the prompts use.
+        expected: By row number, the right answers.
+        done: How many rows of `order` have been compared.
+        spent: What the batches have used, including their earlier runs.
+        reached_cap: Whether `max_cost` ended the comparison.
+    """
+
+    def __init__(self, candidates: list[Candidate], options: CompareOptions, frame: Frame | None) -> None:
+        self.candidates = candidates
+        self.options = options
+        self._frame = frame
+        self._folder = Path.cwd()
+        self._url = ledger_from(self._folder, candidates[0].call.run.ledger)
+        self.request = candidates[0].call.request
+        self.decision = Decision(len(candidates), options.tolerance, options.confidence)
+        self.answers: list[Answers] = []
+        self.order: list[int] = []
+        self.inputs: dict[int, dict[str, Any]] = {}
+        self.expected: dict[int, object] = {}
+        self.input_rows = self.done = 0
+        self.spent = NOTHING
+        self.reached_cap = False
+        self._last_batch = "the comparison"
+
+    async def check(self, warn: Callable[[str], None]) -> None:
+        """Validate every candidate on all rows that it may be asked, before any of them is paid for."""
+        if is_service(self._url):
+            raise InvalidInput(option("ledger"), "a comparison needs the ledger itself, and cannot use a service")
+        notes: list[str] = []
+        for candidate in self.candidates:
+            async with self._planned(candidate, self.request.sample, notes.append) as (plan, _):
+                if (trial := plan.trial) is None or not trial.rows:
+                    raise InvalidInput("data", "has no rows")
+                if plan.intake.prompts is None or plan.intake.prompts.embeds:
+                    raise InvalidInput(option("model"), f"{candidate.name} is an embedding model, and gives no answers")
+                for row in plan.table.rows():
+                    used = {name: row.values[name] for name in plan.table.wanted if name in row.values}
+                    self.inputs.setdefault(row.number, {}).update(used)
+                self.answers.append(Answers(trial.grader or Grader("")))
+                self.input_rows, self.expected = trial.rows, trial.expected
+        size = min(len(self.inputs), len(self.expected) or self.input_rows)
+        self.order = random_order(self.input_rows, size, self.expected)
+        for note in dict.fromkeys(notes):
+            warn(note)
+
+    async def run(self, listener: SilentProgress) -> None:
+        """Run rounds until the result is final, or the rows or `max_cost` are used up.
+
+        Raises:
+            BatchStopped: a provider is down or refuses the calls, or `max_cost` is too low for the first round.
+        """
+        decision = self.decision
+        for end in round_ends(len(self.order)):
+            rows, found = sorted(self.order[self.done : end]), {}
+            for at in decision.remaining:
+                listener.note(f"rows {self.done + 1:,} to {end:,}: {self.candidates[at].name}")
+                if (results := await self._ask(at, rows, end, listener)) is None:
+                    if not self.done:
+                        raise self._stopped("cap", option("max_cost") + f" is too low for the first {end:,} rows")
+                    self.reached_cap = True
+                    return
+                found[at] = results
+            for at, results in found.items():
+                self.answers[at].add(rows, results, self.expected)
+            self.done = end
+            if self.expected:
+                costs = [inf if each.cost is None else each.cost for each in self.answers]
+                decision.add_round([[self.answers[at].correct[row] for row in rows] for at in found], costs)
+                if decision.is_final:
+                    return
+
+    @asynccontextmanager
+    async def host(self) -> AsyncIterator[Host]:
+        """Yield a started scheduler of the comparison's ledger."""
+        async with self._planned(self.candidates[0], 1) as (plan, owner), self._started(plan, owner) as host:
+            yield host
+
+    async def _ask(self, at: int, rows: list[int], end: int, listener: SilentProgress) -> Results | None:
+        """Return a candidate's results for the rows of one round, or None if `max_cost` is reached."""
+        candidate, cap, results = self.candidates[at], self.request.max_cost, Results()
+        left = None if cap is None else round(cap - self.spent.nanocost / BILLION, 9)
+        if left is not None and left <= 0:
+            return None
+        async with self._planned(candidate, end) as (sample, owner):
+            plan = _restricted(sample, rows, left)
+            async with self._started(plan, owner) as host:
+                driver = BatchDriver(plan, host, listener, handler_wait_s=HANDLER_WAIT_S)
+                batch = await driver.start(await driver.find())
+                self._last_batch = encode(batch.id, "batch")
+                try:
+                    await driver.follow(batch)
+                except BaseException:
+                    if owner is not None:
+                        await owner.pause(batch.id, listener.note)
+                    raise
+                self.spent += driver.spent
+                if (stop := driver.stopped) is None:
+                    await results.read(host, batch, listener)
+                    self.answers[at].projections += filter(None, [await project(plan, host.ask, batch)])
+                    return results
+        if stop.reason == "cap":
+            return None
+        raise self._stopped(stop.reason, f"{candidate.name}: " + stop.message)
+
+    def _stopped(self, reason: str, cause: str) -> BatchStopped:
+        return BatchStopped(self._last_batch, reason, cause + "; a repeated comparison uses the answers so far", None)
+
+    @asynccontextmanager
+    async def _planned(
+        self, candidate: Candidate, sample: int | None, note: Callable[[str], None] = lambda _: None
+    ) -> AsyncIterator[tuple[BatchPlan, OwningScheduler | None]]:
+        """Yield the plan of a sample, and the scheduler that owns the ledger, if there is one."""
+        request, supplied, owner = replace(candidate.call.request, sample=sample), Supplied(), None
+        async with AsyncExitStack() as stack:
+            if (holder := live_owner(self._url)) is not None:
+                stack.enter_context(using_owner(self._url, holder))
+                owner = OwningScheduler(self._url)
+                stack.callback(owner.ledger.close)
+                stack.push_async_callback(owner.stop)
+                request, supplied = await owner.for_command(request, has_grace=False)
+            rows = None if self._frame is None else InputRows(self._frame, request.attach)
+            supplied = replace(supplied, rows=rows, writes_file=False)
+            yield prepare(request, self._folder, lambda _: None, lambda _: None, note, supplied), owner
+
+    @asynccontextmanager
+    async def _started(self, plan: BatchPlan, owner: OwningScheduler | None) -> AsyncIterator[Host]:
+        if owner is not None:
+            yield owner
+            return
+        scheduler = OwnScheduler(plan, self._url, self.candidates[0].call.run.grace_s)
+        await scheduler.start("wsaios compare")
+        try:
+            yield scheduler
+        finally:
+            await scheduler.stop()
+
+
+def _restricted(sample: BatchPlan, rows: list[int], max_cost: float | None) -> BatchPlan:
+    """Return the plan for only these rows of a sample."""
+    sample.table.only = rows
+    key = hashlib.sha256(f"compare/{sample.key}/{rows}".encode()).hexdigest()
+    request, checked = replace(sample.request, max_cost=max_cost), replace(sample.checked, rows=len(rows))
+    return replace(sample, request=request, checked=checked, key=key)

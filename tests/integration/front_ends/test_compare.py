@@ -1,0 +1,161 @@
+"""A comparison recommends a candidate, and no later run pays for its answers again."""
+
+import asyncio
+import csv
+import json
+import shlex
+from pathlib import Path
+
+import pandas as pd
+import pytest
+
+import wsaios
+from tests.acceptance.model_service import chat
+from wsaios.cli.application import build_app
+from wsaios.cli.compare.run import full_run_command
+
+CONFIG = "".join(
+    f"[models.{name}]\nrunning = 4\nprice = {{input = {price}, output = {4 * price}}}\n"
+    for name, price in (("big", 1000), ("small", 100), ("poor", 10))
+)
+"""An answer of `big` costs 0.015."""
+ASKED = ("in.csv", "--prompt", "It's {text}", "--labels", "odd,<b>even")
+BIG_AND_POOR = ("compare", *ASKED, "--model", "big", "--model", "poor")
+BIG_AND_SMALL = ("compare", *ASKED, "--model", "big", "--model", "small", "--expect", "kind")
+
+
+def kind(number):
+    return "odd" if number % 2 else "<b>even"
+
+
+def rows(count):
+    return [{"text": f"row {each}", "kind": kind(each)} for each in range(1, count + 1)]
+
+
+def write(found):
+    pd.DataFrame(found).to_csv("in.csv", index=False)
+
+
+@pytest.fixture(autouse=True)
+def calls(provider, tmp_path, monkeypatch):
+    """The model and the row of each call. `poor` always says "odd", and the others are always right."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "wsaios.toml").write_text(CONFIG, encoding="utf-8")
+    made = []
+
+    def answer(request):
+        model, words = request.body["model"], request.body["messages"][-1]["content"].split()
+        made.append((model, number := int(words[2])))
+        return chat("no label" if words[0] == "Fail" and number == 1 else "odd" if model == "poor" else kind(number))
+
+    provider.script = answer
+    write(rows(60))
+    return made
+
+
+@pytest.fixture
+def command(capfd):
+    def run(*words, status=0):
+        with pytest.raises(SystemExit) as exited:
+            build_app(["batch", "compare"])(list(words))
+        out, err = capfd.readouterr()
+        assert exited.value.code == status, out + err
+        return json.loads(out) if "--json" in words else out + err
+
+    return run
+
+
+@pytest.mark.slow
+def test_a_trial_a_comparison_and_its_printed_command_pay_once_for_each_answer(command, calls):
+    write(rows(400))
+    command("batch", "run", *ASKED, "--model", "small", "--sample", "70", "--out", "trial.csv")
+    words = (*BIG_AND_SMALL, "--model", "poor")
+    found = command(*words, "--json")
+    assert (found["recommended"]["model"], found["recommended"]["prompt"]) == ("small", "It's {text}")
+    assert [each["projected_cost"] for each in found["candidates"]] == pytest.approx([6, 0.6, 0.06])
+    assert found["candidates"][2]["rows"] < found["rows"] < 400
+    assert command(*words, "--json") == found
+    command(*shlex.split(command(*words).partition("on all rows:\n")[2].splitlines()[0])[1:])
+    assert len(calls) == len(set(calls))
+    assert len(pd.read_csv("in-results.csv")) == 400
+
+
+def test_few_labelled_rows_give_a_leader_and_no_recommendation(command, calls):
+    write([row if at < 10 else row | {"kind": ""} for at, row in enumerate(rows(60))])
+    out = command(*BIG_AND_SMALL, "--report", "report.html")
+    assert "no recommendation" in out
+    assert "the leader is small" in out
+    assert "more rows would be needed; give more rows an expected answer" in out
+    assert {number for _, number in calls} == set(range(1, 11))
+
+
+def test_without_expected_answers_the_disagreements_come_first(command):
+    found = command(*BIG_AND_POOR, "--limit", "10", "--out", "both.csv", "--json")
+    assert (found["recommended"], found["command"], found["agreement"][0]["share"]) == (None, None, 0.5)
+    with Path("both.csv").open(encoding="utf-8-sig", newline="") as file:
+        lines = list(csv.DictReader(file))
+    assert [each["agree"] for each in lines] == ["false"] * 5 + ["true"] * 5
+    assert lines[0] == {"row": "2", "text": "row 2", "agree": "false", "big": "<b>even", "poor": "odd"}
+
+
+@pytest.mark.slow
+def test_the_report_escapes_text_and_an_edited_one_is_kept(command, calls):
+    words = (*BIG_AND_POOR, "--expect", "kind", "--report", "report.html", "--sample")
+    command(*words, "4")
+    command(*words, "10")
+    page = Path("report.html").read_text(encoding="utf-8")
+    assert ("&lt;b&gt;even" in page, "<b>" in page, page.count("<circle")) == (True, False, 2)
+    Path("report.html").write_text("mine", encoding="utf-8")
+    assert "--overwrite" in command(*words, "20", status=2)
+    assert len(calls) == 20
+
+
+@pytest.mark.slow
+def test_one_cap_covers_all_candidates_and_repeats(command, calls):
+    write(rows(400))
+    assert "--max-cost is too low" in command(*BIG_AND_SMALL, "--max-cost", "0.1", status=75)
+    for _ in range(2):
+        found = command(*BIG_AND_SMALL, "--max-cost", "1", "--json")
+        assert (found["ended_by"], found["rows"]) == ("max_cost", 50)
+        assert sum(0.015 if model == "big" else 0.0015 for model, _ in calls) < 1 + 5 * 0.015
+
+
+@pytest.mark.slow
+def test_a_failed_row_of_a_frame_is_wrong_and_is_not_asked_again(calls):
+    frame, options = pd.DataFrame(rows(6)), {"model": "big", "labels": ["odd", "<b>even"], "expect": "kind"}
+    result = wsaios.compare(frame, prompt=["Fail {text}", "Say {text}"], **options)
+    assert [(each.failed, each.accuracy.correct) for each in result.candidates] == [(1, 5), (0, 6)]
+    assert "prompt 2: Say {text}" in result._repr_html_()
+    calls.clear()
+    assert str(wsaios.compare(frame, prompt=["Fail {text}", "Say {text}"], **options)) == str(result)
+    assert list(wsaios.map(frame, **result.leader.options)["result"]) == list(frame["kind"])
+    assert not calls
+
+
+@pytest.mark.slow
+async def test_a_scheduler_that_owns_the_ledger_runs_the_comparison(calls):
+    async with wsaios.Scheduler():
+        options = {"model": ["big", "poor"], "prompt": "Say {text}", "expect": "kind", "out": "both.jsonl"}
+        result = await asyncio.to_thread(wsaios.compare, "in.csv", **options)
+    assert result.recommended.model == "big"
+
+
+@pytest.mark.parametrize(
+    "words,message",
+    [
+        (("--model", "big"), "is given twice"),
+        (("--prompt", "Say {missing}"), "missing"),
+        (("--prompt", "Say {kind}", "--expect", "kind"), "it would see the right answer"),
+        (("--tolerance", "0.1"), "applies only with --expect"),
+        (("--price", "1,2"), "one for each --model"),
+        (("--out", "in.csv", "--overwrite"), "is the input"),
+    ],
+)
+def test_bad_options_are_refused_before_any_call(command, calls, words, message):
+    assert message in command(*BIG_AND_POOR, *words, status=2)
+    assert not calls
+
+
+def test_the_command_is_quoted_for_windows():
+    found = full_run_command("a b.csv", {"prompt": 'Is "{x}" & y\\', "params": ["n=1"]}, windows=True)
+    assert found == 'wsaios batch run "a b.csv" --prompt "Is ""{x}"" & y\\\\" --param "n=1" --out "a b-results.csv"'
