@@ -7,6 +7,7 @@ from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.local.process.function_ref import function_ref_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import HandlerSpec, LaneKind, LaneSpec, Options
+from wsaios.system import features
 
 
 def spec_of(
@@ -73,5 +74,6 @@ def check_lane(handler: Handler, lanes: Mapping[str, LaneSpec], remote: Collecti
         runs, found = ("coroutines", "a plain function") if lane.kind == "async" else ("plain functions", "a coroutine")
         raise InvalidInput("lane", f"lane {lane.name!r} runs {runs}, but handler {handler.name!r} is {found}")
     if lane.kind == "process":
+        features.require(features.PROCESS_LANE, "lane")
         function_ref_of(handler.name, handler.function)
     return lane.kind

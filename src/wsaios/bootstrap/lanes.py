@@ -9,6 +9,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneKind, LaneSpec, Processes
 from wsaios.scheduler.planning.calls import amounts_of, check_integer, seconds
 from wsaios.scheduler.planning.limits import check_reserved_slots
+from wsaios.system import features
 
 CALLBACK_LANE: Final = "callback"
 LANES: Final = (LaneSpec("default", 1000, "async"), LaneSpec("thread", 32, "thread"))
@@ -39,6 +40,8 @@ def lanes_of(settings: Settings) -> dict[str, LaneSpec]:
         if lane.kind != fixed.get(lane.name, lane.kind):
             reason = f"must be {fixed[lane.name]!r}, because handlers that name no lane rely on it"
             raise InvalidInput(f"{field}.kind", f"{reason}; give the lane another name")
+        if lane.kind == "process":
+            features.require(features.PROCESS_LANE, field)
         _check_processes(field, lane)
         check_reserved_slots(f"{field}.reserved", lane.reserved, lane.slots)
         if any(lane.reserved.values()) and _lacks_workers(lane):

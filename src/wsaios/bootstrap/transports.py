@@ -11,6 +11,7 @@ from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.transport import SchedulerTransport, WorkerTransport
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.message import option
+from wsaios.system import features
 
 Ends = tuple[Callable[[str, RemoteLane, Warn], SchedulerTransport], Callable[[str, RemoteLane, Warn], WorkerTransport]]
 
@@ -18,6 +19,7 @@ Ends = tuple[Callable[[str, RemoteLane, Warn], SchedulerTransport], Callable[[st
 def transports_of(config: RemoteLane) -> Ends:
     """Return the constructors of the scheduler's and the worker's end. Raises `MissingExtra`."""
     if config.engine == "ray":
+        features.require(features.REMOTE_WORKER, "a lane with engine 'ray'")
         if find_spec("ray") is None:
             raise MissingExtra("ray, which a lane with engine 'ray' needs,", "ray")
         from wsaios.engines.ray.transport import RayTransport

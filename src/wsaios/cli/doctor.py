@@ -43,6 +43,7 @@ def health_lines(health: "Health") -> Iterator[str]:
             *health.versions.items(),
             *(("model", f"{name} {verdict}") for name, verdict in health.models.items()),
             *([] if health.models else [("model", f"not installed (optional): {MINILM_WEIGHTS}")]),
+            ("unavailable", ", ".join(health.unavailable) or None),
             ("ledger", health.ledger),
             ("size", None if health.size_bytes is None else f"{health.size_bytes / (1 << 20):,.1f} MiB"),
             ("scheduler", health.owner or "not running"),

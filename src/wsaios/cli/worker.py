@@ -66,8 +66,9 @@ def start(
 ) -> None:
     """Run the tasks of a remote lane, until SIGINT or SIGTERM drains the worker."""
     with reporting_errors():
-        import signal
+        from wsaios.system import features
 
+        features.require(features.REMOTE_WORKER, "worker")
         from wsaios.cli.workflow.follow import run_loop
         from wsaios.sdk.embedded.signals import Signals
         from wsaios.sdk.worker import WorkerOptions, WorkerProgram, app_registry, start_watchdog
@@ -91,7 +92,7 @@ def start(
         async def main() -> bool:
             program = WorkerProgram(config, origin, options, app_registry(app, origin, "--app"), watchdog=watchdog)
             signals = Signals(lambda: program.worker.drain(grace))
-            signals.listen(signal.SIGTERM, signal.SIGINT)
+            signals.listen()
             offered = f"{program.slots} slots for {', '.join(program.names)}"
             async with AsyncExitStack() as stack:
                 stack.callback(signals.close)

@@ -2,11 +2,12 @@
 
 import asyncio
 import os
-import signal
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
+
+from wsaios.system import processes
 
 KEPT_BYTES: Final = 64 << 10
 """The end of each output stream that is kept. Escaped as JSON, both streams still fit in a task's result."""
@@ -38,11 +39,13 @@ class _Process(asyncio.SubprocessProtocol):
         self.written_bytes = 0
         self._stdin, self._max_output_bytes = stdin, max_output_bytes
         self._transport: asyncio.SubprocessTransport | None = None
-        self._killed = self._abandoned = False
+        self._group: processes.Group | None = None
+        self._abandoned = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport  # type: ignore[assignment]  # uvloop's transports are no subclasses
         assert self._transport is not None  # noqa: S101  # just assigned
+        self._group = processes.Group(self._transport.get_pid())
         if self._abandoned:
             self.abandon()
             return
@@ -78,10 +81,9 @@ class _Process(asyncio.SubprocessProtocol):
 
     def _kill(self) -> None:
         # Only once: the id of an empty group can be reused.
-        if self._transport is not None and not self._killed:
-            self._killed = True
-            with suppress(ProcessLookupError, PermissionError):
-                os.killpg(self._transport.get_pid(), signal.SIGKILL)
+        group, self._group = self._group, None
+        if group is not None:
+            group.kill()
 
 
 async def run_program(
@@ -106,7 +108,7 @@ async def run_program(
     process = _Process(stdin, max_output_bytes)
     starting = asyncio.ensure_future(
         asyncio.get_running_loop().subprocess_exec(
-            lambda: process, *argv, env={**os.environ, **(env or {})}, cwd=cwd, start_new_session=True
+            lambda: process, *argv, env={**os.environ, **(env or {})}, cwd=cwd, **processes.detached()
         )
     )
     try:
@@ -117,6 +119,8 @@ async def run_program(
         with suppress(TimeoutError):
             async with asyncio.timeout(_PIPES_WAIT_S):
                 await process.closed.wait()
+    except NotImplementedError:
+        raise OSError("this event loop cannot start programs; run the scheduler outside the notebook") from None
     finally:
         process.abandon()
         if not starting.done() or (not starting.cancelled() and starting.exception() is None):

@@ -1,20 +1,20 @@
 """The failpoint hook for crash tests: kills the process at a named point, and records which points were reached."""
 
 import os
-import signal
 from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.failpoints import FAILPOINTS, Failpoint, nothing
+from wsaios.system import processes
 
 TRACE: Final = "WSAIOS_FAILPOINT_TRACE"
 """The environment variable that names the trace file. Each failpoint is appended to it when first reached."""
 
 
 def from_environment(value: str | None, environment: Mapping[str, str] = os.environ) -> Failpoint:
-    """Return a hook that kills the process with SIGKILL at the n-th hit of a failpoint.
+    """Return a hook that kills the process at the n-th hit of a failpoint.
 
     `value` looks like ``"ledger.ended@3"``, or ``"ledger.ended"`` for the first hit. If it is None, the hook never
     kills and only writes the trace, if the environment names a trace file.
@@ -33,7 +33,7 @@ def from_environment(value: str | None, environment: Mapping[str, str] = os.envi
         if trace and hits[place] == 1:
             _append_trace(trace, place)
         if place == name and hits[place] == hit:
-            os.kill(os.getpid(), signal.SIGKILL)
+            processes.kill_self()
 
     return reached
 
@@ -49,7 +49,7 @@ def _parse(value: str) -> tuple[str, int]:
 
 def _append_trace(trace: str, place: str) -> None:
     # A single append-mode write, so that lines from processes that share the trace do not interleave.
-    file = os.open(trace, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    file = os.open(trace, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     try:
         os.write(file, f"{place}\n".encode())
     finally:

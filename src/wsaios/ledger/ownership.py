@@ -1,6 +1,5 @@
 """The lock file that identifies a ledger's owner. The operating system releases the lock when the owner dies."""
 
-import fcntl
 import os
 import socket
 import time
@@ -15,14 +14,13 @@ import msgspec
 
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 from wsaios.kernel.message import option
+from wsaios.system import files, processes
 
 Kind = Literal["owner", "client"]
 LEASE_S: Final = 5.0
 """The default lease: how long the owner of a PostgreSQL ledger may be silent before another may take over."""
 _POLL_S: Final = 0.01
 _WRITING_S: Final = 0.2
-_FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
-_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 _SELF_OWNED_ADVICE: Final = (
     "the owner is this process: stop that scheduler on its own event loop, or restart the process"
 )
@@ -31,14 +29,12 @@ STANDBY_ADVICE: Final = (
     + option("ledger")
     + ", WSAIOS_LEDGER), or share this one with Scheduler(..., standby=True)"
 )
-_PROC: Final = Path("/proc")
-_DEAD: Final = frozenset("ZXx")
 
 
 class Holder(msgspec.Struct, frozen=True):
     """The identity of the process that holds a ledger, as recorded in the lock file.
 
-    `started` is the start time of the process, in clock ticks since boot.
+    `started` is the start time of the process, in the operating system's own unit.
     """
 
     kind: Kind
@@ -58,49 +54,15 @@ class Holder(msgspec.Struct, frozen=True):
         """Return whether the holder is known to be dead: it ran on this host and has exited or predates a reboot."""
         if self.host != socket.gethostname():
             return False
-        return self.boot_id != boot_id() or self.started != process_started(self.pid)
-
-
-def boot_id() -> str:
-    """Return the id of the current boot, or an empty string if the system does not provide one."""
-    try:
-        return _BOOT_ID.read_text("ascii").strip()
-    except OSError:
-        return ""
-
-
-def process_started(pid: int) -> str:
-    """Return a local process's start time in clock ticks since boot, or an empty string if it is dead or unknown.
-
-    Without /proc, as on macOS, the result is ``"running"`` for any process that exists.
-    """
-    try:
-        stat = (_PROC / f"{pid}/stat").read_text("utf-8", "replace")
-    except OSError:
-        return "running" if not (_PROC / "self/stat").exists() and _exists(pid) else ""
-    # The second field is the program name in parentheses and may contain spaces, so count fields from its end.
-    state, *rest = stat.rpartition(")")[2].split()
-    # A dead process remains listed as a zombie until its parent reaps it, and some parents never do.
-    return "" if state in _DEAD else rest[18]
-
-
-def _exists(pid: int) -> bool:
-    try:
-        os.kill(pid, 0)
-    except OSError as error:
-        return isinstance(error, PermissionError)
-    return True
+        return self.boot_id != processes.boot_id() or processes.started(self.pid) not in {self.started, "running"}
 
 
 def is_locked(path: Path) -> bool:
     """Return whether a process holds the `OwnerLock` on this file."""
-    try:
-        with path.open("rb") as file:
-            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-            # Unlock explicitly: a process that was forked just now shares the descriptor.
-            fcntl.flock(file, fcntl.LOCK_UN)
-    except OSError as error:
-        return isinstance(error, BlockingIOError)
+    with suppress(OSError), path.open("rb") as file:
+        if not files.try_lock(file.fileno(), shared=True):
+            return True
+        files.unlock(file.fileno())
     return False
 
 
@@ -115,11 +77,11 @@ def holder_of(lock: Path) -> Holder | None:
 def current_holder(kind: Kind, who: str, now_us: int) -> Holder:
     """Return the `Holder` that identifies this process."""
     pid = os.getpid()
-    return Holder(kind, who, socket.gethostname(), pid, boot_id(), process_started(pid), now_us)
+    return Holder(kind, who, socket.gethostname(), pid, processes.boot_id(), processes.started(pid), now_us)
 
 
 class OwnerLock:
-    """Exclusive ownership of a ledger, enforced by `flock` on a separate file."""
+    """Exclusive ownership of a ledger, enforced by a lock on a separate file."""
 
     def __init__(self, ledger: str, path: Path) -> None:
         """Set up the lock on the file `path`; `ledger` is the ledger's name in messages."""
@@ -138,7 +100,8 @@ class OwnerLock:
         file = self._locked(wait_s)
         try:
             os.ftruncate(file, 0)
-            os.pwrite(file, msgspec.json.encode(holder), 0)
+            os.lseek(file, 0, os.SEEK_SET)
+            os.write(file, msgspec.json.encode(holder))
         except OSError as error:
             os.close(file)
             raise LedgerUnavailable(self._ledger, f"cannot write {self._path}: {error.strerror}") from error
@@ -146,7 +109,7 @@ class OwnerLock:
             os.close(file)
             raise
         self._file = file
-        os.register_at_fork(after_in_child=_fork_hook(self))
+        processes.after_fork(_fork_hook(self))
 
     def release(self) -> None:
         """Release the lock. Safe to call twice."""
@@ -158,7 +121,7 @@ class OwnerLock:
     def undo(self) -> None:
         """Release the lock, and delete the lock file if this object created it."""
         if self._file is not None and self._made:
-            self._path.unlink(missing_ok=True)
+            files.remove(self._path)
         self.release()
 
     def drop(self) -> None:
@@ -188,10 +151,10 @@ class OwnerLock:
         self._made = False
         try:
             with suppress(FileExistsError):
-                file = os.open(self._path, _FLAGS | os.O_EXCL, 0o600)
+                file = files.open_for_lock(self._path, new=True)
                 self._made = True
                 return file
-            return os.open(self._path, _FLAGS, 0o600)
+            return files.open_for_lock(self._path)
         except FileNotFoundError as error:
             reason = f"folder {folder} does not exist; create it, or use another path"
             raise LedgerUnavailable(self._ledger, reason) from error
@@ -206,18 +169,14 @@ class OwnerLock:
 
     def _wait(self, file: int, wait_s: float) -> None:
         began = time.monotonic()
-        while True:
-            try:
-                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                self._check_holder(file, time.monotonic() - began, wait_s)
-                time.sleep(_POLL_S)
-            else:
-                return
+        while not files.try_lock(file):
+            self._check_holder(file, time.monotonic() - began, wait_s)
+            time.sleep(_POLL_S)
 
     def _check_holder(self, file: int, waited_s: float, wait_s: float) -> None:
         """Return if the caller should keep waiting for the lock; otherwise raise `LedgerOwned`, naming the holder."""
-        text = os.pread(file, 65_536, 0)
+        os.lseek(file, 0, os.SEEK_SET)
+        text = os.read(file, 65_536)
         try:
             holder = msgspec.json.decode(text, type=Holder)
         except msgspec.DecodeError:

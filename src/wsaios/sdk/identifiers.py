@@ -1,13 +1,13 @@
 """Parse the ids, handles and targets that users pass to operations."""
 
 import getpass
-import os
 from collections.abc import AsyncIterable, Iterable, Mapping
 from typing import Any, Protocol
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.events import Scope
+from wsaios.system import processes
 
 Rows = Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]]
 
@@ -51,5 +51,5 @@ def user() -> str:
     """Return the current user's name, or the uid if it has no name, as in many containers."""
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # KeyError: before Python 3.13
-        return f"uid {os.getuid()}"
+    except (ImportError, KeyError, OSError):  # the first two: before Python 3.13
+        return f"uid {processes.user_id()}"

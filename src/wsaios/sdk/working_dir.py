@@ -10,6 +10,7 @@ from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.task import LaneSpec, Processes
 from wsaios.ledger.location import is_service, locate
+from wsaios.system import features
 
 
 def ledger_from(folder: Path, given: str | None) -> str:
@@ -32,4 +33,6 @@ def lanes_from(folder: Path) -> tuple[LaneSpec, ...]:
 
     A module that changes directory on import then reaches the same directory in a worker as in this process.
     """
+    if features.PROCESS_LANE in features.UNAVAILABLE:
+        return ()
     return (msgspec.structs.replace(lanes_of(Settings())["process"], processes=Processes(folder=str(folder))),)

@@ -2,7 +2,6 @@
 
 import asyncio
 import getpass
-import os
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
@@ -14,6 +13,7 @@ from wsaios.scheduler.api.requests import Responder
 from wsaios.sdk.embedded.responder import SchedulerResponder
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.server.access.identity import Identity, Role
+from wsaios.system import processes
 
 T = TypeVar("T")
 
@@ -34,6 +34,6 @@ def local_user() -> Identity:
     """Return this process's user as the audit log names it. Anyone who can open the ledger may do anything."""
     try:
         name = getpass.getuser()
-    except (KeyError, OSError):
-        name = str(os.getuid())
+    except (ImportError, KeyError, OSError):
+        name = processes.user_id()
     return Identity(f"local:{name}", DEFAULT_TENANT, Role.ADMIN)

@@ -1,15 +1,14 @@
 """Run a scheduler and its listeners until a signal arrives."""
 
 import asyncio
-import signal
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from typing import Protocol
 
-from wsaios.bootstrap.open_files import allow_many_connections
 from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.sdk.embedded.signals import Signals
 from wsaios.server.app import Server
+from wsaios.system import processes
 
 
 class Listener(Protocol):
@@ -30,11 +29,11 @@ async def serve(server: Server, listeners: Sequence[Listener], started: Callable
     Raises:
         WsaiosError: the scheduler cannot start, or had to stop by itself.
     """
-    allow_many_connections()
+    processes.allow_many_connections()
     view, stop = view_of(server.scheduler), asyncio.Event()
     view.share_traces()
     signals = Signals(stop.set)
-    signals.listen(signal.SIGTERM, signal.SIGINT)
+    signals.listen()
     async with AsyncExitStack() as stack:
         stack.callback(signals.close)
         for listener in listeners:

@@ -105,7 +105,7 @@ async def test_adding_the_table_to_a_running_scheduler_turns_alerts_on(site):
 
 
 async def test_the_memory_of_the_scheduler_and_the_cpu_of_a_worker_are_watched(site, monkeypatch):
-    resident = "wsaios.monitoring.anomalies.process_usage._resident_bytes"
+    resident = "wsaios.system.processes.resident_bytes"
     monkeypatch.setattr(resident, lambda: 100 << 20)
     scheduler = await site.open(ALERTS + "resources = { warm_up = 3, samples = 2 }")
     idle = WorkerView("w1", "far", "active", 1, 0, 1, [], [], {}, {}, 0.1, 0.5, None, 0, datetime.now(UTC))

@@ -12,8 +12,8 @@ from typer.testing import CliRunner
 
 from wsaios import Client, Scheduler, errors
 from wsaios.cli.root import app
-from wsaios.ledger import ownership
 from wsaios.ledger.sqlite.connection import connect
+from wsaios.system import processes
 
 
 @pytest.fixture(autouse=True)
@@ -63,7 +63,7 @@ def test_sqlite_flushes_the_drives_cache(tmp_path):
 
 
 def test_a_dead_owner_is_recognised_without_proc(tmp_path, monkeypatch):
-    monkeypatch.setattr(ownership, "_PROC", tmp_path)
+    monkeypatch.setattr(processes, "_PROC", tmp_path)
     with subprocess.Popen([sys.executable, "-c", ""]) as ended:
         pass
-    assert (ownership.process_started(os.getpid()), ownership.process_started(ended.pid)) == ("running", "")
+    assert (processes.started(os.getpid()), processes.started(ended.pid)) == ("running", "")

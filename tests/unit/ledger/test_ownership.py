@@ -15,11 +15,12 @@ import pytest
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 from wsaios.ledger import ownership
 from wsaios.ledger.location import locate
-from wsaios.ledger.ownership import Holder, Kind, OwnerLock, current_holder, process_started
+from wsaios.ledger.ownership import Holder, Kind, OwnerLock, current_holder
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.backup import backup
 from wsaios.ledger.sqlite.copy import SqliteCopyEndpoint
 from wsaios.sdk.admin.maintenance import prune
+from wsaios.system import processes
 
 ROOT = Path(__file__).parents[3]
 HOLD = """
@@ -224,7 +225,9 @@ def test_a_dead_process_is_gone_although_its_parent_does_not_ask_how_it_ended() 
         os.read(reader, 1)
         os._exit(0)
     try:
-        holder = msgspec.structs.replace(current_holder("owner", "child", 1), pid=child, started=process_started(child))
+        holder = msgspec.structs.replace(
+            current_holder("owner", "child", 1), pid=child, started=processes.started(child)
+        )
         assert holder.started
         assert not holder.gone()
         os.kill(child, signal.SIGKILL)

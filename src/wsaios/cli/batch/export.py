@@ -13,9 +13,10 @@ from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.views import BatchView, amount
 from wsaios.ledger.location import files_of, is_service, locate
 from wsaios.sdk.batch.export import BatchExport
-from wsaios.sdk.batch.result_files import Paths, fsync, temp_path
+from wsaios.sdk.batch.result_files import Paths, temp_path
 from wsaios.sdk.batch.row_ids import OriginalInput
 from wsaios.sdk.remote.client import AsyncClient
+from wsaios.system import files
 
 
 def export_batch(  # the options of the command
@@ -89,8 +90,8 @@ async def _write(rows: BatchExport, path: Path) -> None:
     try:
         for warning in await rows.write(temporary, path):
             print_stderr(f"{path.name}: {warning}")
-        fsync(temporary)
-        temporary.replace(path)
+        files.sync(temporary)
+        files.replace(temporary, path)
     except OSError as error:
         raise InvalidInput("--out", f"{path} cannot be written: {error.strerror or error}") from error
     finally:

@@ -2,10 +2,9 @@
 
 import asyncio
 import os
-import signal
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from types import FrameType
@@ -29,7 +28,6 @@ from wsaios.kernel.message import Spelling, option, spell
 from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import amount
 from wsaios.ledger.location import is_service
-from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
 from wsaios.sdk.batch.changes import PAYS_AGAIN
 from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.provider_progress import WAITING
@@ -44,9 +42,9 @@ from wsaios.sdk.progress.eta import speed
 from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
 from wsaios.sdk.trial.report import trial_lines
 from wsaios.sdk.working_dir import ledger_from
+from wsaios.system import signals
 from wsaios.tables.formats.mapping import ColumnMapping
 
-_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 _BEFORE_RESUMING: Final = {
     "cap": "raise the cap, and ",
     "uncounted": "remove the cap, and ",
@@ -65,16 +63,16 @@ class Interrupts:
         self._loop = loop
         self._grace_s = grace_s
         self._quiet = quiet
-        self.first: signal.Signals | None = None
+        self.first: signals.Signal | None = None
 
     def handle(self, number: int, _frame: FrameType | None) -> None:
         """Handle a signal. Python calls this in the main thread, even while a handler blocks the event loop."""
         if self.first is None:
-            self.first = signal.Signals(number)
+            self.first = signals.Signal(number)
             grace = f"starting no more rows; running rows have {self._grace_s:g} s to finish"
             self._print_notice(f"{self.first.name}: {grace}; press Ctrl-C again to exit immediately")
             self._loop.call_soon_threadsafe(self._run.stop)
-        elif number == signal.SIGINT:
+        elif number == signals.INTERRUPT:
             suffix = spell(self._run.rerun_suffix, flag_spelling)
             self._print_notice(f"exited immediately; nothing is lost, run the same command again{suffix} to resume")
             with suppress(OSError):
@@ -151,7 +149,7 @@ def _stop_message(stop: Stop, outage_timeout_s: float) -> str:
 
 def _run(
     request: BatchRequest, runner: asyncio.Runner, flags: RunFlags, spelling: Spelling
-) -> tuple[Summary, signal.Signals | None]:
+) -> tuple[Summary, signals.Signal | None]:
     ledger, grace_s, quiet = flags.ledger, flags.grace_s, flags.quiet
     progress = progress_for(quiet=quiet, spelling=spelling)
     note = print_stderr if quiet else progress.note
@@ -173,22 +171,9 @@ def _run(
         plan = prepare(request, folder, lambda size: progress.phase("check", size), progress.advance, note, supplied)
         run = BatchRun(plan, progress, ledger=ledger, grace_s=grace_s, host=host)
         interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet)
-        with _handling_signals(interrupts):
+        with signals.handling(interrupts.handle):
             summary = runner.run(run.go())
     return summary, None if summary.finished else interrupts.first
-
-
-@contextmanager
-def _handling_signals(interrupts: Interrupts) -> Iterator[None]:
-    before = {number: signal.signal(number, interrupts.handle) for number in _SIGNALS}
-    for number, handler in before.items():
-        keep(number, handler)
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
-            forget_handler(number)
 
 
 def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_json: bool) -> None:

@@ -6,7 +6,6 @@ So only checks that are known to be cheap run here. The others run in a helper p
 
 import atexit
 import logging
-import signal
 import subprocess
 import sys
 from contextlib import suppress
@@ -19,6 +18,7 @@ import msgspec
 from wsaios.engines.turns import in_turn, turn
 from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer, schema_cost
 from wsaios.scheduler.planning.labels import labels_in
+from wsaios.system import processes
 
 CHECK_CPU_S: Final = 2.0
 _EXPLAIN_CPU_S: Final = 0.25
@@ -28,7 +28,8 @@ _INLINE_EXPLAIN: Final = 50_000
 """Limits on the schema's parts times the answer's characters. Listing errors costs much more than finding one."""
 _HELPERS: Final = 4
 _START: Final = "import sys; sys.path += sys.argv[1:]; import wsaios.inference.serving.answer_helper as h; h.main()"
-_STOPPED: Final = (-signal.SIGTERM, -signal.SIGKILL)
+_STOPPED: Final = (-15, -9)
+"""The exit statuses after SIGTERM and SIGKILL."""
 _idle: list["subprocess.Popen[bytes]"] = []
 
 
@@ -105,7 +106,7 @@ def _ask(request: bytes, *, again: bool = True) -> bytes:
     helper = _take_helper()
     requests, replies = cast("IO[bytes]", helper.stdin), cast("IO[bytes]", helper.stdout)
     reply = b""
-    with suppress(BrokenPipeError):
+    with suppress(OSError):
         requests.write(request + b"\n")
         requests.flush()
         reply = replies.readline()
@@ -131,9 +132,9 @@ def _start_helper() -> "subprocess.Popen[bytes]":
     # The folders go last, so that a user's file cannot replace a standard module.
     command = [sys.executable or "", "-P", "-c", _START, *map(str, sys.path)]
     pipe = subprocess.PIPE
-    # In a session of its own, it does not get the terminal's Ctrl-C while this process finishes its calls.
+    # It must not get the terminal's Ctrl-C while this process finishes its calls.
     helper = subprocess.Popen(  # noqa: S603
-        command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, start_new_session=True
+        command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, **processes.detached()
     )
     if b"ready\n" not in cast("IO[bytes]", helper.stdout):
         _end(helper)
@@ -142,7 +143,7 @@ def _start_helper() -> "subprocess.Popen[bytes]":
 
 
 def _end(helper: "subprocess.Popen[bytes]") -> None:
-    with suppress(BrokenPipeError), helper:
+    with suppress(OSError), helper:
         helper.kill()
 
 

@@ -13,6 +13,7 @@ import msgspec
 
 from wsaios.inference.worker.wire import HEADER_BYTES, Cancel, Failure, Load, Method, Output, Reply, Run, framed
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.system import processes
 
 _PARENT_POLL_S: Final = 0.5
 
@@ -98,8 +99,8 @@ class Child:
 
 def main(descriptor: int, parent: int) -> None:
     """Serve the process `parent` on an inherited socket."""
-    os.set_inheritable(descriptor, False)  # noqa: FBT003  # positional only
     connection = socket.socket(fileno=descriptor)
+    connection.set_inheritable(False)
     # If the parent has a default timeout for sockets, as Celery sets while it stops, this one does not block.
     connection.settimeout(None)
     child = Child(connection)
@@ -110,7 +111,7 @@ def main(descriptor: int, parent: int) -> None:
 
 def _exit_with(parent: int) -> None:
     # The connection outlives a killed parent if a process that it forked still has it open.
-    while os.getppid() == parent:
+    while processes.parent_lives(parent):
         time.sleep(_PARENT_POLL_S)
     os._exit(0)
 

@@ -4,7 +4,6 @@ import asyncio
 import itertools
 import json
 import os
-import signal
 import socket
 import subprocess
 import sys
@@ -19,9 +18,11 @@ from wsaios.inference.errors import ModelCrashed, ModelError
 from wsaios.inference.worker.wire import HEADER_BYTES, Cancel, Failure, Load, Method, Reply, Run, framed
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.system import processes
 
 CANCEL_GRACE_S: Final = 30.0
 """How long a cancelled call may go on before its worker is killed."""
+_SIGKILL: Final = 9
 _BOOT: Final = """
 import sys
 sys.path[:] = filter(None, sys.path)
@@ -43,6 +44,7 @@ class WorkerModel(Instance):
         self._replies: dict[int, asyncio.Queue[Reply | None]] = {}
         self._deadlines: dict[int, asyncio.TimerHandle] = {}
         self._process: subprocess.Popen[bytes]
+        self._group: processes.Group
         self._writer: asyncio.StreamWriter
         self._reading: asyncio.Task[None]
 
@@ -61,6 +63,7 @@ class WorkerModel(Instance):
             except OSError as error:
                 self._writer.close()
                 raise ModelUnavailable(self._name, f"cannot start a worker process: {error}") from None
+        self._group = processes.Group(self._process.pid)
         self._reading = asyncio.create_task(self._read(reader))
         try:
             (reply,) = [each async for each in self._ask(self._load)]
@@ -159,25 +162,23 @@ class WorkerModel(Instance):
 
     def _kill(self) -> None:
         if self._process.returncode is None:
-            with suppress(ProcessLookupError, PermissionError):
-                os.killpg(self._process.pid, signal.SIGKILL)
+            self._group.kill()
 
     def _crash(self) -> ModelCrashed:
         status = self._process.returncode
         how = f"exited with status {status}" if status >= 0 else f"ended by signal {-status}"
-        hint = "; it may have run out of memory" if status == -signal.SIGKILL else ""
+        hint = "; it may have run out of memory" if status == -_SIGKILL else ""
         return ModelCrashed(f"the worker process of the model {self._name} {how}{hint}")
 
 
 def _start(descriptor: int) -> "subprocess.Popen[bytes]":
     boot = json.dumps([[str(each) for each in sys.path], descriptor, os.getpid()])
-    # In its own session, Ctrl-C does not reach it. Its output must not mix with a command's results.
+    # Its output must not mix with a command's results.
     return subprocess.Popen(  # noqa: S603  # runs this interpreter with fixed arguments
         [sys.executable, "-u", "-c", _BOOT, boot],
         stdin=subprocess.DEVNULL,
         stdout=2,
-        pass_fds=[descriptor],
-        start_new_session=True,
+        **processes.detached(descriptor),
     )
 
 

@@ -1,6 +1,5 @@
 """Online backup: copy a consistent snapshot of a SQLite ledger while its owner keeps running."""
 
-import fcntl
 import os
 import time
 from collections.abc import Callable, Iterator
@@ -11,10 +10,10 @@ from typing import Final
 import apsw
 
 from wsaios.kernel.errors import InvalidInput, LedgerBroken
-from wsaios.ledger.disk import sync_data
 from wsaios.ledger.location import Location, files_of, resolve_path
 from wsaios.ledger.sqlite.connection import connect_reader, translated
 from wsaios.ledger.sqlite.schema import APPLICATION_ID, reject_unfinished_copy
+from wsaios.system import files
 
 Advance = Callable[[int, int], None]
 STEP_PAGES: Final = 256
@@ -23,7 +22,6 @@ _SYNC_STEPS: Final = 32
 _CACHE_KIB: Final = 2048
 _PARTIAL: Final = ".partial"
 _LOGS: Final = ("-wal", "-journal")
-_FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
 def backup(location: Location, file: str, advance: Advance) -> int:
@@ -90,24 +88,22 @@ def _temporary_file(partial: Path) -> Iterator[int]:
     """Yield the descriptor of a new, locked temporary file that replaces any leftover one, and delete it afterwards."""
     fd = _open_empty(partial)
     try:
-        os.fchmod(fd, 0o600)
+        partial.chmod(0o600)
         yield fd
     finally:
-        partial.unlink(missing_ok=True)
+        files.remove(partial)
         os.close(fd)
 
 
 def _open_empty(partial: Path) -> int:
     while True:
         try:
-            fd = os.open(partial, _FLAGS, 0o600)
+            fd = files.open_for_lock(partial, follow=False)
         except OSError as error:
             raise InvalidInput("FILE", f"cannot write {partial}: {error.strerror}") from error
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not files.try_lock(fd):
             os.close(fd)
-            raise InvalidInput("FILE", f"another backup is writing {partial}; choose another file") from None
+            raise InvalidInput("FILE", f"another backup is writing {partial}; choose another file")
         if _is_same_file(fd, partial):
             if not os.fstat(fd).st_size:
                 return fd
@@ -143,13 +139,13 @@ def _copy(source: apsw.Connection, partial: Path, fd: int, advance: Advance) -> 
                     advance(size * (work.page_count - work.remaining), size * work.page_count)
                     if not steps % _SYNC_STEPS:
                         # Sync as we go, so that one large final sync does not delay the owner's commits.
-                        sync_data(fd)
+                        files.sync_data(fd)
                     time.sleep(PAUSE_S)
                 advance(size * work.page_count, size * work.page_count)
     finally:
         made.close(force=True)
     try:
-        sync_data(fd)
+        files.sync_data(fd)
     except OSError as error:
         raise InvalidInput("FILE", f"cannot write {partial}: {error.strerror}") from error
 
@@ -166,9 +162,5 @@ def _publish(partial: Path, target: Path) -> None:
         if os.path.lexists(target):
             raise _exists_error(target) from None
         partial.rename(target)
-    folder = os.open(target.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        with suppress(OSError):
-            os.fsync(folder)
-    finally:
-        os.close(folder)
+    with suppress(OSError):
+        files.sync(target.parent)

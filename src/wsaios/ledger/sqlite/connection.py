@@ -1,6 +1,5 @@
 """Open SQLite connections, and translate SQLite errors into ledger errors."""
 
-import errno
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -12,6 +11,7 @@ import msgspec
 
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, OperatorError
 from wsaios.ledger.sqlite.forks import inherited, register
+from wsaios.system import files
 
 Synchronous = Literal["FULL", "NORMAL", "OFF"]
 BUSY_MS: Final = 5_000
@@ -116,7 +116,7 @@ def _create_private(path: Path) -> None:
     # O_EXCL matters: closing a descriptor of an existing file would release this process's SQLite locks on it. If
     # the file cannot be created, SQLite reports why.
     with suppress(OSError):
-        os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
+        os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600))
 
 
 def _open(path: Path, flags: int = apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE) -> apsw.Connection:
@@ -130,9 +130,7 @@ def _open(path: Path, flags: int = apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN
 
 def _check_folder(ledger: str, folder: Path, error: apsw.Error) -> None:
     # Even a reader must create the log's index file in this folder, and SQLite's error does not name that as the cause.
-    if not os.access(folder, os.W_OK, effective_ids=True):
-        fixed = os.statvfs(folder).f_flag & os.ST_RDONLY
-        why = os.strerror(errno.EROFS if fixed else errno.EACCES)
+    if why := files.why_unwritable(folder):
         raise LedgerUnavailable.unwritable(ledger, folder, why) from error
 
 

@@ -4,13 +4,14 @@ SQLite tracks its file locks per process. A forked child inherits that record bu
 could write to the file while the child assumes that they are locked out.
 """
 
-import os
 from functools import cache
 from pathlib import Path
 from typing import Final
 from weakref import WeakKeyDictionary
 
 import apsw
+
+from wsaios.system import processes
 
 _CONNECTIONS: Final[WeakKeyDictionary[apsw.Connection, Path]] = WeakKeyDictionary()
 _INHERITED: Final[set[Path]] = set()
@@ -30,7 +31,7 @@ def register(connection: apsw.Connection, path: Path) -> None:
 @cache
 def _install_hook() -> None:
     # Fork hooks cannot be unregistered, so register a single one, on first use.
-    os.register_at_fork(after_in_child=_forked)
+    processes.after_fork(_forked)
 
 
 def _forked() -> None:

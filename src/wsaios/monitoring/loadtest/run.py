@@ -8,11 +8,11 @@ from datetime import UTC, datetime
 import aiohttp
 import msgspec
 
-from wsaios.bootstrap.open_files import allow_many_connections
 from wsaios.monitoring.loadtest.generator import Generator
 from wsaios.monitoring.loadtest.observer import Observer
 from wsaios.monitoring.loadtest.results import Report, Step, StepReport, Tally
 from wsaios.monitoring.loadtest.target import OWN_FAULTS, ChatRequest, Target, TaskRequest
+from wsaios.system import processes
 
 
 class LoadTest(msgspec.Struct, frozen=True):
@@ -33,7 +33,7 @@ async def run(test: LoadTest, key: str, begun: Callable[[Step], None]) -> Report
     Raises:
         NoOwner, InvalidInput: the first request failed.
     """
-    allow_many_connections()
+    processes.allow_many_connections()
     async with _session(key, test.connections) as load, _session(key, 1) as control:
         target = Target(load, test.url, test.request, test.timeout_s)
         await target.check()

@@ -21,12 +21,12 @@ from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, 
 from wsaios.kernel.message import option
 from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Overview, amount
-from wsaios.ledger.disk import sync_data
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder, holder_of
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import remote_holder
+from wsaios.system import features, files
 
 SLOW_SYNC_MS: Final = 50.0
 LITTLE_SPACE_BYTES: Final = 256 << 20
@@ -46,6 +46,7 @@ class Health(msgspec.Struct, frozen=True):
     """The result of `examine`. `owner` is empty if no scheduler is running; a figure is None if it was not measured.
 
     `hints` lists paused work, which may be intended. `models` maps each installed model to "works" or "fails".
+    `unavailable` names the features that this operating system lacks.
     """
 
     versions: dict[str, str]
@@ -58,6 +59,7 @@ class Health(msgspec.Struct, frozen=True):
     wrong: list[Problem]
     hints: list[Problem] = []
     models: dict[str, str] = {}
+    unavailable: tuple[str, ...] = tuple(each.name for each in features.UNAVAILABLE)
 
 
 def contradictions(ledger: str | None) -> list[str]:
@@ -224,7 +226,7 @@ def _fdatasync_ms(folder: Path, wrong: list[Problem]) -> float | None:
                 file.write(b"\0" * 4096)
                 file.flush()
                 began = time.perf_counter()
-                sync_data(file.fileno())
+                files.sync_data(file.fileno())
                 times_ms.append((time.perf_counter() - began) * 1000)
     except OSError as error:
         reason = f"cannot write to {folder}: {error.strerror}"

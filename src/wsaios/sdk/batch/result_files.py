@@ -23,6 +23,7 @@ from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.kept_columns import KeptColumns
 from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.trial.report import TrialResults
+from wsaios.system import files
 from wsaios.tables.output.formats import check_extension, writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
 from wsaios.tables.output.layout import ResultLayout, error_text
@@ -199,7 +200,7 @@ class ResultFiles:
             if self._write_table is not None:
                 found = self._write_table(table, temp_path(path))
                 warnings += [f"{path.name}: {warning}" for warning in found]
-            fsync(temp_path(path))
+            files.sync(temp_path(path))
         return warnings
 
     def differ(self) -> bool:
@@ -218,9 +219,9 @@ class ResultFiles:
         if self._failed:
             _replace(self._paths.errors, failpoint)
         else:
-            self._paths.errors.unlink(missing_ok=True)
+            files.remove(self._paths.errors)
         _replace(self._paths.results, failpoint)
-        fsync(self._paths.results.parent)
+        files.sync(self._paths.results.parent)
 
     def _table(self, layout: ResultLayout) -> Table:
         """Return the results in this layout. One without an error column has no failed rows."""
@@ -317,18 +318,9 @@ def _open_lines(path: Path) -> IO[bytes]:
     return tempfile.TemporaryFile(buffering=_BUFFER_BYTES, dir=path.parent)
 
 
-def fsync(path: Path) -> None:
-    """Flush a file or a folder to disk."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-
-
 def _replace(path: Path, failpoint: Failpoint) -> None:
     failpoint("batch.before_rename")
-    temp_path(path).replace(path)
+    files.replace(temp_path(path), path)
     failpoint("batch.after_rename")
 
 

@@ -1,7 +1,6 @@
 """Start and stop a scheduler through `run`, ``async with`` and signals."""
 
 import asyncio
-import signal
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from contextvars import ContextVar
@@ -77,7 +76,7 @@ class LifecycleMixin(ABC):
         self._startup.check()
         stop_requested = asyncio.Event()
         signals = Signals(stop_requested.set)
-        signals.listen(signal.SIGTERM, signal.SIGINT)
+        signals.listen()
         self._runs.add(stop_requested)
         serving, stopping = (
             asyncio.ensure_future(self._serve(stop_requested)),
@@ -107,7 +106,7 @@ class LifecycleMixin(ABC):
         self._block_task = asyncio.current_task()
         self._signals = signals = Signals(self._end_block, _BLOCKS.get())
         if not _in_a_handler():
-            signals.listen(signal.SIGTERM)
+            signals.listen(interrupt=False)
         _BLOCKS.set((*signals.within, signals))
         try:
             await self.start()

@@ -2,14 +2,14 @@
 
 import asyncio
 import os
-import signal
 import threading
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Final
 
-from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
+from wsaios.system import signals
 
-_LISTENERS: Final[dict[tuple[asyncio.AbstractEventLoop, signal.Signals], list["Signals"]]] = {}
+_LISTENERS: Final[dict[tuple[asyncio.AbstractEventLoop, signals.Signal], list["Signals"]]] = {}
 
 
 class Signals:
@@ -19,24 +19,23 @@ class Signals:
         """Call `on_stop` at the first signal, unless an enclosing listener in `within` is still listening."""
         self._on_stop = on_stop
         self.within = [each for each in within if each.listens()]
-        self._keys: list[tuple[asyncio.AbstractEventLoop, signal.Signals]] = []
+        self._keys: list[tuple[asyncio.AbstractEventLoop, signals.Signal]] = []
         self.received = False
 
     def listens(self) -> bool:
         """Return whether this listener is registered on the running loop, which is a different one after a fork."""
         return any(loop is asyncio.get_running_loop() for loop, _ in self._keys)
 
-    def listen(self, *numbers: signal.Signals) -> None:
-        """Register for these signals, on the main thread only. A program's own SIGTERM handler is not replaced."""
+    def listen(self, *, interrupt: bool = True) -> None:
+        """Register for SIGTERM, unless the program handles it, and with `interrupt` for SIGINT. Main thread only."""
         if threading.current_thread() is not threading.main_thread():
             return
         loop = asyncio.get_running_loop()
-        for number in numbers:
-            key, before = (loop, number), signal.getsignal(number)
-            if key not in _LISTENERS and (number == signal.SIGINT or before == signal.SIG_DFL):
+        for number in (signals.TERMINATE, signals.INTERRUPT) if interrupt else (signals.TERMINATE,):
+            key = loop, number
+            if key not in _LISTENERS and (number == signals.INTERRUPT or signals.is_default(number)):
                 _LISTENERS[key] = []
-                loop.add_signal_handler(number, _dispatch, _LISTENERS[key], number)
-                keep(number, before)
+                signals.add_handler(loop, number, partial(_dispatch, _LISTENERS[key], number))
             if key in _LISTENERS:
                 _LISTENERS[key].append(self)
                 self._keys.append(key)
@@ -48,28 +47,24 @@ class Signals:
             _LISTENERS[key].remove(self)
             if not _LISTENERS[key]:
                 del _LISTENERS[key]
-                loop, number = key
-                if not loop.is_closed():
-                    loop.remove_signal_handler(number)
-                forget_handler(number)
+                signals.remove_handler(*key)
 
-    def handle(self, number: signal.Signals) -> None:
+    def handle(self, number: signals.Signal) -> None:
         """Handle a signal."""
         if any(each.listens() for each in self.within):
             return
         if not self.received:
             self.received = True
             self._on_stop()
-        elif number == signal.SIGINT:
+        elif number == signals.INTERRUPT:
             os._exit(130)
 
 
 def end_by_sigterm() -> None:
     """Terminate the process through the default action of SIGTERM."""
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    os.kill(os.getpid(), signal.SIGTERM)
+    signals.end_by(signals.TERMINATE)
 
 
-def _dispatch(listeners: list[Signals], number: signal.Signals) -> None:
+def _dispatch(listeners: list[Signals], number: signals.Signal) -> None:
     for each in listeners:
         each.handle(number)

@@ -1,7 +1,6 @@
 """Decide which configuration a node should have, and put it into force whole or not at all."""
 
 import asyncio
-import signal
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from typing import Final, TypeVar
@@ -13,8 +12,8 @@ from wsaios.config.redaction import redacted, restored
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.errors import InputError, InvalidInput, WsaiosError
 from wsaios.kernel.ports.log import Log
-from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
 from wsaios.sdk.reload.sources import Change, ConfigFile, ConfigKey
+from wsaios.system import signals
 
 T = TypeVar("T")
 POLL_S: Final = 0.5
@@ -72,12 +71,10 @@ class Follower:
         if self._task is not None:
             return
         loop, hangup = asyncio.get_running_loop(), asyncio.Event()
-        before = signal.getsignal(signal.SIGHUP)
         # Only the main thread can handle signals, and a program's own handler stays.
         with suppress(RuntimeError, ValueError):
-            if before in (signal.SIG_DFL, signal.SIG_IGN):
-                loop.add_signal_handler(signal.SIGHUP, hangup.set)
-                keep(signal.SIGHUP, before)
+            if signals.RELOAD and signals.is_default(signals.RELOAD, or_ignored=True):
+                signals.add_handler(loop, signals.RELOAD, hangup.set)
                 self._handles_signal = True
         self._task = loop.create_task(self._follow(step, hangup), name="wsaios-config")
 
@@ -87,10 +84,9 @@ class Follower:
         if task is not None:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
-        if self._handles_signal:
+        if signals.RELOAD and self._handles_signal:
             self._handles_signal = False
-            asyncio.get_running_loop().remove_signal_handler(signal.SIGHUP)
-            forget_handler(signal.SIGHUP)
+            signals.remove_handler(asyncio.get_running_loop(), signals.RELOAD)
         if self.key is not None:
             await self.key.close()
 

@@ -14,6 +14,7 @@ from wsaios.scheduler.api.component_clients import RelationsClient
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.handles import Batch, Run, Task
 from wsaios.sdk.triggers import Triggers
+from wsaios.system import signals
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -122,7 +123,8 @@ class _Call(Generic[R]):
 
     def wait(self) -> R:
         """Block until the awaitable completes, and return its result or raise its error."""
-        self._done.acquire()
+        while not self._done.acquire(timeout=signals.LONGEST_WAIT_S or -1):
+            pass
         try:
             return self._task.result()
         except asyncio.CancelledError as error:

@@ -61,7 +61,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Ended, Verdict, Work
 from wsaios.kernel.ports.trace_context import enter_attempts
 from wsaios.kernel.task import Failure
-from wsaios.scheduler.runtime.fork_signals import keep
+from wsaios.system.posix.signals import keep
 
 _READ: Final = 1 << 18
 _OOM_SCORE_ADJ: Final = "600"

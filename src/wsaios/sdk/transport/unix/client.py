@@ -23,8 +23,9 @@ from wsaios.scheduler.api.requests import A, Flush, FollowEnd, FollowNext, Follo
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.transport.offline import OfflineAccess
 from wsaios.sdk.transport.retry import RETRY_S, ConnectionLost, RetryState, already_applied
-from wsaios.sdk.transport.unix.address import identity, socket_of
 from wsaios.sdk.transport.unix.connection import Connection, not_responding
+from wsaios.system import sockets
+from wsaios.system.file_ids import file_id
 
 _PAGE: Final = 2000
 _TAKEOVER_S: Final = 2.0
@@ -51,7 +52,7 @@ class SocketClient:
         self.name = location.name
         self.retry_s = retry_s
         self.session = token_hex(8)
-        self.offline = OfflineAccess(url, location.name, lambda: identity(path))
+        self.offline = OfflineAccess(url, location.name, lambda: file_id(path))
         self.expects_owner = False
         self._missing_since_s: float | None = None
         self._path = path
@@ -195,10 +196,10 @@ class SocketClient:
         return None
 
     async def _connect(self) -> Connection | None:
-        socket_path = socket_of(self._path)
+        socket_path = sockets.socket_of(self._path)
         if socket_path is None:
             return None
-        hello = Hello(PROTOCOL, HANDSHAKE_VERSION, identity(self._path), self.session)
+        hello = Hello(PROTOCOL, HANDSHAKE_VERSION, file_id(self._path), self.session)
         try:
             return await Connection.open(socket_path, hello, self.name)
         except PermissionError as error:

@@ -30,6 +30,7 @@ from wsaios.scheduler.api.messages import (
 from wsaios.scheduler.api.requests import A, AnyRequest, BatchAbort, BatchOpen, FollowEnd, FollowOpen, Request
 from wsaios.sdk.transport.retry import ConnectionLost
 from wsaios.sdk.transport.unix.frames import MAX_ANSWER_BYTES, BadFrame, FrameReader, FrameWriter
+from wsaios.system import sockets
 
 _HELLO_S: Final = 10.0
 _LATE_S: Final = 5.0
@@ -80,8 +81,7 @@ class Connection(asyncio.Protocol):
             OSError: no process is listening.
             WrongVersion, LedgerUnavailable: the owner refuses the connection or does not respond.
         """
-        loop = asyncio.get_running_loop()
-        _, connection = await loop.create_unix_connection(lambda: cls(ledger, path), str(path))
+        connection = await sockets.connect(path, cls(ledger, path))
         try:
             await connection.handshake(hello)
         except BaseException:
@@ -194,9 +194,7 @@ class Connection(asyncio.Protocol):
 
     async def _is_hung(self) -> bool:
         try:
-            _, probe = await self._loop.create_unix_connection(
-                lambda: Connection(self._ledger, self._path), str(self._path)
-            )
+            probe = await sockets.connect(self._path, Connection(self._ledger, self._path))
         except OSError:
             # The owner is gone, and this connection is about to be closed.
             return False

@@ -1,4 +1,4 @@
-"""The scheduler's Unix socket server. It listens only while the scheduler owns the ledger."""
+"""The scheduler's local socket server. It listens only while the scheduler owns the ledger."""
 
 import asyncio
 from pathlib import Path
@@ -11,8 +11,9 @@ from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION, is_compatible,
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Hello, Welcome
 from wsaios.scheduler.service.service import Service
-from wsaios.sdk.transport.unix.address import SocketAddress, identity
 from wsaios.sdk.transport.unix.session import ClientSession, SessionHost, SessionLimits
+from wsaios.system import sockets
+from wsaios.system.file_ids import file_id
 
 _BACKLOG: Final = 512
 _CLOSE_TIMEOUT_S: Final = 1.0
@@ -32,12 +33,12 @@ class NullServer:
 
 
 class SocketServer:
-    """Serves a scheduler's `Service` on a Unix socket with mode 0600, next to the ledger."""
+    """Serves a scheduler's `Service` on a socket that only the same user can use."""
 
     def __init__(self, ledger: Path, service: Service, log: Log, limits: SessionLimits | None = None) -> None:
         """Prepare the server. `ledger` is the SQLite file that this process owns."""
         self._ledger = ledger
-        self._address = SocketAddress(ledger)
+        self._address = sockets.SocketAddress(ledger)
         self._host = SessionHost(lambda: Dispatcher(service), self._admit, limits or SessionLimits(), log)
         self._server: asyncio.Server | None = None
         self._identity = ""
@@ -48,17 +49,8 @@ class SocketServer:
         Raises:
             LedgerUnavailable: the socket cannot be created.
         """
-        self._identity = identity(self._ledger)
-        loop = asyncio.get_running_loop()
-        bound = self._address.bind()
-        try:
-            self._server = await loop.create_unix_server(
-                lambda: ClientSession(self._host), sock=bound, backlog=_BACKLOG
-            )
-        except BaseException:
-            bound.close()
-            self._address.remove()
-            raise
+        self._identity = file_id(self._ledger)
+        self._server = await self._address.listen(lambda: ClientSession(self._host), _BACKLOG)
 
     def stop_accepting(self) -> None:
         """Stop accepting clients and requests. Call it while the ledger is still owned; calling it twice is safe."""

@@ -1,18 +1,23 @@
-"""The path of a ledger's socket: next to the ledger, or in a private folder if that path is too long."""
+"""A ledger's Unix socket: next to the ledger, or in a private folder if that path is too long."""
 
+import asyncio
 import os
 import socket
 import stat
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from hashlib import blake2b
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.system.file_ids import file_id
 
+P = TypeVar("P", bound=asyncio.Protocol)
+LOOP_FACTORY: Final[Callable[[], asyncio.AbstractEventLoop] | None] = None
+"""Creates event loops where uvloop does not. None is asyncio's default."""
 # Source: unix(7). sun_path holds 108 bytes, including the terminating zero; on macOS and the BSDs, 104.
 MAX_PATH_BYTES: Final = 107 if sys.platform == "linux" else 103
 _PRIVATE: Final = 0o600
@@ -31,9 +36,10 @@ def socket_of(ledger: Path) -> Path | None:
     return name if _fits(name) else None
 
 
-def identity(ledger: Path) -> str:
-    """Return the file's device and inode, to distinguish it from a replacement; empty if the file is missing."""
-    return _file_id(ledger, follow=True)
+async def connect(path: Path, protocol: P) -> P:
+    """Connect the protocol to the owner. Raises `PermissionError` for another user's, and `OSError` if none listens."""
+    await asyncio.get_running_loop().create_unix_connection(lambda: protocol, str(path))
+    return protocol
 
 
 class SocketAddress:
@@ -43,6 +49,16 @@ class SocketAddress:
         self._ledger = ledger
         self._name = socket_name(ledger)
         self._created: list[tuple[Path, str]] = []
+
+    async def listen(self, session: Callable[[], asyncio.Protocol], backlog: int) -> asyncio.Server:
+        """Start to accept this user's clients. Raises `LedgerUnavailable`."""
+        bound = self.bind()
+        try:
+            return await asyncio.get_running_loop().create_unix_server(session, sock=bound, backlog=backlog)
+        except BaseException:
+            bound.close()
+            self.remove()
+            raise
 
     def bind(self) -> socket.socket:
         """Return a bound socket with mode 0600 that is not listening yet. A dead owner's socket is replaced.
@@ -56,10 +72,10 @@ class SocketAddress:
             for path in {socket_path, self._name}:
                 self._clear(path)
             _bind(made, socket_path)
-            self._created.append((socket_path, _file_id(socket_path)))
+            self._created.append((socket_path, file_id(socket_path, follow=False)))
             if socket_path != self._name:
                 self._name.symlink_to(socket_path)
-                self._created.append((self._name, _file_id(self._name)))
+                self._created.append((self._name, file_id(self._name, follow=False)))
         except OSError as error:
             made.close()
             reason = f"cannot serve clients at {socket_path}: {error.strerror}; Settings(serves=False) disables this"
@@ -74,7 +90,7 @@ class SocketAddress:
         while self._created:
             path, made = self._created.pop()
             # If the ledger was deleted while this owner ran, the path may now belong to another owner.
-            if _file_id(path) == made:
+            if file_id(path, follow=False) == made:
                 path.unlink(missing_ok=True)
 
     def _clear(self, path: Path) -> None:
@@ -124,14 +140,6 @@ def _ensure_private(folder: Path) -> bool:
     except OSError:
         return False
     return stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and not found.st_mode & 0o077
-
-
-def _file_id(path: Path, *, follow: bool = False) -> str:
-    try:
-        found = path.stat(follow_symlinks=follow)
-    except OSError:
-        return ""
-    return f"{found.st_dev:x}-{found.st_ino:x}"
 
 
 def _fits(path: Path) -> bool:

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
+from wsaios.system.posix.signals import forget_handler, keep
 
 NUMBER = signal.SIGUSR1
 
@@ -106,7 +106,7 @@ def test_a_signal_that_comes_while_a_process_is_forked_ends_it(name: str) -> Non
     code = (
         "import os, signal\n"
         f"number = signal.{name}\n"
-        "from wsaios.scheduler.runtime.fork_signals import keep\n"
+        "from wsaios.system.posix.signals import keep\n"
         # The hooks of a child run in the order in which they were set: this one before those of the module.
         "os.register_at_fork(after_in_child=lambda: os.kill(os.getpid(), number))\n"
         "before = signal.signal(number, lambda *_: None)\n"

@@ -1,13 +1,62 @@
 """Signal handlers that forked children do not inherit, so that signals end those children as usual."""
 
+import asyncio
 import os
 import signal
 import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import cache
-from typing import Any, Final
+from types import FrameType
+from typing import Any, Final, TypeAlias
 
+Signal: TypeAlias = signal.Signals
+INTERRUPT: Final = signal.SIGINT
+TERMINATE: Final = signal.SIGTERM
+RELOAD: Final[Signal | None] = signal.SIGHUP
+LONGEST_WAIT_S: Final[float | None] = None
+"""How long the main thread may wait at a time and still notice Ctrl-C. Here a signal interrupts every wait."""
 _OWN: Final[dict[int, tuple[Any, bool]]] = {}
 _HELD: Final = threading.local()
+
+
+def is_default(number: Signal, *, or_ignored: bool = False) -> bool:
+    """Return whether the program has left this signal's default action in place."""
+    return signal.getsignal(number) in (signal.SIG_DFL, signal.SIG_IGN if or_ignored else signal.SIG_DFL)
+
+
+def add_handler(loop: asyncio.AbstractEventLoop, number: Signal, callback: Callable[[], None]) -> None:
+    """Run `callback` on the loop at each such signal. Call it in the main thread."""
+    before = signal.getsignal(number)
+    loop.add_signal_handler(number, callback)
+    keep(number, before)
+
+
+def remove_handler(loop: asyncio.AbstractEventLoop, number: Signal) -> None:
+    """Undo `add_handler`."""
+    if not loop.is_closed():
+        loop.remove_signal_handler(number)
+    forget_handler(number)
+
+
+@contextmanager
+def handling(handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
+    """During the block, call `handler` at `INTERRUPT` and `TERMINATE`, even while the event loop is blocked."""
+    before = {number: signal.signal(number, handler) for number in (INTERRUPT, TERMINATE)}
+    for number, earlier in before.items():
+        keep(number, earlier)
+    try:
+        yield
+    finally:
+        for number, earlier in before.items():
+            signal.signal(number, earlier)
+            forget_handler(number)
+
+
+def end_by(number: Signal) -> None:
+    """End the process through the default action of a signal."""
+    signal.signal(number, signal.SIG_DFL)
+    os.kill(os.getpid(), number)
 
 
 def keep(number: int, before: Any) -> None:

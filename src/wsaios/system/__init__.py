@@ -1,0 +1,10 @@
+"""All that depends on the operating system. Each module has the same public names in `posix` and in `windows`."""
+
+import sys
+
+if sys.platform == "win32":
+    from wsaios.system.windows import files, processes, signals, sockets
+else:
+    from wsaios.system.posix import files, processes, signals, sockets
+
+__all__ = ["files", "processes", "signals", "sockets"]

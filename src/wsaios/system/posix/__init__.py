@@ -1,0 +1,1 @@
+"""The implementation for Linux, with fallbacks for macOS and the BSDs."""

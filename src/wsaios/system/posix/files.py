@@ -1,0 +1,63 @@
+"""Lock, sync and replace files."""
+
+import errno
+import fcntl
+import os
+from contextlib import suppress
+from pathlib import Path
+
+
+def open_for_lock(path: Path, *, new: bool = False, follow: bool = True) -> int:
+    """Open or create a file to read, write and lock. With `new`, it must not exist yet."""
+    return os.open(path, os.O_RDWR | os.O_CREAT | (os.O_EXCL if new else 0) | (0 if follow else os.O_NOFOLLOW), 0o600)
+
+
+def try_lock(descriptor: int, *, shared: bool = False) -> bool:
+    """Lock a file until it is closed or the process dies. Return False if another lock is in the way."""
+    # Every release uses `flock`, which other kinds of lock do not exclude.
+    try:
+        fcntl.flock(descriptor, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+def unlock(descriptor: int) -> None:
+    """Release a lock, even if a forked process shares the descriptor."""
+    fcntl.flock(descriptor, fcntl.LOCK_UN)
+
+
+def sync_data(descriptor: int) -> None:
+    """Wait until the file's data would survive a power failure."""
+    # On macOS, fsync leaves the data in the drive's cache. Not every file system supports the alternative.
+    if full_sync := getattr(fcntl, "F_FULLFSYNC", 0):
+        with suppress(OSError):
+            fcntl.fcntl(descriptor, full_sync)
+            return
+    getattr(os, "fdatasync", os.fsync)(descriptor)
+
+
+def sync(path: Path) -> None:
+    """Flush a file or a folder to disk."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def replace(source: Path, target: Path) -> None:
+    """Rename `source` to `target` atomically."""
+    source.replace(target)
+
+
+def remove(path: Path) -> None:
+    """Delete a file if it exists."""
+    path.unlink(missing_ok=True)
+
+
+def why_unwritable(folder: Path) -> str | None:
+    """Return why no file can be created in this folder, or None if one can."""
+    if os.access(folder, os.W_OK, effective_ids=True):
+        return None
+    return os.strerror(errno.EROFS if os.statvfs(folder).f_flag & os.ST_RDONLY else errno.EACCES)

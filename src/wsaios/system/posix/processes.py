@@ -1,0 +1,118 @@
+"""Identify, start, limit and kill processes."""
+
+import os
+import resource
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, Final
+
+_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+_PROC: Final = Path("/proc")
+_DEAD: Final = frozenset("ZXx")
+_OPEN_FILES: Final = 65_536
+
+
+def boot_id() -> str:
+    """Return the id of the current boot, or an empty string if the system does not provide one."""
+    try:
+        return _BOOT_ID.read_text("ascii").strip()
+    except OSError:
+        return ""
+
+
+def started(pid: int) -> str:
+    """Return a local process's start time in clock ticks since boot, or an empty string if it is dead or unknown.
+
+    Without /proc, as on macOS, the result is ``"running"`` for any process that exists.
+    """
+    try:
+        stat = (_PROC / f"{pid}/stat").read_text("utf-8", "replace")
+    except OSError:
+        return "running" if not (_PROC / "self/stat").exists() and _exists(pid) else ""
+    # The second field is the program name in parentheses and may contain spaces, so count fields from its end.
+    state, *rest = stat.rpartition(")")[2].split()
+    # A dead process remains listed as a zombie until its parent reaps it, and some parents never do.
+    return "" if state in _DEAD else rest[18]
+
+
+def _exists(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return True
+
+
+def parent_lives(parent: int) -> bool:
+    """Return whether the process that started this one still runs."""
+    return os.getppid() == parent
+
+
+def user_id() -> str:
+    """Return the id of this process's user."""
+    return str(os.getuid())
+
+
+def after_fork(hook: Callable[[], None]) -> None:
+    """Call `hook` in every child that this process forks from now on."""
+    os.register_at_fork(after_in_child=hook)
+
+
+def detached(*sockets: int) -> dict[str, Any]:
+    """Return the options of `Popen` for a child that Ctrl-C does not reach, and that inherits these sockets."""
+    return {"start_new_session": True, "pass_fds": sockets}
+
+
+class Group:
+    """A `detached` child and the processes that it starts."""
+
+    def __init__(self, pid: int) -> None:
+        self._pid = pid
+
+    def kill(self) -> None:
+        """Kill all of them."""
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._pid, signal.SIGKILL)
+
+
+def kill_self() -> None:
+    """End this process as a crash would."""
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def limit_memory(size_bytes: int) -> None:
+    """Make allocations beyond this total fail in this process."""
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    with suppress(ValueError, OSError):  # the system may have a lower limit, or none of this kind
+        resource.setrlimit(resource.RLIMIT_DATA, (size_bytes, resource.getrlimit(resource.RLIMIT_DATA)[1]))
+
+
+@contextmanager
+def cpu_limit(cpu_s: float) -> Iterator[None]:
+    """End this process if the block takes more CPU time, even in code that cannot be interrupted."""
+    signal.setitimer(signal.ITIMER_PROF, cpu_s)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+
+
+def resident_bytes() -> int:
+    """Return this process's resident memory."""
+    try:
+        return int((_PROC / "self/statm").read_bytes().split()[1]) * resource.getpagesize()
+    except OSError:
+        # Other systems give only the peak: macOS in bytes, the rest in KiB.
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
+
+
+def allow_many_connections() -> None:
+    """Raise the limit on open files as far as permitted, since its usual default is only 1,024."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = _OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, _OPEN_FILES)
+    if 0 <= soft < wanted:
+        with suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))

@@ -1,0 +1,105 @@
+"""Lock, sync and replace files."""
+
+import ctypes
+import msvcrt
+import os
+import struct
+import time
+from collections.abc import Callable
+from ctypes.wintypes import LPVOID
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+from wsaios.system.windows import api
+from wsaios.system.windows.processes import user_id
+
+_READ_WRITE: Final = 0xC000_0000
+_SHARE_ALL: Final = 7
+_CREATE_NEW, _OPEN_ALWAYS = 1, 4
+_NORMAL, _NO_FOLLOW = 0x80, 0x20_0000
+_FAIL_AT_ONCE, _EXCLUSIVE = 1, 2
+_LOCK_VIOLATION: Final = 33
+_PAUSES_S: Final = (0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0)
+
+
+def open_for_lock(path: Path, *, new: bool = False, follow: bool = True) -> int:
+    """Open or create a file to read, write and lock. Unlike a file from `os.open`, it can be deleted while open."""
+    return _open(path, None, _CREATE_NEW if new else _OPEN_ALWAYS, _NORMAL if follow else _NO_FOLLOW)
+
+
+def create_private(path: Path) -> int:
+    """Create a file that only this user can open, whatever its folder allows."""
+    attributes = api.SecurityAttributes(ctypes.sizeof(api.SecurityAttributes), _only_this_user())
+    return _open(path, ctypes.byref(attributes), _CREATE_NEW, _NORMAL)
+
+
+@cache
+def _only_this_user() -> LPVOID:
+    descriptor = LPVOID()
+    api.parse_access_list(f"D:P(A;;FA;;;{user_id()})", 1, ctypes.byref(descriptor), None)
+    return descriptor
+
+
+def _open(path: Path, security: Any, creation: int, flags: int) -> int:
+    handle = api.create_file(str(path), _READ_WRITE, _SHARE_ALL, security, creation, flags, None)
+    return msvcrt.open_osfhandle(handle, os.O_NOINHERIT)
+
+
+def try_lock(descriptor: int, *, shared: bool = False) -> bool:
+    """Lock a file until it is closed or the process dies. Return False if another lock is in the way."""
+    flags = _FAIL_AT_ONCE | (0 if shared else _EXCLUSIVE)
+    try:
+        api.lock_file(msvcrt.get_osfhandle(descriptor), flags, 0, 1, 0, _locked_byte())
+    except OSError as error:
+        if error.winerror != _LOCK_VIOLATION:
+            raise
+        return False
+    return True
+
+
+def unlock(descriptor: int) -> None:
+    """Release a lock at once. Closing the file may take longer to release it."""
+    api.unlock_file(msvcrt.get_osfhandle(descriptor), 0, 1, 0, _locked_byte())
+
+
+def _locked_byte() -> Any:
+    """Return an OVERLAPPED structure for a byte far beyond the file's end, because nobody can read a locked byte."""
+    return ctypes.create_string_buffer(struct.pack("PPQP", 0, 0, 1 << 60, 0))
+
+
+def sync_data(descriptor: int) -> None:
+    """Wait until the file's data would survive a power failure."""
+    os.fsync(descriptor)
+
+
+def sync(path: Path) -> None:
+    """Flush a file to disk. A folder cannot be flushed; NTFS keeps a journal of its changes."""
+    if not path.is_dir():
+        with _retried(lambda: path.open("r+b")) as file:
+            os.fsync(file)
+
+
+def replace(source: Path, target: Path) -> None:
+    """Rename `source` to `target` atomically. Raises `PermissionError` if either stays open in some program."""
+    _retried(lambda: source.replace(target))
+
+
+def remove(path: Path) -> None:
+    """Delete a file if it exists. Raises `PermissionError` if it stays open in some program."""
+    _retried(lambda: path.unlink(missing_ok=True))
+
+
+def _retried(action: Callable[[], Any]) -> Any:
+    """Try for two seconds, because virus scanners and indexers hold a new file open for a moment."""
+    for pause_s in _PAUSES_S:
+        try:
+            return action()
+        except PermissionError:
+            time.sleep(pause_s)
+    return action()
+
+
+def why_unwritable(_folder: Path) -> str | None:
+    """Return None, because `os.access` ignores access lists."""
+    return None

@@ -1,0 +1,132 @@
+"""Identify, start, limit and kill processes."""
+
+import ctypes
+import faulthandler
+import os
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from ctypes.wintypes import DWORD, HANDLE, LPVOID, LPWSTR
+from functools import cache
+from typing import Any, Final
+
+from wsaios.system.windows import api
+
+_QUERY_PROCESS, _ASSIGN_PROCESS = 0x1000, 0x101
+_STILL_ACTIVE: Final = 259
+_QUERY_TOKEN, _TOKEN_USER = 8, 1
+_EXTENDED_LIMITS, _LIMIT_MEMORY = 9, 0x100
+_KILLED: Final = 137
+_WALL_PER_CPU_S: Final = 5
+
+
+def boot_id() -> str:
+    """Return an empty string: `started` is a time of day, so it already differs after a reboot."""
+    return ""
+
+
+def started(pid: int) -> str:
+    """Return a local process's start time, or an empty string if it is dead. It is ``"running"`` if that is hidden."""
+    code, times = DWORD(), [ctypes.c_uint64() for _ in range(4)]
+    try:
+        with _process(pid, _QUERY_PROCESS) as process:
+            api.exit_code(process, ctypes.byref(code))
+            api.process_times(process, *map(ctypes.byref, times))
+    except OSError as error:
+        return "running" if isinstance(error, PermissionError) else ""
+    return str(times[0].value) if code.value == _STILL_ACTIVE else ""
+
+
+@contextmanager
+def _process(pid: int, access: int) -> Iterator[int]:
+    handle = api.open_process(access, 0, pid)
+    try:
+        yield handle
+    finally:
+        api.close_handle(handle)
+
+
+def parent_lives(parent: int) -> bool:
+    """Return whether the process that started this one still runs. A virtual environment's launcher may be between."""
+    return bool(started(parent))
+
+
+@cache
+def user_id() -> str:
+    """Return the security identifier of this process's user."""
+    token, user, text = HANDLE(), (LPVOID * 32)(), LPWSTR()
+    api.open_token(api.THIS_PROCESS, _QUERY_TOKEN, ctypes.byref(token))
+    api.token_info(token, _TOKEN_USER, user, ctypes.sizeof(user), ctypes.byref(DWORD()))
+    api.close_handle(token)
+    api.sid_text(user[0], ctypes.byref(text))
+    return str(text.value)
+
+
+def after_fork(_hook: Callable[[], None]) -> None:
+    """Do nothing: Windows does not fork."""
+
+
+def detached(*sockets: int) -> dict[str, Any]:
+    """Return the options of `Popen` for a child that Ctrl-C does not reach, and that inherits these sockets."""
+    for each in sockets:
+        os.set_handle_inheritable(each, True)  # noqa: FBT003  # positional only
+    return {
+        "creationflags": subprocess.CREATE_NEW_PROCESS_GROUP,
+        "startupinfo": subprocess.STARTUPINFO(lpAttributeList={"handle_list": list(sockets)}),
+    }
+
+
+class Group:
+    """A `detached` child and the processes that it starts from now on, as a job object."""
+
+    def __init__(self, pid: int) -> None:
+        self._job = api.create_job(None, None)
+        with suppress(OSError), _process(pid, _ASSIGN_PROCESS) as process:  # it may have ended already
+            api.assign_to_job(self._job, process)
+
+    def kill(self) -> None:
+        """Kill all of them."""
+        job, self._job = self._job, None
+        if job is not None:
+            api.terminate_job(job, _KILLED)
+            api.close_handle(job)
+
+
+def kill_self() -> None:
+    """End this process as a crash would."""
+    os.kill(os.getpid(), _KILLED)
+
+
+def limit_memory(size_bytes: int) -> None:
+    """Make allocations beyond this total fail in this process."""
+    limits = api.JobLimits(flags=_LIMIT_MEMORY, process_bytes=size_bytes)
+    with suppress(OSError):  # a sandbox may forbid job objects
+        api.set_job_limits(_own_job(), _EXTENDED_LIMITS, ctypes.byref(limits), ctypes.sizeof(limits))
+
+
+@cache
+def _own_job() -> Any:
+    job = api.create_job(None, None)
+    api.assign_to_job(job, api.THIS_PROCESS)
+    return job
+
+
+@contextmanager
+def cpu_limit(cpu_s: float) -> Iterator[None]:
+    """End this process if the block takes too long. Windows has no timer for CPU time, so this allows a multiple."""
+    faulthandler.dump_traceback_later(cpu_s * _WALL_PER_CPU_S, exit=True)
+    try:
+        yield
+    finally:
+        faulthandler.cancel_dump_traceback_later()
+
+
+def resident_bytes() -> int:
+    """Return this process's resident memory."""
+    counters = api.MemoryCounters()
+    api.memory_info(api.THIS_PROCESS, ctypes.byref(counters), ctypes.sizeof(counters))
+    return int(counters.resident)
+
+
+def allow_many_connections() -> None:
+    """Do nothing: Windows does not limit a process's sockets."""
