@@ -71,7 +71,6 @@ def main() -> None:
         ("five cheaper candidates, 3.1 points worse", [0.819] * 5 + [0.85], EASY),
         ("two equal candidates", [0.85] * 2, EASY),
         ("two equal, and four cheaper ones 10 points worse", [0.75] * 4 + [0.85] * 2, 0.7),
-        ("two equal, and four dearer ones 10 points worse", [0.85] * 2 + [0.75] * 4, 0.7),
     ):
         runs = [simulate(accuracies, seed, easy=easy) for seed in seeds]
         print(
