@@ -186,8 +186,8 @@ def check_core(installation: Installation) -> None:
     check_examples(installation, [*readme[: first + 1], *output])
     check_command_line(installation)
     batch = ("batch", "run", "texts.csv", "--model", MODEL, "--out", "vectors.jsonl")
-    installation.run("wsaios", *batch, status=2, prints="[embeddings]")
-    installation.run("wsaios", "workflow", "run", "embed.yaml", status=2, prints="[workflows]")
+    installation.run("wsaios", *batch, status=2, prints="extra 'embeddings'")
+    installation.run("wsaios", "workflow", "run", "embed.yaml", status=2, prints="extra 'workflows'")
 
 
 def check_all_extras(installation: Installation) -> str:
@@ -200,6 +200,7 @@ def check_all_extras(installation: Installation) -> str:
     check_worker(installation)
     (installation.work / "invalid.yaml").write_text(WORKFLOW.replace("foreach:", "for_each:"), encoding="utf-8")
     installation.run("wsaios", "workflow", "check", "invalid.yaml", status=2, prints="for_each")
+    installation.uv_pip("install", "pandas")  # as the README says
     check_examples(installation, blocks(ENGLISH))
     installation.run("python", "-c", "import asyncpg, uvloop, watchfiles")
     python = installation.run("python", "--version")
