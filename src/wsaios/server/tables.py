@@ -110,7 +110,8 @@ class UploadedRows:
         self._cells = TypedCells(taken, row, spreadsheet=self._table.kind == "xlsx")
         self._of_sample: dict[str, Any] = {}
         if sample is not None:
-            check_sample(integer(1, MAX_SAMPLE)(option("sample"), sample), asked.get("cheap_model"))
+            integer(1, MAX_SAMPLE)(option("sample"), sample)
+            check_sample(sample, asked.get("cheap_model"))
             rows = sum(1 for _ in islice(self._rows(), min(limit or MAX_ROWS + 1, MAX_ROWS + 1)))
             if rows > MAX_ROWS:
                 raise InputError(name, "", _TOO_MANY_ROWS)

@@ -1,5 +1,6 @@
 """A trial draws the same rows everywhere, grades their answers, and makes no later run pay for them again."""
 
+import base64
 import csv
 import json
 import uuid
@@ -165,6 +166,13 @@ def test_map_grades_a_schemas_field_and_needs_no_reuse_for_other_right_answers(p
     assert wsaios.map(frame, **options)["got_correct"].tolist() == [True, pd.NA, False]
     assert wsaios.map(frame.assign(n=3), **options)["got_correct"].all()
     assert len(provider.requests) == 3
+
+
+def test_a_sample_sends_the_attachments_of_its_own_rows(provider):
+    photos = [{"photo": b"\xff\xd8\xff" + bytes([number]) * 2000} for number in range(1, ROWS + 1)]
+    wsaios.map(photos, model="chat", prompt="What is it?", attach="photo", sample=5)
+    urls = (each.body["messages"][-1]["content"][-1]["image_url"]["url"] for each in provider.requests)
+    assert sorted(base64.b64decode(url.partition(",")[2])[-1] for url in urls) == DRAWN
 
 
 def test_rows_that_a_cap_has_stopped_are_not_marked_wrong():

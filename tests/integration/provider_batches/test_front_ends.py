@@ -57,6 +57,14 @@ def test_way_on_after_a_lost_batch_keeps_the_finished_rows(openai):
     assert [len(each.requests) for each in openai.jobs.values()] == [4, 2, 2]
 
 
+def test_the_full_run_reuses_a_sample_from_the_batch_api(openai):
+    rows = [row | {"right": answer} for row, answer in zip(rows_of(4), ANSWERS, strict=True)]
+    trial = wsaios.map(rows, model="chat", provider_batch=True, sample=3, expect="right", quiet=True)
+    assert [each["correct"] for each in trial] == [True] * 3
+    assert [each["result"] for each in wsaios.map(rows, model="chat", quiet=True)] == ANSWERS
+    assert (len(openai.jobs), len(openai.online)) == (1, 1)
+
+
 def test_batch_that_a_server_refuses_continues_online_without_the_option(openai):
     openai.before = lambda _: error(404, "no such path")
     with pytest.raises(BatchStopped, match="send the rows online instead"):

@@ -348,7 +348,7 @@ def prepare(
     if paths is not None:
         paths.check_format(checked.rows, layout)
     of_rows = {"reading": table.reading(), "returned": paths is None or None, SAMPLE: table.only}
-    key = key_of(request, columns, checked, of_rows | model_fingerprints(intake, models))
+    key = key_of(request, columns, checked, {**of_rows, **model_fingerprints(intake, models)})
     revisions = revisions_of(handlers) | schema_order(prompts, models) | dict(given.revisions)
     return BatchPlan(
         request,

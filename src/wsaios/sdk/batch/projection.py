@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from wsaios.kernel.ids import decode
-from wsaios.kernel.task import Batch
+from wsaios.kernel.task import MODEL, Batch
 from wsaios.kernel.usage import BILLION, NOTHING
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api.requests import BatchProgressOf, BatchStatusOf, ListBatches
@@ -28,8 +28,8 @@ async def project(plan: BatchPlan, ask: Ask, batch: Batch) -> Projection | None:
     spent, rows = NOTHING, 0
     async for view in _alike(plan, ask, batch):
         used = (await ask(BatchProgressOf(decode(view.id, "batch")))).spent
-        # With several stages, a reused row may have paid for some of them, which would distort the average.
-        if not (view.then and view.reused):
+        # With several models, a reused row may have paid for some of them, which would distort the average.
+        if not (view.reused and any(stage.handler.startswith(MODEL) for stage in view.then)):
             spent, rows = spent + used, rows + min(view.rows - view.reused, used.calls)
         if 2 * rows >= batch.rows:
             break

@@ -76,22 +76,23 @@ def read_expected(
     Raises:
         InputError: no row has the column, or none has an answer in it that could be given.
     """
-    row, has_column, expected = None, False, dict[int, object]()
+    first, count, has_column, expected = None, 0, False, dict[int, object]()
     for row in rows:
+        first, count = first or row, row.number
         name = column if column in row.values else next(iter(wanted_names(row.values, [column])), column)
         has_column |= name in row.values
         if (value := grader.expected(row.values.get(name))) is not None:
             expected[row.number] = value
-    if row is None:
+    if first is None:
         return 0, {}
     if not has_column:
-        raise missing_column(row, column, source, "; " + option("expect") + " names the column of right answers")
+        raise missing_column(first, column, source, "; " + option("expect") + " names the column of right answers")
     if not expected:
         raise InputError(source, "", f"the column {column!r} is empty; give the right answer for at least some rows")
     if unknown := [as_text(each) for each in expected.values() if grader.labels and each not in grader.labels]:
         values = f"such as {listed(list(dict.fromkeys(unknown))[:_LISTED_VALUES])}"
         if len(unknown) == len(expected):
             raise InputError(source, "", f"the column {column!r} has none of the labels, but values {values}")
-        count = amount(len(unknown), "row")
-        note(f"in {count}, {column!r} has a value that is not a label, {values}; any answer there counts as wrong")
-    return row.number, expected
+        where = amount(len(unknown), "row")
+        note(f"in {where}, {column!r} has a value that is not a label, {values}; any answer there counts as wrong")
+    return count, expected
