@@ -153,6 +153,7 @@ class Wiring:
             importers=importers,
         )
         self.loop.start_look_ups = self.service.reuse.start
+        self.loop.start_fits = self.service.fits.start
         self.loop.references = References(self.service.blobs.get, settings.limits.bytes_for(MODEL))
         self.service.component_calls.components = self.components
         self.calls = CallDispatcher(self.service, self.loop, self.clock)
@@ -193,6 +194,7 @@ class Wiring:
         self._missing_handlers.stop()
         await self.lifecycle.stop(closing)
         self.service.reuse.stop()
+        self.service.fits.stop()
         self.state_watchers.stop()
         if self._tuned:
             self._tuned = False

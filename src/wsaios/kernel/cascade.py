@@ -5,14 +5,15 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from wsaios.kernel.usage import BILLION, format_money
+from wsaios.kernel.usage import BILLION, Spend, format_money
 
 CASCADE: Final = "cascade"
 """The key of the `Cascade` in a batch's metadata."""
 AGREEMENT: Final = 0.95
 CONFIDENCE: Final = 0.9
 WAITS: Final = "waiting for its batch to choose between the cheap and the expensive model"
-Phase = Literal["starting", "pilot", "scoring", "sampling", "decided"]
+Phase = Literal["starting", "pilot", "learning", "scoring", "sampling", "decided"]
+TrainingRole = Literal["", "reused", "random", "unsure"]
 
 
 class Place:
@@ -29,11 +30,13 @@ class CascadeRow(msgspec.Struct, array_like=True, gc=False):
 
     Attributes:
         asked: Whether the cheap model has answered the row, or has failed to.
-        score: The log probability of the cheap answer; None if there is none that could be kept.
+        score: The log probability or the margin of the cheap answer; None if there is none that could be kept.
         answer: That answer as JSON, until it has been kept or compared.
         agrees: Whether it equals the expensive model's answer; None until both are known.
         tokens, nanocost: What the cheap model has used for the row.
         error: Why the cheap model gave no answer with a score, if the cause may apply to all rows.
+        training: Why a classifier is trained on the row; empty if it is not.
+        label: The expensive model's answer to such a row.
     """
 
     place: int = Place.HELD
@@ -44,6 +47,8 @@ class CascadeRow(msgspec.Struct, array_like=True, gc=False):
     tokens: int = 0
     nanocost: int = 0
     error: str = ""
+    training: TrainingRole = ""
+    label: str = ""
 
 
 class Cascade(msgspec.Struct):
@@ -64,6 +69,8 @@ class Cascade(msgspec.Struct):
         usd: Whether the expensive model's cost is known to be in US dollars.
         spellings: How the expensive model spells its short answers, by their trimmed and case-folded form.
         reused: The rows that take no part, because they have reused an answer of the expensive model.
+        learns: Whether the cheap model gives vectors, from which a classifier learns the labels.
+        trained: The rows that the expensive model has answered for that classifier.
     """
 
     seed: int
@@ -84,6 +91,19 @@ class Cascade(msgspec.Struct):
     usd: bool = False
     spellings: dict[str, str] = {}
     reused: int = 0
+    learns: bool = False
+    trained: int = 0
+
+    def tokens_of(self, row: CascadeRow) -> int:
+        """Return a row's weight in the estimate of the savings. Not every embedding model counts tokens."""
+        return 1 if self.learns else row.tokens
+
+    def compare_costs(self, row: CascadeRow, spend: Spend) -> None:
+        """Note what the expensive model has cost for a row. `spend` is that of both models."""
+        if self.tokens_of(row) and spend.nanocost > row.nanocost:
+            self.compared_tokens += self.tokens_of(row)
+            self.compared_nanocost += spend.nanocost - row.nanocost
+            self.usd = spend.nanodollars == spend.nanocost
 
     def expensive_nanocost(self, tokens: int) -> float | None:
         """Estimate the expensive model's cost for rows that took the cheap one this many tokens; None if unknown."""
@@ -94,8 +114,9 @@ class CascadeView(msgspec.Struct, frozen=True):
     """What the cheap model of a batch has done so far.
 
     Attributes:
-        phase: ``starting``; ``pilot`` while a few rows are tried; ``scoring`` while the cheap model answers the others;
-            ``sampling`` while both models are compared; then ``decided``.
+        phase: ``starting``; ``pilot`` while a few rows are tried; ``learning`` while a classifier is trained;
+            ``scoring`` while the cheap model answers the others; ``sampling`` while both models are compared; then
+            ``decided``.
         asked, kept: The rows that the cheap model was asked for, and those that have kept its answer.
         sampled, agreed: The sampled rows that both models answered, and those with equal answers.
         cheap_cost: What the cheap model has cost; None if it has no price.
@@ -103,6 +124,7 @@ class CascadeView(msgspec.Struct, frozen=True):
             negative, and is None if the expensive model has no price.
         usd: Whether both amounts are known to be in US dollars.
         abandoned: Why the cheap model was not used after the pilot; otherwise empty.
+        trained: If the cheap model is an embedding model, the rows whose answers its classifier has learned from.
     """
 
     cheap_model: str
@@ -117,6 +139,7 @@ class CascadeView(msgspec.Struct, frozen=True):
     saved: float | None = None
     usd: bool = False
     abandoned: str = ""
+    trained: int = 0
 
 
 def cascade_of(meta: dict[str, Any]) -> Cascade | None:
@@ -155,12 +178,14 @@ def view_of(cheap_model: str, agreement: float, confidence: float, cascade: Casc
         saved=None if avoided is None else round(avoided - cascade.cheap_nanocost - cascade.online_nanocost) / BILLION,
         usd=cascade.usd,
         abandoned=cascade.abandoned,
+        trained=cascade.trained,
     )
 
 
 def cascade_status(view: CascadeView) -> str:
     """Return one line that says how far a cascade has got."""
     counts = f"{view.asked:,} asked, {view.agreed:,} of {view.sampled:,} sampled agree, {view.kept:,} kept"
+    counts += f", {view.trained:,} learned from" if view.trained else ""
     state = f"dropped, because {view.abandoned}" if view.abandoned else view.phase
     return f"{view.cheap_model} ({state}): {counts}"
 
@@ -177,9 +202,12 @@ def describe_cascade(view: CascadeView, rows: int) -> Iterator[str]:
         yield f"cheap model: {cheap} was not needed"
         return
     elif view.abandoned:
-        yield f"cheap model: {cheap} was dropped after {view.asked:,} of {rows:,} rows, because {view.abandoned}"
+        tried = view.trained or view.asked
+        yield f"cheap model: {cheap} was dropped after {tried:,} of {rows:,} rows, because {view.abandoned}"
     else:
         yield f"cheap model: no answer of {cheap} was kept, because the sample was too small or agreed too rarely"
+    if view.trained and not view.abandoned:
+        yield f"training: a classifier on its vectors learned from {view.trained:,} answers of the expensive model"
     if view.sampled:
         agreed = f"{view.agreed:,} of {view.sampled:,} rows ({view.agreed / view.sampled:.0%})"
         yield f"sample: the two models agreed on {agreed}"

@@ -187,7 +187,7 @@ async def test_another_target_and_more_rows_pay_for_no_answer_again(scheduler, s
         ({"cheap_model": None}, "agreement: applies only with cheap_model"),
         ({"cheap_model": "model/big"}, "must differ"),
         ({"cheap_model": "claude"}, "needs logprobs"),
-        ({"cheap_model": "vectors"}, "embedding model"),
+        ({"cheap_model": "vectors"}, "only labels can be learned; give labels"),
         ({"cheap_model": "free", "max_cost": 1}, "model/free has no price"),
         ({"agreement": 95}, "agreement: must be a number above 0 and below 1"),
         ({"confidence": float("nan")}, "confidence: must be a number"),

@@ -34,7 +34,7 @@ def print_preview(request: BatchRequest, *, ledger: str | None = None, checks_ou
         supplied = Supplied(writes_file=checks_out)
         plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr, supplied)
     model = str(plan.request.model)
-    cheap = plan.models.served.get(plan.request.cheap_model or "")
+    cheap = plan.models.served.get(plan.request.cheap_model or "") or plan.request.cheap_model
     served = plan.models.served.get(model)
     found = preview(plan.arguments(), served, answered_rows(plan, ledger), cheap)
     if as_json:

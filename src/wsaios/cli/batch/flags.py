@@ -237,7 +237,8 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         typer.Option(
             "--cheap-model",
             metavar="NAME",
-            help="Ask this model first, and keep its most confident answers. It must return logprobs.",
+            help="Ask this model first, and keep its most confident answers. It must return logprobs, or be an "
+            "embedding model such as all-MiniLM-L6-v2, from which a classifier learns the labels during the run.",
         ),
     ] = None
     agreement: Annotated[

@@ -5,6 +5,7 @@ from typing import Final, Literal, NamedTuple
 import msgspec
 
 from wsaios.inference.formats.requests import outputs_of
+from wsaios.inference.weights import MINILM
 from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.prices import BATCH_TIER, PriceList
 from wsaios.scheduler.planning.model_inputs import estimate_tokens
@@ -97,11 +98,12 @@ class CostEstimator:
         return self._estimate(way, self._cost(self._model, batched=batched), note)
 
     def _with_cheap(self, way: Way, cheap: Candidate, *, batched: bool) -> WayEstimate:
-        if reason := self._why_not(batched=batched) or ("" if cheap.price else f"{cheap.name} has no price"):
+        is_known = cheap.price or cheap.name == MINILM
+        if reason := self._why_not(batched=batched) or ("" if is_known else f"{cheap.name} has no price"):
             return WayEstimate(way, None, None, reason)
         first, second = self._cost(cheap, batched=batched and cheap.batch_api), self._cost(self._model, batched=batched)
         note = f"if {cheap.name} answers {ASSUMED_AVOIDED:.0%} of the rows"
-        if sum(second):
+        if sum(second) and cheap.price:
             ratio = sum(first) / sum(second)
             note += f"; it pays for itself above {ratio:.0%}" if ratio < 1 else "; it cannot pay for itself"
         return self._estimate(way, first.plus(second, 1 - ASSUMED_AVOIDED), note)

@@ -8,6 +8,7 @@ import msgspec
 from wsaios.kernel.alert import Degradation
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.classifier import Fit, Prediction
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.durable_events import DurableEvent
@@ -116,6 +117,15 @@ class LookedUp(msgspec.Struct):
     token: Token
     look_up: LookUp
     rows: list[FoundRow]
+    error: str = ""
+
+
+class Fitted(msgspec.Struct):
+    """End the fit of a classifier, which has failed if there is an `error`. The reply is None."""
+
+    token: Token
+    fit: Fit
+    predictions: dict[int, Prediction]
     error: str = ""
 
 
@@ -381,6 +391,7 @@ Event = (
     | SealKeyedBatch
     | DefineBatch
     | LookedUp
+    | Fitted
     | IndexEarlier
     | ReleaseBatch
     | StartRun
@@ -451,6 +462,7 @@ class Effects(msgspec.Struct):
         run_traces: The ``traceparent`` of those `runs` that have one, by id.
         definitions: The definitions that render the payloads in `works`, by batch.
         look_ups: The look-ups in the index of answers to start.
+        fits: The classifiers to fit.
     """
 
     commit: Commit
@@ -473,3 +485,4 @@ class Effects(msgspec.Struct):
     run_traces: dict[int, str] = {}
     definitions: dict[int, BatchDefinition] = {}
     look_ups: list[LookUp] = []
+    fits: list[Fit] = []

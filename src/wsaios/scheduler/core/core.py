@@ -104,7 +104,7 @@ class Core:
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
         self._cascades = Cascades(table, self.cycle, rng, self._control.is_sweeping)
-        self.reuse = Reuse(table, self.cycle, self._cascades.bypass)
+        self.reuse = Reuse(table, self.cycle, self._cascades.bypass, self._cascades.holds_answered)
         table.cascade_rows, self._reports.record_in_index = self._cascades.rows, self.reuse.answered
         self.cycle.awaits_cascade, self.cycle.looked_up_rows = self._cascades.holds, self.reuse.rows_allowed
         self.functions = Functions(table, self._admission, self._batches, self._control)
@@ -149,6 +149,7 @@ class Core:
             ev.ReleaseBatch: self._batches.release,
             ev.DefineBatch: self._batches.define,
             ev.LookedUp: self.reuse.take,
+            ev.Fitted: self._cascades.fitted,
             ev.IndexEarlier: self.reuse.index_earlier,
             ev.ActOnJob: self.provider_jobs.act,
             ev.Act: self._act,

@@ -46,7 +46,23 @@ def cascade_fields(
         return {}
     if reason := why_no_cascade(MODEL + options["cheap_model"], handlers, specs, options.get("params", {})):
         raise InvalidInput(option("cheap_model"), reason, code="no_effect")
+    cheap = specs(MODEL + options["cheap_model"])
+    if cheap is not None and embeds(cheap) and (reason := why_no_classifier(cheap, has_labels="labels" in options)):
+        raise InvalidInput(option("cheap_model"), reason, code="no_effect")
     return {"expensive_handler": handlers[0]}
+
+
+def embeds(spec: HandlerSpec | None) -> bool:
+    """Return whether a handler is known to be an embedding model."""
+    return spec is not None and spec.model is not None and spec.model.embeds
+
+
+def why_no_classifier(cheap: HandlerSpec, *, has_labels: bool) -> str:
+    """Return why no classifier can be learned from the vectors of an embedding model; empty if one can."""
+    name = cheap.name.removeprefix(MODEL)
+    if not has_labels:
+        return f"{name} is an embedding model, from which only labels can be learned; give " + option("labels")
+    return "" if cheap.fingerprints else f"the scheduler does not know the settings of {name}; declare the model there"
 
 
 def why_no_cascade(
@@ -57,12 +73,11 @@ def why_no_cascade(
         return f"applies only to a model, and {handlers[0]} is not one"
     if cheap in handlers:
         return f"must differ from the batch's other models, and {cheap.removeprefix(MODEL)} is one of them"
-    for name in (handlers[0], cheap):
-        model = None if (spec := specs(name)) is None else spec.model
-        if model is not None and model.embeds:
-            return f"compares the texts of two models, and {name.removeprefix(MODEL)} is an embedding model"
-        if model is not None and name == cheap and "logprobs" in model.unsupported:
-            return f"needs logprobs to judge its answers, and the API of {name.removeprefix(MODEL)} has none"
+    if embeds(specs(handlers[0])):
+        return f"compares the texts of two models, and {handlers[0].removeprefix(MODEL)} is an embedding model"
+    model = None if (spec := specs(cheap)) is None else spec.model
+    if model is not None and not model.embeds and "logprobs" in model.unsupported:
+        return f"needs logprobs to judge its answers, and the API of {cheap.removeprefix(MODEL)} has none"
     if used := [name for name in ("logprobs", "top_logprobs", "tools") if params.get(name) not in (None, False)]:
         return f"compares only the texts of answers, so it cannot be combined with the parameter {used[0]}"
     return ""

@@ -13,9 +13,9 @@ import msgspec
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MODEL, HandlerSpec
-from wsaios.scheduler.planning.cascade_options import WHOLE_REQUEST
-from wsaios.scheduler.planning.model_inputs import GENERATION_ARGUMENTS, check_params
-from wsaios.scheduler.planning.template import path_from, template_of
+from wsaios.scheduler.planning.cascade_options import WHOLE_REQUEST, embeds
+from wsaios.scheduler.planning.model_inputs import GENERATION_ARGUMENTS, check_params, model_input
+from wsaios.scheduler.planning.template import path_from, template_of, value_of
 
 RESULT: Final = "result"
 """The name under which the template of a later stage finds the previous answer."""
@@ -47,8 +47,8 @@ def render_row(
         InvalidInput: the row lacks a value that the template needs, or the definition cannot apply to it.
     """
     if definition.prompt is not None and ARGUMENTS not in row:
-        embeds = definition.embeds if spec is None or spec.model is None else spec.model.embeds
-        return {"text" if embeds else "prompt": template_of(definition.prompt).render(row), **definition.shared}
+        name = "text" if _embeds(definition, spec) else "prompt"
+        return {name: template_of(definition.prompt).render(row), **definition.shared}
     own, shared = _own_arguments(definition, row, handler, spec), definition.shared
     if definition.cheap_model is not None and own.keys() == {"url", "body"}:
         raise InvalidInput("cheap_model", WHOLE_REQUEST)
@@ -91,7 +91,8 @@ def render_payload(
 ) -> bytes:
     """Return the JSON payload with which a stored row calls the handler of its current stage.
 
-    A cheap model also gets the system text and the schema in the settings of the `expensive` one.
+    A cheap model also gets the system text and the schema in the settings of the `expensive` one. If it is an
+    embedding model, it gets only the row's own text.
 
     Raises:
         InvalidInput: see `render_row` and `render_stage`.
@@ -102,6 +103,8 @@ def render_payload(
         if template is None:
             return b"[%b]" % result
         return msgspec.json.encode([render_stage(template, decode_row(row), msgspec.json.decode(result))])
+    if handler == definition.cheap_handler and embeds(spec):
+        return msgspec.json.encode({"text": _own_text(definition, decode_row(row), expensive)})
     arguments = render_row(definition, decode_row(row), handler, spec)
     if handler == definition.cheap_handler:
         return msgspec.json.encode(_for_cheap_model(arguments, expensive))
@@ -156,6 +159,10 @@ def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in row.items() if name != ARGUMENTS}
 
 
+def _embeds(definition: BatchDefinition, spec: HandlerSpec | None) -> bool:
+    return definition.embeds if spec is None or spec.model is None else spec.model.embeds
+
+
 def _for_cheap_model(arguments: dict[str, Any], expensive: HandlerSpec | None) -> dict[str, Any]:
     """Return the arguments with the expensive model's defaults, and with a request for logprobs."""
     params = check_params("params", arguments.get("params") or {})
@@ -163,6 +170,17 @@ def _for_cheap_model(arguments: dict[str, Any], expensive: HandlerSpec | None) -
     settings = {} if model is None else {"system": model.system, "schema": model.schema}
     defaults = {name: value for name, value in settings.items() if value is not None}
     return defaults | arguments | {"params": params | {"logprobs": True}}
+
+
+def _own_text(definition: BatchDefinition, row: Mapping[str, Any], expensive: HandlerSpec | None) -> str:
+    """Return the text of a row without the instructions that all rows share, as far as those are known."""
+    if definition.prompt is not None and ARGUMENTS not in row:
+        values = [value_of(column, row) for column in dict.fromkeys(template_of(definition.prompt).columns)]
+        return "\n".join(
+            each if isinstance(each, str) else msgspec.json.encode(each).decode() for each in values if each is not None
+        )
+    arguments = render_row(definition, row, definition.expensive_handler, expensive)
+    return model_input(arguments, embeds=False, system=None, params={}).text
 
 
 def _is_same(first: object, second: object) -> bool:
@@ -181,8 +199,7 @@ def _own_arguments(
             raise InvalidInput(ARGUMENTS, "this name is reserved; rename the column") from None
     unused = {column for text in definition.then_prompts.values() for column in template_of(text).wanted}
     if handler.startswith(MODEL):
-        embeds = definition.embeds if spec is None or spec.model is None else spec.model.embeds
-        taken = _MODEL_ARGUMENTS if embeds else _MODEL_ARGUMENTS - {"text"}
+        taken = _MODEL_ARGUMENTS if _embeds(definition, spec) else _MODEL_ARGUMENTS - {"text"}
         if "prompt" in row or "messages" in row or "text" in row:
             taken -= {"url", "body"}
     elif spec is None or spec.accepts is None:

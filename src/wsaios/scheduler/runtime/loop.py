@@ -5,6 +5,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeVar
 
+from wsaios.kernel.classifier import Fit
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotRunning, Unacknowledged, WsaiosError
 from wsaios.kernel.ports.engine import Ended, Engine, Receipt, Report, Verdict, Work, Yielded
@@ -82,6 +83,7 @@ class Loop:
         self.core: Core | None = None
         self.waiters = Waiters()
         self.start_look_ups: Callable[[list[LookUp]], None] = lambda _: None
+        self.start_fits: Callable[[list[Fit]], None] = lambda _: None
         self.chunks = ChunkQueues()
         self.provider_lane = ProviderLane()
         self.references: References | None = None
@@ -429,6 +431,7 @@ class Loop:
             self._log.warning(message, **fields)
         self._cancel_and_resume(effects)
         self.start_look_ups(effects.look_ups)
+        self.start_fits(effects.fits)
         if effects.works:
             self.recorders.dispatching(effects.works)
             self._failpoint("driver.before_dispatch")

@@ -24,6 +24,7 @@ from wsaios.scheduler.service.control import ControlService
 from wsaios.scheduler.service.durable import DurableService
 from wsaios.scheduler.service.goals import GoalService
 from wsaios.scheduler.service.inspect import Inspector, Read
+from wsaios.scheduler.service.learning.service import FitService
 from wsaios.scheduler.service.locks import LockService
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.records import RecordService
@@ -104,6 +105,7 @@ class Service:
         )
         self.batch_deletion = BatchDeletion(pruning, self.inspector, self.records)
         self.reuse = ReuseService(loop, reads, read, specs)
+        self.fits = FitService(loop, reads, read)
         self.configs = ConfigService(self.records)
         self.rollouts = RolloutService(self.workflows, self.records, clock)
         self.goals = GoalService(loop, self.records)

@@ -51,10 +51,12 @@ from wsaios.scheduler.planning.batch_definitions import with_definition
 from wsaios.scheduler.planning.batch_options import CHANGEABLE, identity_of, split_options
 from wsaios.scheduler.planning.callbacks import move_callback_to_batch, refuse_unsigned
 from wsaios.scheduler.planning.calls import TaskBuilder, with_defaults
+from wsaios.scheduler.planning.cascade_options import cheap_handlers
 from wsaios.scheduler.planning.lanes import check_kind
 from wsaios.scheduler.planning.row_checks import RowCheck
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.large_calls import LargeCalls
+from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.row_buffer import KeyedRowBuffer, RowBuffer, Rows
 from wsaios.scheduler.service.workflows import FROM_HERE, ClientToken
@@ -265,6 +267,8 @@ class SubmitService:
         self._check_lane(template)
         refuse_unsigned(template.callback, signs=self._signs)
         kept = with_definition(move_callback_to_batch(template, kept), own, template, self._spec)
+        for name in cheap_handlers(own):
+            require_classifier(self._spec(name))
         if params := own.get("params"):
             self.check_params(template.handler, params)
         batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)

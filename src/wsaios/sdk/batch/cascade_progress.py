@@ -29,6 +29,8 @@ class CascadeProgress:
         if view is None or batch.finished or view.phase == "starting":
             return
         state = view.phase, 10 * view.asked // batch.rows if view.phase == "scoring" else 0
+        if view.phase == "learning":
+            state = view.phase, (view.trained // 100).bit_length()
         if state != self._seen:
             self._seen = state
             self._note(_describe(view, batch.rows))
@@ -38,6 +40,9 @@ def _describe(view: CascadeView, rows: int) -> str:
     match view.phase:
         case "pilot":
             return f"trying {view.cheap_model} on a few rows"
+        case "learning":
+            so_far = f"; {view.trained:,} answers so far" if view.trained else ""
+            return f"training a classifier on the vectors of {view.cheap_model}{so_far}"
         case "scoring":
             return f"{view.cheap_model} has answered {view.asked:,} of {rows:,} rows"
         case "sampling":

@@ -24,6 +24,7 @@ from wsaios.scheduler.planning.calls import stages_of
 from wsaios.scheduler.planning.cascade_options import WHOLE_REQUEST
 from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.scheduler.planning.provider_batch_options import check_url
+from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.sdk.batch.attachments import RUNNING_WITH_ATTACHMENTS
 from wsaios.sdk.batch.on_workers import (
     function_or_stand_in,
@@ -100,6 +101,8 @@ def check_definition(request: BatchRequest, registry: Registry, prompts: Prompts
         if error.code == "no_price":
             _explain_missing_price(request, registry.models)
         raise
+    for name in request.cheap_handlers:
+        require_classifier(spec_of(name))
     if prompts is not None and prompts.lines is not None:
         if request.provider_batch:
             check_url(prompts.lines.url)
@@ -159,10 +162,15 @@ def add_cheap_model(request: BatchRequest, registry: Registry) -> None:
     if (name := request.cheap_model) is None:
         return
     models = registry.models
-    if (served := models.served.get(name)) is None:
-        resolve(name)  # raises the error for an unknown name
-        raise no_effect("cheap_model", f"compares the texts of two models, and {name} is an embedding model")
     lane = request.lane or routes_of(models.config.lanes).get(MODEL + name)
+    if (served := models.served.get(name)) is None:
+        if request.cheap_price is not None:
+            raise no_effect("cheap_price", "applies only to a model that is not built in")
+        model, options = resolve(name), attempt_options(request)
+        # It is a plain function, which cannot run in a local lane that the request names for a served model.
+        lane = lane if lane in remote_lanes(models.config.lanes) else model.lane
+        registry.add_handler(MODEL + name, model.function, options, lane=lane, batch_size=model.batch_size)
+        return
     if lane in remote_lanes(models.config.lanes):
         refuse_model_settings(models.config.models.get(name), base_url=request.base_url, cache=request.cache)
         served.backend.allow_missing_class()

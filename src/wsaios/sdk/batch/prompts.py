@@ -102,11 +102,11 @@ def preview(
     rows: Iterable[Mapping[str, object]],
     model: ServedModel | None,
     reused: Container[int] = (),
-    cheap: ServedModel | None = None,
+    cheap: ServedModel | str | None = None,
 ) -> Preview:
     """Render every row's arguments for `model` (None for a built-in one), without calling it or the `cheap` model.
 
-    `reused` has the 0-based numbers of the rows that would make no call.
+    `reused` has the 0-based numbers of the rows that would make no call. A built-in `cheap` model is a name.
     """
     first: list[dict[str, Any]] = []
     count = skipped = attached = 0
@@ -127,7 +127,7 @@ def preview(
     return Preview(count, first, *tokens, *costs, described, skipped, attached, ways)
 
 
-def _candidate(model: ServedModel | None) -> Candidate:
-    if model is None:
-        return Candidate("the built-in model", None, batch_api=False)
+def _candidate(model: ServedModel | str | None) -> Candidate:
+    if model is None or isinstance(model, str):
+        return Candidate(model or "the built-in model", None, batch_api=False)
     return Candidate(model.name, model.price, batch_api=model.backend.batch_api)

@@ -160,7 +160,7 @@ class MapJob:
         model, cheap = self.call.request.model, self.call.request.cheap_model
         if model is None:
             raise no_effect("dry_run", "applies only to a model; to try a handler, use limit")
-        return preview(self.plan.arguments(), model_named(model), reused, None if cheap is None else model_named(cheap))
+        return preview(self.plan.arguments(), model_named(model), reused, cheap and (model_named(cheap) or cheap))
 
     async def run(self, host: Host, alone: AbstractAsyncContextManager[Any] | None = None) -> None:
         """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""

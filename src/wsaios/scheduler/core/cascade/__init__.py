@@ -8,4 +8,8 @@ A cascade has these phases:
 - ``scoring``: the cheap model answers all other rows. The score of an answer is its log probability.
 - ``sampling``: the expensive model answers a random sample, to find the lowest score that is good enough.
 - ``decided``: rows with such a score keep the cheap answer, and the others go to the expensive model.
+
+If the cheap model is an embedding model, the pilot only checks that it works, and is followed by ``learning``: the
+expensive model answers the training rows of a classifier. In ``scoring``, that classifier gives each other row its
+answer, and its margin as the score.
 """

@@ -53,6 +53,13 @@ def answers_agree(cheap: str, result: bytes, *, has_schema: bool) -> bool:
     return _is_same_json(first, second)
 
 
+def label_in(result: bytes) -> str:
+    """Return the label in the expensive model's result; empty if it has none."""
+    value = _decoded(result)
+    label = value["content"] if _is_message(value) else value
+    return label if isinstance(label, str) else ""
+
+
 def note_spelling(spellings: dict[str, str], result: bytes) -> None:
     """Add the expensive model's `result` to the spellings, unless they have that answer or are full."""
     if len(spellings) < _MAX_SPELLINGS and (text := _short_text(result)) is not None:

@@ -6,16 +6,18 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import DEFINITION
+from wsaios.kernel.batch_definition import DEFINITION, Stop
 from wsaios.kernel.cascade import CASCADE, Cascade, CascadeRow, cascade_of
 from wsaios.kernel.clock import Rng
+from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import Answer, ById
-from wsaios.kernel.task import Batch, Failure, Shard
+from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task
 from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
 from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.planning.cascade_options import embeds
 
 STARTING: Final = "cascade"
 """The reason with which a window is parked while a new cascade puts its rows on hold."""
@@ -75,6 +77,28 @@ class Cascades:
             cascade = self._cascade_of(batch)
             cascade.reused += 1
             self.rows.note_spelling(batch, cascade, result)
+
+    def holds_answered(self, batch: Batch, task: Task) -> bool:
+        """Hold a row that could reuse an answer, if a classifier is to learn from it. Return whether it is held.
+
+        The row reuses the answer once it has a vector.
+        """
+        cheap = batch.meta.get(DEFINITION, {}).get("cheap_model")
+        if not cheap or task.body.cascade is not None or not embeds(self._table.executor.handlers.get(MODEL + cheap)):
+            return False
+        if self._table.shards[task.shard].handler != batch.handler or self._cascade_of(batch).phase != "starting":
+            return False
+        self.rows.hold(task, CascadeRow(training="reused"))
+        return True
+
+    def fitted(self, event: Fitted) -> None:
+        """Give a procedure the predictions that it waits for, or stop its batch if the fit has failed."""
+        self._table.reply(event.token)
+        batch = self._table.batches.get(event.fit.batch)
+        if not event.error:
+            event.fit.predictions = event.predictions
+        elif batch is not None and self._runs.pop(batch.id, None) is not None:
+            self._cycle.stops.stop(batch, Stop("cheap_model", event.error))
 
     def run(self) -> None:
         """Advance each active cascade until it has to wait, and forget those that are complete."""

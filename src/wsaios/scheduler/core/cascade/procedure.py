@@ -9,8 +9,11 @@ from heapq import nsmallest
 from itertools import islice
 from typing import Final
 
+import msgspec
+
 from wsaios.kernel.batch_definition import Stop, definition_of
-from wsaios.kernel.cascade import Cascade, CascadeRow, Phase, Place
+from wsaios.kernel.cascade import Cascade, CascadeRow, Phase, Place, TrainingRole
+from wsaios.kernel.classifier import Fit, Prediction
 from wsaios.kernel.ids import IdRange, walk
 from wsaios.kernel.ports.ledger import Answer, ById
 from wsaios.kernel.stage import queues
@@ -18,6 +21,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure, Task
 from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.cascade.sampling import allowed_errors, count_to_keep, pays_off, pilot_size, sample_key
+from wsaios.scheduler.core.cascade.training import MAX_REUSED_ROWS, POOL_ROWS, Training, cross_validated, training_order
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.planning.provider_batch_options import why_no_batch_api
@@ -26,6 +30,8 @@ PROBE_ROWS: Final = 5
 """The cheap model is first tried on this many rows. If it fails all of them, or gives no logprobs, the batch stops."""
 _CHUNK_ROWS: Final = 1000
 _SAMPLED: Final = "it is in the sample that both models answer"
+_TRAINS: Final = "a classifier learns from its answer"
+_TOO_SMALL: Final = "the batch is too small for it to pay for itself"
 Condition = Callable[[], bool]
 Steps = Generator[ById | Condition, Answer, None]
 """A generator that yields either a ledger query, and is then sent its answer, or a condition to wait for."""
@@ -47,8 +53,13 @@ class Procedure:
         cascade = self._cascade
         if cascade.phase == "pilot":
             yield from self._pilot()
+        if cascade.phase == "learning":
+            cascade.abandoned = yield from self._learn()
+            self._enter("decided" if cascade.abandoned else "scoring")
         if cascade.phase in {"scoring", "sampling"}:
             yield from self._ask_cheap(self._all())
+            if cascade.learns and cascade.phase == "scoring":
+                yield from self._classify()
             self._enter("sampling")
             yield from self._sample()
         if cascade.phase == "decided":
@@ -83,6 +94,9 @@ class Procedure:
         if found and all(row.error for row in found.values()):
             yield from self._refuse(found)
             return
+        if self._cascade.learns:
+            self._enter("learning")
+            return
         yield from self._ask_cheap(pilot)
         yield from self._ask_expensive(pilot, found)
         self._judge_pilot([row for row in found.values() if row.asked], len(keys) - len(pilot))
@@ -115,12 +129,84 @@ class Procedure:
         if price_ratio >= 1:
             cascade.abandoned = "it is not cheaper"
         elif not pays_off([True] * len(ranked), remaining, definition.agreement, definition.confidence, price_ratio):
-            cascade.abandoned = "the batch is too small for it to pay for itself"
+            cascade.abandoned = _TOO_SMALL
         elif not compared:
             cascade.abandoned = "no row got a usable answer from both models"
         else:
             cascade.abandoned = "it agrees too rarely to pay for itself"
         self._enter("decided")
+
+    def _learn(self) -> Generator[ById | Condition, Answer, str]:
+        """Get the answers that a classifier is trained on. Return why it is given up; empty if it is not."""
+        cascade, definition, roles = self._cascade, self._definition, dict[int, TrainingRole]()
+        yield from self._read(self._all(), lambda number, row: roles.__setitem__(number, row.training))
+        order = training_order(cascade.seed, list(roles))
+        reused, fresh = ([each for each in order if (roles[each] == "reused") is wanted] for wanted in (True, False))
+        targets = definition.agreement, definition.confidence, definition.provider_batch
+        training = Training(len(fresh), len(definition.labels or ()), *targets)
+        if training.is_too_small:
+            return "too few rows lack an answer for it to pay for itself" if reused else _TOO_SMALL
+        # An empty fit shows that the library works, before the expensive model is called.
+        yield from self._fit({}, [], [])
+        drawn, pool = fresh[: training.random_rows], fresh[:POOL_ROWS]
+        yield from self._ask_cheap([*drawn, *reused[:MAX_REUSED_ROWS]])
+        yield from self._train_on(reused, "reused")
+        yield from self._train_on(drawn, "random")
+        expensive = cascade.expensive_nanocost(cascade.asked)
+        if expensive and not training.pays([True] * len(drawn), cascade.cheap_nanocost / expensive):
+            return "it is not cheap enough"
+        yield from self._ask_cheap(pool)
+        while True:
+            rows = dict[int, CascadeRow]()
+            yield from self._read([*pool, *reused[:MAX_REUSED_ROWS]], rows.__setitem__)
+            labels = {number: row.label for number, row in rows.items() if row.label}
+            others = sorted(number for number, row in rows.items() if not row.training)
+            found = yield from self._fit(labels, others, [each for each in drawn if each in labels])
+            agrees, chosen = cross_validated(drawn, labels, found), sum(r.training == "unsure" for r in rows.values())
+            unsure = training.next_round(agrees, {each: found[each] for each in others if each in found}, chosen)
+            if not (yield from self._train_on(unsure, "unsure")):
+                return "" if training.pays(agrees) else "its classifier agrees too rarely to pay for itself"
+
+    def _train_on(self, ids: list[int], role: TrainingRole) -> Generator[ById | Condition, Answer, int]:
+        """Get the expensive model's answers for those of these rows that are held, and return their number."""
+        asked: list[int] = []
+
+        def ask(task: Task, row: CascadeRow) -> None:
+            row.training = role
+            asked.append(task.id)
+            self._rows.ask_expensive(task, row, _TRAINS)
+
+        yield from self._change(ids, ask)
+        yield self.is_idle
+        return len(asked)
+
+    def _classify(self) -> Steps:
+        """Store the classifier's answer and score in each row that it was not trained on and that has none yet."""
+        labels, others = dict[int, str](), list[int]()
+
+        def note(number: int, row: CascadeRow) -> None:
+            if row.label:
+                labels[number] = row.label
+            elif not row.training and row.score is None:
+                others.append(number)
+
+        def store(task: Task, row: CascadeRow) -> None:
+            label, row.score = found[task.id]
+            row.answer = msgspec.json.encode(label).decode()
+            self._table.touch(task)
+
+        yield from self._read(self._all(), note)
+        found = yield from self._fit(labels, others, [])
+        yield from self._change(found, store)
+
+    def _fit(
+        self, labels: dict[int, str], rows: list[int], checked: list[int]
+    ) -> Generator[Condition, Answer, dict[int, Prediction]]:
+        """Have a classifier fitted outside the core, and return its predictions. See `Fit` for the arguments."""
+        fit = Fit(self._batch.id, self._definition.cheap_handler or "", labels, rows, checked)
+        self._table.effects.fits.append(fit)
+        yield lambda: fit.predictions is not None
+        return fit.predictions or {}
 
     def _sample(self) -> Steps:
         seed, definition = self._cascade.seed, self._definition
@@ -138,7 +224,7 @@ class Procedure:
         # A sampled row without an expensive answer counts as a disagreement, which can only lower the savings.
         agrees = {rank: bool(known[number].agrees) for rank, (_, number, _) in enumerate(ranked) if number in known}
         # Rows without a cheap answer do not count towards the allowed errors, because they may never get an answer.
-        errors = allowed_errors(len(ranked) + self._cascade.reused, definition.agreement)
+        errors = allowed_errors(len(ranked) + self._cascade.reused + self._cascade.trained, definition.agreement)
         search = count_to_keep(order, agrees, errors, definition.confidence)
         while True:
             try:

@@ -17,6 +17,7 @@ from wsaios.kernel.usage import NOTHING
 from wsaios.scheduler.core.cascade.answers import (
     Scored,
     answers_agree,
+    label_in,
     may_learn_spelling,
     note_spelling,
     read_answer,
@@ -24,6 +25,7 @@ from wsaios.scheduler.core.cascade.answers import (
 )
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.stages import Stages
+from wsaios.scheduler.planning.cascade_options import embeds, why_no_classifier
 
 _FAILURES_OF_ONE_ROW: Final = frozenset({UnusableAnswer.__name__, "SchemaMismatch"})
 _ERROR_CHARS: Final = 500
@@ -74,7 +76,7 @@ class CascadeRows:
         reason = f"kept the answer of {definition_of(batch.meta).cheap_model}"
         self._release(task, row, Place.KEPT)
         cascade.kept += 1
-        cascade.kept_tokens += row.tokens
+        cascade.kept_tokens += cascade.tokens_of(row)
         result, row.answer = respelled(cascade.spellings, row.answer.encode()), ""
         table.move(task, State.READY)
         table.move(task, State.RUNNING, reason, fence=True)
@@ -96,23 +98,25 @@ class CascadeRows:
         """
         row, spend = task.body.cascade, task.body.spend or NOTHING
         assert row is not None
+        batch, cascade = self._cascade(task)
         if row.place == Place.CHEAP:
-            found = read_answer(result)
+            found = self._read_cheap(task, result)
             is_partial = spend.truncated or spend.cut_prompts
             self._take_back(task, row, Scored(error=found.error) if is_partial else found, "has answered")
             return True
         if row.place == Place.EXPENSIVE:
-            self.note_spelling(*self._cascade(task), result)
-        if row.place == Place.EXPENSIVE and row.answer:
-            batch, cascade = self._cascade(task)
+            self.note_spelling(batch, cascade, result)
+        if row.place == Place.EXPENSIVE and row.training and not row.label and cascade.phase == "learning":
+            row.label = label_in(result)
+            cascade.trained += 1
+            cascade.compare_costs(row, spend)
+            self._table.touch_batch(batch)
+        elif row.place == Place.EXPENSIVE and row.answer:
             row.agrees, row.answer = answers_agree(row.answer, result, has_schema=self._has_schema(batch)), ""
             if cascade.phase != "decided":
                 cascade.sampled += 1
                 cascade.agreed += row.agrees
-            if row.tokens and spend.nanocost > row.nanocost:
-                cascade.compared_tokens += row.tokens
-                cascade.compared_nanocost += spend.nanocost - row.nanocost
-                cascade.usd = spend.nanodollars == spend.nanocost
+            cascade.compare_costs(row, spend)
         return False
 
     def closing(self, task: Task, state: State, failure: Failure | None) -> bool:
@@ -146,6 +150,16 @@ class CascadeRows:
         if (cascade.held or cascade.phase == "starting") and not self._has_schema(batch):
             note_spelling(cascade.spellings, result)
             self._table.touch_batch(batch)
+
+    def _read_cheap(self, task: Task, result: bytes) -> Scored:
+        """Return the answer in the cheap model's result. A vector has none, and stays in the index of answers."""
+        batch, cascade = self._cascade(task)
+        spec = self._table.executor.handlers.get(self._table.shards[task.shard].handler)
+        if spec is None or not embeds(spec):
+            return read_answer(result)
+        reason = why_no_classifier(spec, has_labels=definition_of(batch.meta).labels is not None)
+        cascade.learns = not reason
+        return Scored(error=str(reason))
 
     def _take_back(self, task: Task, row: CascadeRow, found: Scored, what: str) -> None:
         """Record the cheap model's answer or failure and its cost, and put the row on hold again."""

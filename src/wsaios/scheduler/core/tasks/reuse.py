@@ -39,7 +39,14 @@ class Reuse:
     different occurrence numbers.
     """
 
-    def __init__(self, table: TaskTable, cycle: Cycle, bypass_cascade: Callable[[Batch, bytes], None]) -> None:
+    def __init__(
+        self,
+        table: TaskTable,
+        cycle: Cycle,
+        bypass_cascade: Callable[[Batch, bytes], None],
+        cascade_holds: Callable[[Batch, Task], bool],
+    ) -> None:
+        self._cascade_holds = cascade_holds
         self._bypass_cascade = bypass_cascade
         self._table = table
         self._cycle = cycle
@@ -174,7 +181,7 @@ class Reuse:
                 task.looked_up = self._round
         elif task.body.then and not self._has_room(look_up.shard):
             self._full.add(task.shard)
-        else:
+        elif not self._cascade_holds(batch, task):
             self._give(batch, look_up.shard, task, row)
 
     def _give(self, batch: Batch, shard: Shard, task: Task, row: FoundRow) -> None:

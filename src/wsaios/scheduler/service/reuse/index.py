@@ -12,6 +12,7 @@ from wsaios.kernel.ports.ledger import EntriesOfRequests, EntriesOfRows, LastOcc
 from wsaios.kernel.reuse import FoundRow, LookUp
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Codec
+from wsaios.scheduler.planning.cascade_options import embeds
 from wsaios.scheduler.planning.rendering import render_payload
 from wsaios.scheduler.service.reuse.digests import ModelScope, is_valid_under, request_of
 
@@ -32,7 +33,7 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     rows = [(row, row.entry) for row, _ in found if row.entry is not None]
     number_entries(reads, [entry for _, entry in rows])
     if look_up.definition.reuse or look_up.jobs:
-        is_cheap = shard.handler == look_up.definition.cheap_handler
+        is_cheap = shard.handler == look_up.definition.cheap_handler and not embeds(spec)
         offers = offers_for(reads, [entry for _, entry in rows], look_up.jobs, is_cheap=is_cheap)
         for (row, _), offered in zip(rows, offers, strict=True):
             row.job = next((each.job for each in offered if each.completion is None), "")

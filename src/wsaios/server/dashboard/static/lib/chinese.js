@@ -2,6 +2,7 @@
 
 export const CHINESE = {
   "A JSON Schema for the answer. Its fields become columns.": "回答的 JSON Schema，其中每个字段成为一列。",
+  "A classifier is learning from the answers of the main model.": "分类器正在学习主模型的回答。",
   "A key from the server's environment is not listed.": "服务器环境变量中的密钥不会列出。",
   "API key": "API 密钥",
   "Action": "措施",
@@ -114,6 +115,7 @@ export const CHINESE = {
   "How to run it": "运行方式",
   "ID column": "ID 列",
   "IDs and attachments": "ID 与附件",
+  "If you give labels, it can be an embedding model. A classifier then learns them during the run.": "如果给出了标签，也可以选择嵌入模型，分类器会在运行过程中学习这些标签。",
   "Images or PDFs": "图片或 PDF",
   "In use": "当前用量",
   "In {0} days": "{0} 天后",
@@ -310,6 +312,7 @@ export const CHINESE = {
   "Tokens": "Token 数",
   "Tokens and cost appear here once a model has answered.": "模型作答后，这里会显示 Token 数和费用。",
   "Tokens and cost are those of the period. Quotas are set under [access.quotas] in wsaios.toml.": "Token 数和费用按周期统计。配额在 wsaios.toml 的 [access.quotas] 中设置。",
+  "Training rows": "训练行数",
   "Trial": "试运行",
   "Try {0} rows": "试运行 {0} 行",
   "Undone": "撤销时间",

@@ -95,6 +95,7 @@ function cascadeStatus({ cascade, rows }) {
     );
   }
   if (phase === "decided") return t("No answer of {0} was kept.", cheap);
+  if (phase === "learning") return t("A classifier is learning from the answers of the main model.");
   if (phase === "sampling") return t("The two models are being compared on a random sample.");
   return t(
     "{0} has answered {1} of {2} rows. No row finishes until the models have been compared.",
@@ -114,6 +115,7 @@ export function cascadeCard(batch) {
     t("Cheap model: {0}", cascade.cheap_model),
     facts(
       [t("Answers kept"), `${number(cascade.kept)} / ${number(rows)} (${percent(cascade.kept / rows)})`],
+      [t("Training rows"), cascade.trained > 0 && number(cascade.trained)],
       [
         t("Agreement in the sample"),
         cascade.sampled > 0 &&

@@ -64,13 +64,14 @@ export const wayFields = () => [
       }),
     ),
     h("small", {}, t("With this confidence, at least this share of the answers equal those of the main model.")),
+    h("small", {}, t("If you give labels, it can be an embedding model. A classifier then learns them during the run.")),
   ),
 ];
 
 /** Offer the ways that `model` has, and show only the fields of the chosen one. */
 export function offerWays(form, model, models) {
   const { way, batched, cheap, cheap_model: select } = form.elements;
-  const others = model.embeds ? [] : models.filter((each) => each !== model && !each.embeds);
+  const others = model.embeds ? [] : models.filter((each) => each !== model);
   if (select.dataset.beside !== model.name) {
     select.dataset.beside = model.name;
     select.replaceChildren(

@@ -1,0 +1,31 @@
+"""The values with which the core has a classifier fitted on the vectors of a batch's rows."""
+
+from typing import NamedTuple
+
+import msgspec
+
+
+class Prediction(NamedTuple):
+    """A classifier's label for a row. `margin` is the gap between its two highest probabilities."""
+
+    label: str
+    margin: float
+
+
+class Fit(msgspec.Struct):
+    """The core's request to fit a classifier and apply it. Rows are task ids; those without a vector are left out.
+
+    Attributes:
+        handler: The embedding model, whose vectors are in the index of answers.
+        labels: The training rows, with their labels.
+        rows: The rows to predict.
+        checked: The training rows to predict too, each by a classifier that was fitted without it.
+        predictions: None until the core has the result.
+    """
+
+    batch: int
+    handler: str
+    labels: dict[int, str]
+    rows: list[int]
+    checked: list[int] = []
+    predictions: dict[int, Prediction] | None = None

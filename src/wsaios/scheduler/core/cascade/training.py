@@ -1,0 +1,82 @@
+"""Choose the rows on which a classifier is trained, and decide when to stop.
+
+The expensive model first answers some random rows. In each round after that, it answers the rows that the classifier is
+least sure of (margin sampling). Those cost nothing extra as long as it would have had to answer them anyway. These
+choices affect only the savings. The guarantee comes from the sample, which is drawn afterwards from the other rows.
+"""
+
+from collections.abc import Mapping, Sequence
+from heapq import nsmallest
+from math import log
+from typing import Final, NamedTuple
+
+from wsaios.kernel.classifier import Prediction
+from wsaios.scheduler.core.cascade.sampling import pays_off, sample_key
+
+POOL_ROWS: Final = 20_000
+"""The training rows are chosen among this many random rows. The others are embedded only if the classifier pays."""
+MAX_REUSED_ROWS: Final = 5000
+"""The classifier is trained on at most this many answers of earlier batches."""
+_MAX_RANDOM_ROWS: Final = 1000
+"""A round has to fit into one query of the core, so that one commit stores all of it."""
+_MAX_ROUNDS: Final = 10
+_TRIAL_ROUNDS: Final = 2
+"""A classifier that does not pay is given up after this many rounds."""
+_CHANCE_SAVING: Final = 0.1
+"""The share of the rows that a classifier must save beyond a cheap model, since a guess among labels is often right."""
+_ONLINE_SHARE: Final = 0.05
+"""The share of the rows that the rounds may take from a provider's batch. They run online, at twice its price."""
+
+
+def training_order(seed: int, rows: Sequence[int]) -> list[int]:
+    """Return the rows in a random order. It is independent of the sample's order, as the guarantee requires."""
+    return sorted(rows, key=lambda row: sample_key(seed + 1, row))
+
+
+class Training(NamedTuple):
+    """The rules for a batch in which `rows` rows have no answer yet, and there are `labels` labels."""
+
+    rows: int
+    labels: int
+    agreement: float
+    confidence: float
+    provider_batch: bool = False
+
+    @property
+    def random_rows(self) -> int:
+        """How many random rows are answered first."""
+        wanted = max(100, 6 * self.labels, self.rows // 25)
+        return max(50, min(wanted, self.rows // 3, _MAX_RANDOM_ROWS))
+
+    @property
+    def is_too_small(self) -> bool:
+        """Whether even a perfect classifier would lose most of the other rows to the sample."""
+        return self.rows - self.random_rows < 2 * -log(1 - self.confidence) / (1 - self.agreement)
+
+    def pays(self, agrees: Sequence[bool], price_ratio: float = 0.0) -> bool:
+        """Return whether a classifier is worth using. See `cross_validated` and `pays_off` for the arguments."""
+        remaining = self.rows - self.random_rows
+        return pays_off(agrees, remaining, self.agreement, self.confidence, price_ratio + _CHANCE_SAVING)
+
+    def next_round(self, agrees: Sequence[bool], candidates: Mapping[int, Prediction], chosen: int) -> list[int]:
+        """Return the `candidates` to train on next; none if training should end. Earlier rounds had `chosen` rows."""
+        size = self.random_rows // 2
+        most = size * (_MAX_ROUNDS if self.pays(agrees) else _TRIAL_ROUNDS)
+        if self.provider_batch:
+            most = min(most, round(_ONLINE_SHARE * self.rows))
+        needed_anyway = (1 - self._kept_share(agrees)) * (len(candidates) + chosen)
+        if chosen + size > min(most, needed_anyway):
+            return []
+        return nsmallest(size, candidates, key=lambda row: candidates[row].margin)
+
+    def _kept_share(self, agrees: Sequence[bool]) -> float:
+        """Estimate the share of the rows that could keep the classifier's label."""
+        wrong = [rank for rank, each in enumerate(agrees) if not each]
+        allowed = int((1 - self.agreement) * len(agrees))
+        return wrong[allowed] / len(agrees) if allowed < len(wrong) else 1.0
+
+
+def cross_validated(rows: Sequence[int], labels: Mapping[int, str], found: Mapping[int, Prediction]) -> list[bool]:
+    """Return whether the classifier has predicted the label of each of these training rows, highest margin first."""
+    ranked = sorted((row for row in rows if row in found), key=lambda row: -found[row].margin)
+    return [found[row].label == labels[row] for row in ranked]

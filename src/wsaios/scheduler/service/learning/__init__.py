@@ -1,0 +1,1 @@
+"""Fit the classifiers of cascades whose cheap model is an embedding model."""

@@ -1,0 +1,94 @@
+"""Carry out the fits that the core requests, away from the event loop, and send it the predictions."""
+
+import asyncio
+from array import array
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+from importlib import import_module
+from importlib.util import find_spec
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.classifier import Fit, Prediction
+from wsaios.kernel.errors import LedgerUnavailable, MissingExtra, WsaiosError
+from wsaios.kernel.ports.events import Fitted
+from wsaios.kernel.ports.ledger import EntriesOfRows, Reads
+from wsaios.kernel.task import HandlerSpec
+from wsaios.scheduler.planning.cascade_options import embeds
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.inspect import Read
+from wsaios.scheduler.service.posting import post
+
+_CHUNK_ROWS: Final = 500
+_RETRY_S: Final = 0.5
+_decode_vector: Final = msgspec.json.Decoder(list[float]).decode
+
+
+def require_classifier(cheap: HandlerSpec | None) -> None:
+    """Raise `MissingExtra` if this cheap model needs a classifier, and its library is not installed."""
+    if embeds(cheap) and find_spec("sklearn") is None:
+        raise MissingExtra("scikit-learn, which learns the labels from an embedding model,", "classifier")
+
+
+class FitService:
+    """Runs one fit at a time, and keeps nothing between them. Only the training rows' vectors are in memory at once."""
+
+    def __init__(self, loop: Loop, reads: Reads, read: Read) -> None:
+        self._loop = loop
+        self._reads = reads
+        self._read = read
+        self._running: set[asyncio.Task[None]] = set()
+        self._turn = asyncio.Lock()
+
+    def start(self, fits: list[Fit]) -> None:
+        """Start each fit."""
+        for fit in fits:
+            task = asyncio.get_running_loop().create_task(self._run(fit))
+            self._running.add(task)
+            task.add_done_callback(self._running.discard)
+
+    def stop(self) -> None:
+        """Abandon all fits. The next owner of the ledger starts them again."""
+        for task in self._running:
+            task.cancel()
+        self._turn = asyncio.Lock()
+
+    async def _run(self, fit: Fit) -> None:
+        found, error = dict[int, Prediction](), ""
+        while self._loop.running():
+            try:
+                async with self._turn:
+                    found = await self._predict(fit)
+                break
+            except LedgerUnavailable:
+                await asyncio.sleep(_RETRY_S)
+            except Exception as cause:  # noqa: BLE001  # whatever it is, the batch must not wait forever
+                error = str(cause) if isinstance(cause, WsaiosError) else f"{type(cause).__name__}: {cause}"
+                break
+        # If this is lost, so is the core that asked, and the next one asks again.
+        with suppress(WsaiosError):
+            await post(self._loop, lambda token: Fitted(token, fit, found, error))
+
+    async def _predict(self, fit: Fit) -> dict[int, Prediction]:
+        require_classifier(None if self._loop.core is None else self._loop.core.executor.handlers.get(fit.handler))
+        # The import takes about a second.
+        await asyncio.to_thread(import_module, f"{__package__}.classifier")
+        from wsaios.scheduler.service.learning.classifier import Classifier, cross_validate  # noqa: PLC0415
+
+        known = {row: each async for part in self._vectors(fit, list(fit.labels)) for row, each in part.items()}
+        found = await asyncio.to_thread(cross_validate, known, fit.labels, fit.checked)
+        classifier = await asyncio.to_thread(Classifier, known, fit.labels)
+        async for part in self._vectors(fit, fit.rows):
+            found |= await asyncio.to_thread(classifier.predict, part)
+        return found
+
+    async def _vectors(self, fit: Fit, rows: Sequence[int]) -> AsyncIterator[dict[int, "array[float]"]]:
+        for start in range(0, len(rows), _CHUNK_ROWS):
+            query = EntriesOfRows(fit.batch, fit.handler, tuple(rows[start : start + _CHUNK_ROWS]))
+            yield await self._read(_read_vectors, self._reads, query)
+
+
+def _read_vectors(reads: Reads, query: EntriesOfRows) -> dict[int, "array[float]"]:
+    entries = sorted(reads.asked(query).entries, key=lambda each: each.task)
+    return {each.task: array("f", _decode_vector(each.data)) for each in entries if each.data}

@@ -1,0 +1,173 @@
+"""An embedding model as the cheap model: a classifier learns the labels during the run."""
+
+import json
+import random
+import sys
+from functools import partial
+from itertools import count
+from threading import Event
+
+import pytest
+
+from tests.acceptance.learned_labels import LABELS, PROMPT, answer, embedded, label_of, labelled, rows_of
+from tests.acceptance.model_service import error
+from tests.acceptance.two_models import COSTS, PRICES
+from tests.integration.models.test_cascade import finish, until
+from wsaios import Scheduler
+from wsaios.kernel.cascade import describe_cascade
+from wsaios.kernel.errors import MissingExtra
+from wsaios.scheduler.core.cascade import cascades, procedure, training
+
+ROWS = 400
+
+
+def scheduler_for(service, ledger="work.db", vector_price=1):
+    scheduler = Scheduler(f"sqlite:///{ledger}")
+    scheduler.add_model("big", backend="openai", base_url=service.url, price=PRICES["big"])
+    price = {"input": vector_price, "output": 0}
+    scheduler.add_model("vectors", backend="openai", base_url=service.url, api="embeddings", price=price)
+    return scheduler
+
+
+@pytest.fixture(autouse=True)
+def fixed_seed(monkeypatch):
+    """The guarantee allows a tenth of the seeds to miss the agreement."""
+    monkeypatch.setattr(cascades, "_SEEDS", 0)
+
+
+@pytest.fixture
+async def scheduler(service):
+    service.script = answer
+    async with scheduler_for(service) as running:
+        yield running
+
+
+async def submit(scheduler, rows=ROWS, **options):
+    options = {"prompt": PROMPT, "labels": LABELS, "cheap_model": "vectors", "agreement": 0.9} | options
+    return await scheduler.submit_many("model/big", rows_of(rows), **options)
+
+
+def wrong(rows):
+    return sum(json.loads(row.result) != label_of(number) for number, row in enumerate(rows))
+
+
+@pytest.mark.slow
+async def test_the_classifier_answers_the_rows_that_it_is_sure_of(scheduler, service):
+    view, rows = await finish(scheduler, await submit(scheduler, max_cost=100))
+    big, cascade = labelled(service), view.cascade
+    assert embedded(service) == {row["text"]: 1 for row in rows_of(ROWS)}
+    assert [row.model for row in rows] == ["big" if n in big else "vectors" for n in range(ROWS)]
+    assert cascade.kept == ROWS - big.total() > ROWS / 3
+    assert 0 < wrong(rows) <= ROWS / 10
+    assert cascade.saved == pytest.approx(cascade.kept * COSTS["big"] - cascade.cheap_cost)
+    assert f"learned from {cascade.trained} answers" in "\n".join(describe_cascade(cascade, ROWS))
+
+
+@pytest.mark.slow
+async def test_a_label_of_the_classifier_is_not_reused_as_the_models(scheduler, service):
+    view, _ = await finish(scheduler, await submit(scheduler))
+    _, rows = await finish(scheduler, await submit(scheduler, cheap_model=None, agreement=None, reuse=True))
+    assert (view.cascade.kept > 0, wrong(rows), labelled(service)) == (True, 0, dict.fromkeys(range(ROWS), 1))
+
+
+@pytest.mark.slow
+async def test_earlier_answers_and_vectors_are_learned_from_and_not_paid_for_again(scheduler, service):
+    await finish(scheduler, await submit(scheduler, rows=90, cheap_model=None, agreement=None))
+    view, rows = await finish(scheduler, await submit(scheduler, reuse=True))
+    assert (view.reused, {row.model for row in rows[:90]}) == (90, {"big"})
+    assert (view.cascade.trained >= 190, view.cascade.kept > 0) == (True, True)
+    await finish(scheduler, await submit(scheduler, agreement=0.8, reuse=True))
+    assert {*labelled(service).values(), *embedded(service).values()} == {1}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("calls_before", [40, 210, 320], ids=["random rows", "least sure rows", "later"])
+async def test_a_restarted_scheduler_has_the_same_classifier(service, monkeypatch, calls_before):
+    # Task ids depend on the time, and the rows' order on their ids.
+    first_ids = []
+    key = procedure.sample_key
+    for module in (procedure, training):
+        monkeypatch.setattr(module, "sample_key", lambda seed, row: key(seed, row - first_ids[-1]))
+    original = cascades.Procedure
+    monkeypatch.setattr(
+        cascades, "Procedure", lambda *given: first_ids.append(given[3].ranges[0][0]) or original(*given)
+    )
+    service.script, options = answer, {"rows": 600, "agreement": 0.98}
+    async with scheduler_for(service, "whole.db") as scheduler:
+        whole, expected = await finish(scheduler, await submit(scheduler, **options))
+    assert whole.cascade.trained > 100
+    service.requests.clear()
+    calls, reached, go_on = count(), Event(), Event()
+
+    def script(request):
+        if "messages" in request.body and next(calls) >= calls_before:
+            reached.set()
+            go_on.wait(60)
+        return answer(request)
+
+    service.script = script
+    async with scheduler_for(service) as scheduler:
+        batch = await submit(scheduler, **options)
+        await until(batch, lambda _: reached.is_set())
+        await scheduler.pause(batch.id)
+        go_on.set()
+    async with scheduler_for(service) as scheduler:
+        await scheduler.resume(batch.id)
+        _, rows = await finish(scheduler, batch)
+    assert [(row.model, row.result) for row in rows] == [(row.model, row.result) for row in expected]
+    assert {*labelled(service).values(), *embedded(service).values()} == {1}
+
+
+@pytest.mark.slow
+async def test_labels_that_cannot_be_learned_are_given_up_early(scheduler, service):
+    service.script = partial(answer, label=lambda number: random.Random(-number - 1000).choice(LABELS))
+    view, rows = await finish(scheduler, await submit(scheduler, agreement=0.95))
+    assert ({row.model for row in rows}, labelled(service).total()) == ({"big"}, ROWS)
+    dropped = "vectors was dropped after 200 of 400 rows, because its classifier agrees too rarely"
+    assert dropped in next(describe_cascade(view.cascade, ROWS))
+
+
+async def test_a_small_batch_is_not_embedded(scheduler, service):
+    view, _ = await finish(scheduler, await submit(scheduler, rows=20))
+    assert (view.ended, embedded(service).total()) == ({"succeeded": 20}, 5)
+    assert "too small" in view.cascade.abandoned
+
+
+@pytest.mark.slow
+async def test_vectors_that_cost_too_much_are_given_up_after_the_random_rows(service):
+    service.script = answer
+    async with scheduler_for(service, vector_price=1_000_000) as scheduler:
+        view, _ = await finish(scheduler, await submit(scheduler, rows=200))
+    assert (view.cascade.abandoned, embedded(service).total() <= 71) == ("it is not cheap enough", True)
+
+
+@pytest.mark.slow
+async def test_rows_that_fail_and_a_later_stage_do_not_stop_the_learning(scheduler, service):
+    def script(request):
+        return error(400, "too long") if "7\\n" in json.dumps(request.body.get("messages")) else answer(request)
+
+    service.script = script
+    scheduler.add_handler("upper", lambda label: label.upper())
+    view, rows = await finish(scheduler, await submit(scheduler, then=[{"handler": "upper", "buffer": 20}]))
+    assert (view.cascade.kept > 0, view.ended["failed"] > 0) == (True, True)
+    assert {json.loads(row.result) for row in rows if row.failure is None} == {"RED", "GREEN", "BLUE"}
+
+
+@pytest.mark.slow
+async def test_a_fit_that_fails_stops_the_batch_which_can_be_replayed(scheduler, service, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setitem(sys.modules, "wsaios.scheduler.service.learning.classifier", None)
+        view, _ = await finish(scheduler, batch := await submit(scheduler))
+    assert (view.stopped.reason, labelled(service)) == ("cheap_model", {})
+    await scheduler.replay(batch.id)
+    view, _ = await finish(scheduler, batch)
+    assert (view.ended, view.cascade.kept > 0) == ({"succeeded": ROWS}, True)
+
+
+async def test_a_missing_library_is_named_before_any_call(scheduler, service, monkeypatch):
+    monkeypatch.setitem(sys.modules, "sklearn", None)
+    with pytest.raises(MissingExtra, match=r"scikit-learn.*\[classifier\]"):
+        await submit(scheduler)
+    with pytest.raises(MissingExtra, match=r"scikit-learn.*\[classifier\]"):
+        await scheduler.map(rows_of(3), model="big", cheap_model="vectors", prompt=PROMPT, labels=LABELS)
+    assert not service.requests
