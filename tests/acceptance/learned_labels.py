@@ -5,7 +5,7 @@ import random
 import re
 from collections import Counter
 
-from tests.acceptance.model_service import USAGE, ModelService, Reply, Request, chat
+from tests.acceptance.model_service import ModelService, Reply, Request, chat
 
 LABELS = ["red", "green", "blue"]
 PROMPT = "Which colour has this row? {text}"
@@ -33,7 +33,7 @@ def number_in(text: str) -> int:
 def answer(request: Request, label=label_of) -> Reply:
     if "input" in request.body:
         data = [{"index": at, "embedding": vector_of(text)} for at, text in enumerate(request.body["input"])]
-        return Reply(200, {"data": data, "usage": USAGE})
+        return Reply(200, {"data": data, "usage": {"prompt_tokens": 3 * len(data)}})
     return chat(label(number_in(json.dumps(request.body["messages"]))))
 
 
