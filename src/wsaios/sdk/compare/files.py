@@ -15,8 +15,7 @@ from wsaios.scheduler.api.requests import GetRecords, PutRecords
 from wsaios.sdk.batch.result_files import temp_path
 from wsaios.sdk.batch.written_files import WRITTEN
 from wsaios.sdk.compare.findings import side_by_side
-from wsaios.sdk.compare.report import page
-from wsaios.sdk.compare.result import Comparison
+from wsaios.sdk.compare.report import Comparison, page
 from wsaios.sdk.compare.rounds import Rounds
 from wsaios.tables.output.formats import check_extension, writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl

@@ -10,7 +10,7 @@ from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.compare.files import check_files, write_files
 from wsaios.sdk.compare.findings import result_of
 from wsaios.sdk.compare.options import parse_comparison
-from wsaios.sdk.compare.result import Comparison
+from wsaios.sdk.compare.report import Comparison
 from wsaios.sdk.compare.rounds import Rounds
 from wsaios.sdk.map.inputs import frame_of
 from wsaios.sdk.map_function import in_background

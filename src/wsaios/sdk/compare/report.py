@@ -6,7 +6,7 @@ from typing import Final
 
 from wsaios.kernel.message import Spelling, python_spelling, spell
 from wsaios.kernel.usage import format_cost
-from wsaios.sdk.compare.result import Comparison
+from wsaios.sdk.compare.result import ComparisonResult
 
 _LEFT, _RIGHT, _TOP, _BOTTOM = 60, 560, 20, 280
 _TICKS: Final = 4
@@ -14,7 +14,14 @@ _CONFUSIONS: Final = 15
 _CELL: Final = 'style="text-align:left;padding:.3em .8em;border-bottom:1px solid #8884"'
 
 
-def page(result: Comparison, spelling: Spelling) -> str:
+class Comparison(ComparisonResult, frozen=True, kw_only=True):
+    """A result that a notebook shows as a report."""
+
+    def _repr_html_(self) -> str:
+        return fragment(self)
+
+
+def page(result: ComparisonResult, spelling: Spelling) -> str:
     """Return a complete document."""
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8"><title>Comparison</title>'
@@ -25,7 +32,7 @@ def page(result: Comparison, spelling: Spelling) -> str:
     )
 
 
-def fragment(result: Comparison, spelling: Spelling = python_spelling) -> str:
+def fragment(result: ComparisonResult, spelling: Spelling = python_spelling) -> str:
     """Return the table and the findings and, if the answers are graded, the plot and the confusions."""
     findings = "".join(f"<li>{escape(spell(line, spelling))}</li>" for line in result.findings())
     parts = [_table(result.table()), f"<ul>{findings}</ul>"]
@@ -43,7 +50,7 @@ def _table(lines: Iterable[Sequence[str]]) -> str:
     return f'<table style="border-collapse:collapse">{"".join(rows)}</table>'
 
 
-def _confusions(result: Comparison) -> Iterator[list[str]]:
+def _confusions(result: ComparisonResult) -> Iterator[list[str]]:
     """Yield a header, and the share of each candidate's rows that has each confusion."""
     shares = [
         {(pair.expected, pair.answer): pair.rows / each.rows for pair in each.accuracy.confusions}
@@ -57,7 +64,7 @@ def _confusions(result: Comparison) -> Iterator[list[str]]:
         yield [pair[0][:100], answer, *(f"{each[pair]:.1%}" if pair in each else "" for each in shares)]
 
 
-def _plot(result: Comparison) -> Iterator[str]:
+def _plot(result: ComparisonResult) -> Iterator[str]:
     """Yield an SVG with a point and an interval for each candidate. Those without a cost stand right of the axis."""
     graded = [(each, each.accuracy) for each in result.candidates if each.accuracy is not None]
     lowest = min(int(5 * score.low) / 5 for _, score in graded)

@@ -43,8 +43,8 @@ class Agreement(msgspec.Struct, frozen=True):
     share: float
 
 
-class Comparison(msgspec.Struct, frozen=True, kw_only=True):
-    """What `compare` found. Printing it gives a summary, and a notebook shows it as a report.
+class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
+    """What `compare` found. Printing it gives a summary.
 
     Attributes:
         recommended: The cheapest candidate that is shown to be within `tolerance` of the best, or None.
@@ -128,8 +128,3 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
 
     def __str__(self) -> str:
         return "\n".join((*self.table_lines(), *self.findings()))
-
-    def _repr_html_(self) -> str:
-        from wsaios.sdk.compare.report import fragment  # noqa: PLC0415  # it imports this module
-
-        return fragment(self)
