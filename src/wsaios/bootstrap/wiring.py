@@ -152,8 +152,7 @@ class Wiring:
             signs_callbacks=settings.only_client or bool(callback_keys(settings)),
             importers=importers,
         )
-        self.loop.start_look_ups = self.service.reuse.start
-        self.loop.start_fits = self.service.fits.start
+        self.loop.start_look_ups, self.loop.start_fits = self.service.reuse.start, self.service.fits.start
         self.loop.references = References(self.service.blobs.get, settings.limits.bytes_for(MODEL))
         self.service.component_calls.components = self.components
         self.calls = CallDispatcher(self.service, self.loop, self.clock)
