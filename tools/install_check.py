@@ -186,8 +186,8 @@ def check_core(installation: Installation) -> None:
     check_examples(installation, [*readme[: first + 1], *output])
     check_command_line(installation)
     batch = ("batch", "run", "texts.csv", "--model", MODEL, "--out", "vectors.jsonl")
-    installation.run("wsaios", *batch, status=2, prints="extra 'embeddings'")
-    installation.run("wsaios", "workflow", "run", "embed.yaml", status=2, prints="extra 'workflows'")
+    installation.run("wsaios", *batch, status=2, prints="[embeddings]")
+    installation.run("wsaios", "workflow", "run", "embed.yaml", status=2, prints="[workflows]")
 
 
 def check_all_extras(installation: Installation) -> str:

@@ -15,6 +15,13 @@ from pymdownx.slugs import slugify
 
 ROOT = Path(__file__).resolve().parent.parent
 _TOP_PAGES = ("README.md", "README.zh-CN.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
+_KEYWORDS = {
+    "docs/how-to/track-usage-and-cost.md": ["budget"],
+    "docs/how-to/label-rows.md": ["labels"],
+    "docs/tutorials/label-a-spreadsheet.md": ["classify", "classification"],
+    "docs/how-to/measure-accuracy.md": ["accuracy"],
+}
+"""The search puts these pages first for these words, which their titles lack or share with other pages."""
 _LINK = re.compile(r"\[([^\]]*)\]\(([^)#\s:]+)(?:#[^)]*)?\)")
 _FENCE = re.compile(r"^```(\w+) (.+)$", re.MULTILINE)
 
@@ -37,7 +44,9 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
 
 
 def on_page_content(html: str, page: Page, **_: Any) -> str:
-    """Rank the configuration reference higher in the search, because many of its keys are common words."""
+    """Give pages their keywords. Rank the configuration reference higher, because many of its keys are common words."""
+    if keywords := _KEYWORDS.get(page.file.src_uri):
+        page.meta["tags"] = keywords
     if page.file.src_uri == "docs/reference/configuration.md":
         page.meta["search"] = {"boost": 4}
     return html

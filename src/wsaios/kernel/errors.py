@@ -495,7 +495,7 @@ class MissingExtra(OperatorError, ImportError):
         self.command = " && ".join(commands)
         # The message does without &&, which Windows PowerShell lacks.
         steps = ", and then: ".join(commands)
-        super().__init__(what + f" is not installed; to add the extra {extra!r}, run: {steps}")
+        super().__init__(what + f" is not installed; to add the extra [{extra}], run: {steps}")
         self.what = spell(what)
         self.extra = extra
 

@@ -222,7 +222,7 @@ def test_without_its_extra_it_says_what_to_install(
     with pytest.raises(MissingExtra) as caught:
         uses("postgresql://db/work")
     assert str(caught.value) == (
-        "asyncpg, the driver of PostgreSQL, is not installed; to add the extra 'postgres', run: "
+        "asyncpg, the driver of PostgreSQL, is not installed; to add the extra [postgres], run: "
         + install_command("postgres")
     )
 

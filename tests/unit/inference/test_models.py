@@ -48,7 +48,7 @@ except MissingExtra as error:
 """
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert done.stdout.startswith(f"{library}")
-    assert "to add the extra 'embeddings', run: pip install" in done.stdout
+    assert "to add the extra [embeddings], run: pip install" in done.stdout
     assert "wsaios model pull all-MiniLM-L6-v2" in done.stdout
 
 

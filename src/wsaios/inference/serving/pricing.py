@@ -26,7 +26,7 @@ def provider_price(endpoints: Sequence[EndpointConfig]) -> PriceList | None:
 def why_unpriced(endpoints: Sequence[EndpointConfig]) -> str:
     """Return what keeps a model without a price from getting a published one; empty if there can be none."""
     if not installed() and any(is_public(each.base_url) for each in endpoints):
-        return f"providers' published prices need the extra 'prices': {install_command('prices')}"
+        return f"providers' published prices need the extra [prices]; run: {install_command('prices')}"
     if provider_price(endpoints) is not None:
         return 'its published price is in US dollars, and is used only if all your prices have currency = "USD"'
     return ""

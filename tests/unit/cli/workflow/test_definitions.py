@@ -120,7 +120,7 @@ def test_a_package_that_is_missing_is_reported_with_what_to_install(right: str) 
             timeout=60,
         )
         assert done.returncode == 2, done.stderr
-        assert "is not installed; to add the extra 'workflows', run: pip install" in done.stderr
+        assert "is not installed; to add the extra [workflows], run: pip install" in done.stderr
 
 
 @pytest.mark.parametrize("seed", ["{}", "{{? {}: 1}}"])

@@ -139,5 +139,5 @@ def test_a_pyyaml_without_libyaml_is_reported_with_what_to_install(monkeypatch: 
         value_of("a: 1")
     reinstall = "pip install --force-reinstall --only-binary :all: PyYAML"
     assert caught.value.command.endswith(f" && {reinstall}")
-    assert str(caught.value).startswith("PyYAML with libyaml is not installed; to add the extra 'workflows', run: pip")
+    assert str(caught.value).startswith("PyYAML with libyaml is not installed; to add the extra [workflows], run: pip")
     assert str(caught.value).endswith(f", and then: {reinstall}")
