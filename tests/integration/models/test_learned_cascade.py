@@ -4,6 +4,7 @@ import json
 import random
 import sys
 from functools import partial
+from importlib import import_module
 from itertools import count
 from threading import Event
 
@@ -27,6 +28,13 @@ def scheduler_for(service, ledger="work.db", vector_price=1):
     price = {"input": vector_price, "output": 0}
     scheduler.add_model("vectors", backend="openai", base_url=service.url, api="embeddings", price=price)
     return scheduler
+
+
+@pytest.fixture(autouse=True)
+def imported_library(request):
+    """On a busy machine, the import would use up the time that a batch is given."""
+    if request.node.get_closest_marker("slow"):
+        import_module("wsaios.scheduler.service.learning.classifier")
 
 
 @pytest.fixture(autouse=True)
