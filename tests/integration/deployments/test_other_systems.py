@@ -18,7 +18,7 @@ from wsaios.system import processes
 
 @pytest.fixture(autouse=True)
 def _without_newer_calls(monkeypatch):
-    for name in ("memfd_create", "pidfd_open", "fdatasync", "waitid"):
+    for name in ("memfd_create", "pidfd_open", "fdatasync", "waitid", "sched_getaffinity", "sched_setaffinity"):
         monkeypatch.delattr(os, name, raising=False)
 
 

@@ -171,7 +171,7 @@ def _run(
         plan = prepare(request, folder, lambda size: progress.phase("check", size), progress.advance, note, supplied)
         run = BatchRun(plan, progress, ledger=ledger, grace_s=grace_s, host=host)
         interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet)
-        with signals.handling(interrupts.handle):
+        with signals.handling(interrupts.handle, signals.INTERRUPT, signals.TERMINATE):
             summary = runner.run(run.go())
     return summary, None if summary.finished else interrupts.first
 

@@ -3,7 +3,6 @@
 import os
 import re
 import shlex
-import signal
 import sys
 from collections.abc import Mapping
 from itertools import count
@@ -19,18 +18,15 @@ from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import print_json, print_lines, printable
 from wsaios.kernel.message import Option, spell
 from wsaios.sdk.compare.function import run_comparison
+from wsaios.system import signals
 
 
 def run_compare(flags: dict[str, Any]) -> None:
     """Compare the candidates that these flags describe."""
     source, as_json = flags.pop("source"), flags.pop("as_json")
     START_UP.finish()
-    before = signal.signal(signal.SIGTERM, lambda *_: sys.exit(TERMINATED))
-    try:
-        with reporting_errors(as_json=as_json):
-            result = run_comparison(source, flags, flag_spelling)
-    finally:
-        signal.signal(signal.SIGTERM, before)
+    with signals.handling(lambda *_: sys.exit(TERMINATED), signals.TERMINATE), reporting_errors(as_json=as_json):
+        result = run_comparison(source, flags, flag_spelling)
     chosen = result.recommended or result.leader
     command = None if chosen is None else full_run_command(source, chosen.options)
     if as_json:

@@ -14,6 +14,7 @@ from wsaios.config.documents import read_document
 from wsaios.config.file import parse_config, parse_toml
 from wsaios.kernel.config_version import Source
 from wsaios.kernel.errors import InputError
+from wsaios.system import files
 
 if TYPE_CHECKING:
     from wsaios.sdk.cluster.etcd import Etcd
@@ -49,10 +50,7 @@ class ConfigFile:
 
     def change(self) -> Change:
         """Return its last valid content, with its owner as the author."""
-        try:
-            owner = self.path.owner()
-        except (KeyError, OSError):
-            owner = "unknown"
+        owner = files.owner(self.path) or "unknown"
         return Change(self.document, f"{owner}@{socket.gethostname()}", source="file")
 
     async def read(self, *, at_once: bool) -> None:

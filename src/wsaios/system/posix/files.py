@@ -56,6 +56,14 @@ def remove(path: Path) -> None:
     path.unlink(missing_ok=True)
 
 
+def owner(path: Path) -> str | None:
+    """Return the name of the user who owns a file, or None if that is unknown."""
+    try:
+        return path.owner()
+    except (KeyError, OSError):
+        return None
+
+
 def why_unwritable(folder: Path) -> str | None:
     """Return why no file can be created in this folder, or None if one can."""
     if os.access(folder, os.W_OK, effective_ids=True):

@@ -100,6 +100,11 @@ def _retried(action: Callable[[], Any]) -> Any:
     return action()
 
 
+def owner(_path: Path) -> str | None:
+    """Return None, because Python cannot name a file's owner here."""
+    return None
+
+
 def why_unwritable(_folder: Path) -> str | None:
     """Return None, because `os.access` ignores access lists."""
     return None

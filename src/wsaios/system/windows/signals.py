@@ -42,9 +42,9 @@ def remove_handler(_loop: asyncio.AbstractEventLoop, number: Signal) -> None:
 
 
 @contextmanager
-def handling(handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
-    """During the block, call `handler` at `INTERRUPT` and `TERMINATE`, even while the event loop is blocked."""
-    before = {number: signal.signal(number, handler) for number in (INTERRUPT, TERMINATE)}
+def handling(handler: Callable[[int, FrameType | None], None], *numbers: Signal) -> Iterator[None]:
+    """During the block, call `handler` at these signals, even while the event loop is blocked."""
+    before = {number: signal.signal(number, handler) for number in numbers}
     try:
         yield
     finally:

@@ -61,7 +61,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Ended, Verdict, Work
 from wsaios.kernel.ports.trace_context import enter_attempts
 from wsaios.kernel.task import Failure
-from wsaios.system.posix.signals import keep
+from wsaios.system import signals
 
 _READ: Final = 1 << 18
 _OOM_SCORE_ADJ: Final = "600"
@@ -357,7 +357,7 @@ def main(config: list[object], path: list[str]) -> None:
         # A terminal or service manager signals every process, but the scheduler decides when workers stop. Use a no-op
         # handler, because programs that a handler starts would inherit SIG_IGN.
         before = signal.signal(number, lambda *_: None)
-        keep(number, before)
+        signals.keep(number, before)
     for descriptor in boot.pipes:
         os.set_inheritable(descriptor, False)  # noqa: FBT003  # it takes no keyword arguments
     ForkCleanup(boot.pipes)
