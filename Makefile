@@ -13,6 +13,7 @@ PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
 PARALLEL := --numprocesses auto --dist loadfile --no-loadscope-reorder --durations 10
 PYTEST := $(PY) -m pytest tests $(PARALLEL)
 BIOME := tools/biome.sh $(VENV)
+WINE := build/wine
 OPENAI_2 := $(VENV)/openai-2
 OPENAI_2_PINS := openai==2.54.0 distro==1.9.0 sniffio==1.3.1
 ROUNDS ?= 200
@@ -22,7 +23,7 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-outside test-setup lint lint-js types arch pins reference generated proto check format
+.PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-outside test-windows test-setup lint lint-js types arch pins reference generated proto check format
 .PHONY: crash reruns chaos simulate bench soak growth docs site clean FORCE
 
 help: ## show this list
@@ -95,8 +96,17 @@ test-install: $(DEMO_READY) ## install outside the checkout, with the newest and
 test-outside: $(READY) ## run a batch and a sample of LangChain's tests on real llama.cpp and Ollama servers; ALL=1 for every test
 	$(PY) -m tests.outside $(if $(ALL),--all)
 
+# Status 77 means that this machine cannot run Wine. The script has then said why.
+test-windows: $(READY) ## install a wheel for Windows' Python under Wine, and run the main job there, with kills
+	-@$(PULL)
+	@if tools/wine.sh $(CURDIR)/$(PY) $(WINE); then \
+		WINE_FOLDER=$(WINE) $(PY) -m pytest tests/windows --numprocesses 2 --timeout 600 --durations 10; \
+	else test $$? = 77; fi
+
 lint: $(READY) ## check rules and formatting with ruff
 	$(PY) -m ruff check $(CODE)
+# Without an encoding, Windows uses its code page. The rule is still in preview.
+	$(PY) -m ruff check --preview --select PLW1514 src
 	$(PY) -m ruff format --check $(CODE)
 
 lint-js: $(READY) ## check the JavaScript's rules and formatting with Biome; needs Node.js

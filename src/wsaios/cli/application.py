@@ -89,7 +89,9 @@ def run() -> NoReturn:
     """Run the command line and exit with its status. Only the command that it names is imported."""
     prepare()
     try:
-        build_app([name for name in sys.argv[1:2] if name in COMMANDS] or COMMANDS)(prog_name="wsaios")
+        app = build_app([name for name in sys.argv[1:2] if name in COMMANDS] or COMMANDS)
+        # On Windows, Typer would expand wildcards and variables in every argument, even in a prompt.
+        app(prog_name="wsaios", windows_expand_args=False)
     except Exception:  # noqa: BLE001  # any unexpected exception gets a full traceback
         traceback.print_exc()
         sys.exit(UNEXPECTED)

@@ -12,6 +12,7 @@ from wsaios.cli.terminal.streams import UNWRITABLE, print_stderr
 from wsaios.kernel import errors
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.message import Option, Spelling
+from wsaios.system import shell
 
 MEANINGS: Final = (
     (OK, "success"),
@@ -61,6 +62,8 @@ def reporting_errors(*, as_json: bool = False, spelling: Spelling = flag_spellin
 def exit_with_error(error: errors.WsaiosError, *, as_json: bool, spelling: Spelling = flag_spelling) -> NoReturn:
     """Print an error to standard error, with `as_json` also as JSON to standard output, and exit with its status."""
     message = error.spelled(spelling)
+    if isinstance(error, errors.MissingExtra):
+        message = message.replace(error.command, shell.from_sh(error.command))
     if as_json:
         from wsaios.cli.terminal.output import print_json
 

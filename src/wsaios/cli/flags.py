@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from wsaios.kernel.message import ANY_VALUE, Option
+from wsaios.system import shell
 
 _FLAGS: Final = {"id_column": "--id", "mapping": "--map", "params": "--param", "resources": "--resource"}
 
@@ -18,5 +19,12 @@ def flag_spelling(named: Option, given_as: Mapping[str, str] | None = None) -> s
     if value is None or value is True or (value == ANY_VALUE and key is None):
         return flag
     if key is not None:
-        return f"{flag} {key}={'N' if value == ANY_VALUE else value}"
-    return f"{flag} {value}" if str(value)[:1].isalnum() else f"{flag} '{value}'"
+        return f"{flag} {key}={'N' if value == ANY_VALUE else _quoted(str(value))}"
+    return f"{flag} {_quoted(str(value))}"
+
+
+def _quoted(value: str) -> str:
+    if value.isalnum():
+        return value
+    # A lone comma or full stop would look like the sentence's punctuation.
+    return shell.from_sh(f"'{value}'") if value in {",", "."} else shell.quote(value)

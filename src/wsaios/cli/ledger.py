@@ -1,6 +1,5 @@
 """``wsaios ledger``: check, back up, copy and prune a ledger."""
 
-from shlex import quote
 from typing import Annotated
 
 import typer
@@ -9,6 +8,7 @@ from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import OK, SOME_FAILED
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import print_json, print_lines
+from wsaios.system import shell
 
 ledger_app = typer.Typer(name="ledger", help="Check, back up, copy and prune a ledger.", no_args_is_help=True)
 
@@ -55,7 +55,7 @@ def backup(
         if as_json:
             print_json({"file": file, "bytes": size})
         else:
-            print_lines([f"{file}: {size:,} bytes; verify it with `wsaios ledger check --ledger {quote(file)}`"])
+            print_lines([f"{file}: {size:,} bytes; verify it with `wsaios ledger check --ledger {shell.quote(file)}`"])
         raise typer.Exit(OK)
 
 

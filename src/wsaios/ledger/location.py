@@ -75,7 +75,7 @@ def locate(path_or_url: str | os.PathLike[str]) -> Location:
             raise InvalidInput("ledger", f"{given!r} has options, which a SQLite URL does not accept; {_FORMS}")
     if text == _MEMORY:
         return Location(f"{_SCHEME}{_MEMORY}", None)
-    if not text or "\0" in text or text.endswith("/"):
+    if not text or "\0" in text or text.endswith(("/", os.sep)):
         raise InvalidInput("ledger", f"{given!r} is not a file name; {_FORMS}")
     return Location(text, resolve_path(text, "ledger"))
 

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.system import shell
 
 Row = tuple[Any, ...]
 PAGE_ROWS: Final = 2000
@@ -190,6 +191,5 @@ def size_of(row: Row) -> int:
 
 def unfinished(ledger: str, source: str) -> LedgerUnavailable:
     """Return the error that refuses to open an unfinished copy."""
-    return LedgerUnavailable(
-        ledger, f"it is an unfinished copy of {source}; finish it first: wsaios ledger copy {source} {ledger}"
-    )
+    command = f"wsaios ledger copy {shell.quote(source)} {shell.quote(ledger)}"
+    return LedgerUnavailable(ledger, f"it is an unfinished copy of {source}; finish it first: {command}")

@@ -3,8 +3,8 @@
 import sys
 
 if sys.platform == "win32":
-    from wsaios.system.windows import files, processes, signals, sockets
+    from wsaios.system.windows import files, processes, shell, signals, sockets
 else:
-    from wsaios.system.posix import files, processes, signals, sockets
+    from wsaios.system.posix import files, processes, shell, signals, sockets
 
-__all__ = ["files", "processes", "signals", "sockets"]
+__all__ = ["files", "processes", "shell", "signals", "sockets"]

@@ -1,6 +1,8 @@
 """Formatting for standard output: JSON, lines and tables."""
 
+import json
 import os
+import re
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -15,8 +17,11 @@ _CONTROLS: Final = {number: f"\\x{number:02x}" for number in (*range(32), *range
 
 
 def print_json(value: object) -> None:
-    """Print a value as one line of JSON, with times in RFC 3339 format."""
-    write((msgspec.json.encode(value).decode(), "\n"))
+    """Print a value as one line of JSON, with times in RFC 3339 format. It is ASCII unless the output is UTF-8."""
+    text = msgspec.json.encode(value).decode()
+    if (sys.stdout.encoding or "utf-8").lower() not in {"utf-8", "utf8"}:
+        text = re.sub(r"[^\x00-\x7f]+", lambda found: json.dumps(found[0])[1:-1], text)
+    write((text, "\n"))
 
 
 def print_lines(lines: Iterable[str]) -> None:

@@ -12,6 +12,7 @@ from wsaios.bootstrap.log import redirected
 from wsaios.cli.flags import flag_spelling
 from wsaios.kernel.message import spell
 from wsaios.sdk.progress.streams import discard_output, try_write
+from wsaios.system import files
 
 UNWRITABLE: Final = 74
 """Source: EX_IOERR of sysexits.h."""
@@ -25,9 +26,9 @@ def prepare() -> None:
         except OSError:
             # `open` returns the lowest free descriptor. Left free, the next file or socket would become this stream.
             os.open(os.devnull, os.O_RDWR)
-    sys.stdin = sys.stdin or os.fdopen(0, closefd=False)
-    sys.stdout = sys.stdout or os.fdopen(1, "w", closefd=False)
-    sys.stderr = sys.stderr or os.fdopen(2, "w", closefd=False)
+    sys.stdin = sys.stdin or os.fdopen(0, encoding="utf-8", closefd=False)
+    sys.stdout = sys.stdout or os.fdopen(1, "w", encoding="utf-8", closefd=False)
+    sys.stderr = sys.stderr or os.fdopen(2, "w", encoding="utf-8", closefd=False)
     sys.stdout, sys.stderr = _buffered(sys.stdout), _buffered(sys.stderr)
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
@@ -62,10 +63,10 @@ def write(texts: Iterable[str]) -> None:
     try:
         sys.stdout.writelines(texts)
         sys.stdout.flush()
-    except BrokenPipeError:
-        discard_output(sys.stdout)
     except OSError as error:
         discard_output(sys.stdout)
+        if files.is_broken_pipe(error):
+            return
         print_stderr(f"wsaios: standard output cannot be written: {error.strerror}")
         raise typer.Exit(UNWRITABLE) from error
 

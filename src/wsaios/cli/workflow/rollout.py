@@ -1,7 +1,6 @@
 """``wsaios workflow rollout``: try a new version on a share of the runs, then promote it or roll it back."""
 
 import time
-from shlex import quote
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -14,6 +13,7 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.workflow.runs import parse_input
 from wsaios.cli.workflow.versions import NameArgument
 from wsaios.kernel.errors import UnknownWorkflow
+from wsaios.system import shell
 
 if TYPE_CHECKING:
     from wsaios.kernel.rollout import Rollout
@@ -78,7 +78,7 @@ def rollout(
                 time.sleep(_POLL_S)
                 now = client.rollout_status(now.name) or now
         except KeyboardInterrupt:
-            hint = printable(f"wsaios workflow rollout-status {quote(now.name)}")
+            hint = printable(f"wsaios workflow rollout-status {shell.quote(now.name)}")
             print_stderr(f"\nstopped watching; the rollout continues: {hint}")
             raise typer.Exit(INTERRUPTED) from None
         _show(now, as_json=as_json)

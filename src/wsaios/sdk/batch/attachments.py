@@ -12,6 +12,7 @@ import stat
 import sys
 from base64 import b64decode
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -161,13 +162,22 @@ class Attachments:
             return value
         if (content := _inline_content(value)) is not None:
             return content
-        return self.locate(unquote(value[len("file://") :]) if value.startswith("file:///") else value)
+        if value.startswith("file:///"):
+            from urllib.request import url2pathname  # noqa: PLC0415  # slow to import
+
+            with suppress(OSError):  # a malformed drive
+                value = url2pathname(value[len("file:") :].replace("///", "/", 1))
+        return self.locate(value)
 
     def locate(self, text: str) -> Path:
         """Return the file that a cell names. Raises `InvalidInput` if there is none, or more than one."""
         given = Path(os.path.expanduser(text))  # noqa: PTH111  # `Path.expanduser` raises for an unknown user
         places = list(dict.fromkeys(folder / given for folder in self._folders))
         found = [each for each in places if os.path.exists(each)]  # noqa: PTH110  # `Path.exists` raises for a long name
+        # A table from Windows has backslashes, and Explorer's "Copy as path" adds quotes.
+        if not found and (portable := text.strip('"').replace("\\", "/")) not in {text, ""}:
+            with suppress(InvalidInput):
+                return self.locate(portable)
         if not found:
             folders = "" if given.is_absolute() else f" in {' or in '.join(dict.fromkeys(map(str, self._folders)))}"
             raise InvalidInput(f"{text!r:.200}", f"does not exist{folders}")

@@ -13,6 +13,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import format_rate
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.system import shell
 
 _MAX_LISTED: Final = 10
 
@@ -51,9 +52,8 @@ async def describe_limits(wiring: Wiring, plan: BatchPlan, batch: Batch) -> list
         if limit is not None and (bounds := ", ".join(_bounds(limit, declared))):
             options = joined(" and ", _overridden(limit, declared))
             overrides = "; this overrides " + options if options else ""
-            notes.append(
-                f"this ledger limits {on} to {bounds}" + overrides + f" (`wsaios limit remove {limit.on}` removes it)"
-            )
+            command = f"wsaios limit remove {shell.quote(limit.on)}"
+            notes.append(f"this ledger limits {on} to {bounds}" + overrides + f" (`{command}` removes it)")
     return notes
 
 

@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Awaitable, Callable, Sequence
-from itertools import count
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -17,7 +16,7 @@ from wsaios.ledger.location import files_of
 from wsaios.sdk.batch.changes import ROW_CONTENT, differences, functions_of
 from wsaios.sdk.batch.input_file import STANDARD_INPUT
 from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.batch.result_files import errors_beside, temp_path
+from wsaios.sdk.batch.result_files import free_name, temp_path
 from wsaios.sdk.batch.written_files import LastRun, Written, WrittenFiles
 from wsaios.sdk.trial.trial import SAMPLE
 
@@ -183,8 +182,6 @@ def refuse_unknown(plan: BatchPlan, path: Path) -> NoReturn:
 
 def refuse(plan: BatchPlan, reason: str, action: str = "replace it") -> NoReturn:
     """Raise `InvalidInput` with the reason, and with the two ways to continue."""
-    out = Path(plan.request.out)
-    names = (out.with_name(f"{out.stem}-{number}{out.suffix}") for number in count(2))
-    free = next(name for name in names if not (os.path.lexists(name) or os.path.lexists(errors_beside(name))))
+    free = free_name(Path(plan.request.out))
     hint = "name another " + _OUT + f", such as {free}, or add " + option("overwrite", value=True) + f" to {action}"
     raise InvalidInput(_OUT, reason + "; " + hint + ("; answers are reused either way" if plan.reuses else ""))

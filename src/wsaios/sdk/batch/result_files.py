@@ -6,6 +6,7 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from itertools import count
 from pathlib import Path
 from typing import IO, Any, Final, TypeVar
 
@@ -52,7 +53,7 @@ class Paths(msgspec.Struct, frozen=True):
             InvalidInput: the file cannot be created there, or its extension names an unsupported format.
         """
         results = Path(os.path.realpath(out))
-        if not out or out.endswith(os.sep) or results.is_dir():
+        if not out or out.endswith(("/", os.sep)) or results.is_dir():
             raise InvalidInput(option("out"), f"{out!r} is a folder; name a file in it, such as results.jsonl")
         if not results.parent.is_dir():
             raise InvalidInput(option("out"), f"there is no folder {results.parent}; create it, or name another")
@@ -63,7 +64,14 @@ class Paths(msgspec.Struct, frozen=True):
             raise InvalidInput(option("out"), f"the folder {results.parent} cannot be written")
         if not is_text(str(results)):
             raise InvalidInput(option("out"), f"{str(results)!a} is not UTF-8; name another")
+        if reason := files.why_uncreatable(results):
+            raise InvalidInput(option("out"), f"{results} cannot be created: {reason}")
         return cls(results, errors_beside(results))
+
+    def held(self) -> str | None:
+        """Say which of the files another program keeps from being replaced; None if neither."""
+        path = next(filter(files.is_held, self.existing()), None)
+        return None if path is None else f"{path} is open in another program, such as Excel, or is read-only"
 
     def check_format(self, rows: int, layout: ResultLayout) -> None:
         """Check that the results of this many rows can be written in the format that the extension names.
@@ -214,13 +222,16 @@ class ResultFiles:
         """
         return await in_thread(self._equal_with_fewer_columns, self._stop)
 
-    def install(self, failpoint: Failpoint) -> None:
-        """Move both files into place, errors first, so that results never exist without their errors."""
+    def install(self, failpoint: Failpoint, paths: Paths) -> None:
+        """Move both files to `paths`, errors first, so that results never exist without their errors."""
+        # Windows cannot rename an open file.
+        self._results.close()
+        self._errors.close()
         if self._failed:
-            _replace(self._paths.errors, failpoint)
+            _replace(self._paths.errors, paths.errors, failpoint)
         else:
-            files.remove(self._paths.errors)
-        _replace(self._paths.results, failpoint)
+            files.remove(paths.errors)
+        _replace(self._paths.results, paths.results, failpoint)
         files.sync(self._paths.results.parent)
 
     def _table(self, layout: ResultLayout) -> Table:
@@ -306,6 +317,12 @@ def errors_beside(results: Path) -> Path:
     return results.with_name(f"{results.stem}.errors{results.suffix}")
 
 
+def free_name(results: Path) -> Path:
+    """Return a numbered name beside a results file, which neither a file nor an errors file has yet."""
+    names = (results.with_name(f"{results.stem}-{number}{results.suffix}") for number in count(2))
+    return next(name for name in names if not (os.path.lexists(name) or os.path.lexists(errors_beside(name))))
+
+
 def temp_path(path: Path) -> Path:
     """Return the hidden temporary file, in the same folder, that is renamed to `path` when complete."""
     return path.with_name(f".{path.name}.tmp")
@@ -318,9 +335,9 @@ def _open_lines(path: Path) -> IO[bytes]:
     return tempfile.TemporaryFile(buffering=_BUFFER_BYTES, dir=path.parent)
 
 
-def _replace(path: Path, failpoint: Failpoint) -> None:
+def _replace(path: Path, target: Path, failpoint: Failpoint) -> None:
     failpoint("batch.before_rename")
-    files.replace(temp_path(path), path)
+    files.replace(temp_path(path), target)
     failpoint("batch.after_rename")
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.inference.serving.identity import changes
 from wsaios.kernel.batch_progress import FoundBatch
-from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable
+from wsaios.kernel.errors import InvalidInput, LedgerBroken, LedgerUnavailable
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
 from wsaios.kernel.states import State
@@ -28,6 +28,7 @@ from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.projection import project
+from wsaios.sdk.batch.result_files import Paths, free_name
 from wsaios.sdk.batch.summary import Summary, summary_of
 from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.batch.writing import temporary_files, wrote_files
@@ -60,6 +61,7 @@ class BatchRun:
         self._errors: tuple[ErrorCount, ...] = ()
         self._truncated: int | None = None
         self._tally = Tally(None)
+        self._paths = plan.paths
         self._trial: TrialResults | None = None
         self._projection: Projection | None = None
         self._scheduler = host or OwnScheduler(plan, self._url, grace_s)
@@ -79,6 +81,8 @@ class BatchRun:
         plan = self._plan
         location = locate(self._url)
         refuse_ledger(plan, location.path)
+        if held := await asyncio.to_thread(plan.paths.held):
+            raise InvalidInput(option("out"), f"{held}; close it, or name another file")
         is_new = not location.remote and (location.path is None or not location.path.exists())
         if is_new and not plan.request.overwrites and (existing := plan.paths.existing()):
             refuse_unknown(plan, existing[0])
@@ -176,9 +180,13 @@ class BatchRun:
         plan, blank_rows = self._plan, self._plan.table.findings.blank_rows
         async with temporary_files(plan, self._scheduler, batch, plan.row_ids(), self._listener, blank_rows) as files:
             self._truncated, self._tally, self._trial = files.truncated, files.tally, files.trial
-            await guard.before_install(batch)
-            if files.differ():
-                files.install(self._scheduler.failpoint)
+            if held := await asyncio.to_thread(plan.paths.held):
+                self._paths = Paths.of(str(free_name(plan.paths.results)))
+                plan.warn(f"{held}, so the results go to {self._paths.results}")
+            else:
+                await guard.before_install(batch)
+            if held or files.differ():
+                files.install(self._scheduler.failpoint, self._paths)
 
     async def _read_committed(self) -> None:
         driver, batch = self._driver, self._driver.batch
@@ -199,6 +207,7 @@ class BatchRun:
         summary = replace(
             summary, provider_batches=tuple(each.id for each in driver.provider.batches), cascade=driver.cascade.view
         )
+        summary = replace(summary, out=str(self._paths.results), errors=summary.errors and str(self._paths.errors))
         if not isinstance(self._scheduler, OwnScheduler):
             summary = replace(summary, prices={}, cache_hits=None)  # only that scheduler knows them
         if summary.finished:

@@ -69,3 +69,18 @@ def why_unwritable(folder: Path) -> str | None:
     if os.access(folder, os.W_OK, effective_ids=True):
         return None
     return os.strerror(errno.EROFS if os.statvfs(folder).f_flag & os.ST_RDONLY else errno.EACCES)
+
+
+def is_held(_path: Path) -> bool:
+    """Return False, because a file can be replaced while it is open."""
+    return False
+
+
+def why_uncreatable(_path: Path) -> str | None:
+    """Return None, because a writable folder takes a file of any name."""
+    return None
+
+
+def is_broken_pipe(error: OSError) -> bool:
+    """Return whether a write failed because the pipe has no reader."""
+    return isinstance(error, BrokenPipeError)

@@ -1,6 +1,7 @@
 """Lock, sync and replace files."""
 
 import ctypes
+import errno
 import msvcrt
 import os
 import struct
@@ -16,7 +17,7 @@ from wsaios.system.windows.processes import user_id
 
 _READ_WRITE: Final = 0xC000_0000
 _SHARE_ALL: Final = 7
-_CREATE_NEW, _OPEN_ALWAYS = 1, 4
+_CREATE_NEW, _OPEN_EXISTING, _OPEN_ALWAYS = 1, 3, 4
 _NORMAL, _NO_FOLLOW = 0x80, 0x20_0000
 _FAIL_AT_ONCE, _EXCLUSIVE = 1, 2
 _LOCK_VIOLATION: Final = 33
@@ -108,3 +109,28 @@ def owner(_path: Path) -> str | None:
 def why_unwritable(_folder: Path) -> str | None:
     """Return None, because `os.access` ignores access lists."""
     return None
+
+
+def is_held(path: Path) -> bool:
+    """Return whether a file cannot be replaced, because it is read-only or stays open in some program."""
+    try:
+        api.close_handle(_retried(lambda: api.create_file(str(path), _READ_WRITE, 0, None, _OPEN_EXISTING, 0, None)))
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
+
+
+def why_uncreatable(path: Path) -> str | None:
+    """Return why no file with such a name can be created in its folder, or None if one can."""
+    if ":" in path.name:
+        return "a name cannot have a colon"  # it would name a hidden stream of another file
+    try:
+        os.close(os.open(path.with_name(f".{path.name}.{os.getpid()}"), os.O_WRONLY | os.O_CREAT | os.O_TEMPORARY))
+    except OSError as error:
+        return error.strerror
+    return None
+
+
+def is_broken_pipe(error: OSError) -> bool:
+    """Return whether a write failed because the pipe has no reader."""
+    return error.errno in {errno.EPIPE, errno.EINVAL}

@@ -1,0 +1,24 @@
+"""Run `map` in a real kernel, interrupt it when a line arrives on standard input, and run the cell again."""
+
+import json
+
+from jupyter_client.manager import start_new_kernel
+
+CELL = """
+import wsaios
+rows = [{"text": "first"}, {"text": "held"}]
+out = wsaios.map(rows, model="gpt-4o-mini", prompt="{text}", concurrency=1)
+assert [row["result"] for row in out] == ["FIRST", "HELD"], out
+"""
+
+manager, client = start_new_kernel(startup_timeout=200)
+try:
+    client.execute(CELL)
+    input()
+    manager.interrupt_kernel()
+    print("interrupted:", client.get_shell_msg(timeout=200)["content"].get("ename"))
+    input()
+    print("again:", json.dumps(client.execute(CELL, reply=True, timeout=200)["content"]))
+finally:
+    client.stop_channels()
+    manager.shutdown_kernel(now=True)
