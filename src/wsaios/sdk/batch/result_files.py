@@ -222,8 +222,9 @@ class ResultFiles:
         """
         return await in_thread(self._equal_with_fewer_columns, self._stop)
 
-    def install(self, failpoint: Failpoint, paths: Paths) -> None:
-        """Move both files to `paths`, errors first, so that results never exist without their errors."""
+    def install(self, failpoint: Failpoint, paths: Paths | None = None) -> None:
+        """Move both files into place or to `paths`, errors first, so that results never exist without their errors."""
+        paths = paths or self._paths
         # Windows cannot rename an open file.
         self._results.close()
         self._errors.close()
