@@ -39,7 +39,7 @@ def column(path, name):
 def test_an_excel_file_with_chinese_text_is_stopped_and_resumes(windows, service, stop):
     write_workbook(windows.folder / "评 论.xlsx", TEXTS)
     source, out, ledger = (windows_path(windows.folder / name) for name in ("评 论.xlsx", "结 果.xlsx", "账 本.db"))
-    command = ("batch", "run", source, *ASK, "--out", out, "--ledger", f"sqlite:///{ledger}", "--concurrency", "1")
+    command = ("batch", "run", source, *ASK, "--out", out, "--ledger", f"sqlite:///{ledger}", "--running", "1")
     with Gate(service, TEXTS[12]) as gate, windows.started("python", "-m", "wsaios", *command, "--grace", "0") as first:
         first.wait_until(gate.reached)
         first.process.send_signal(stop)
@@ -163,9 +163,7 @@ def test_a_cascade_keeps_answers_of_the_cheap_model(windows, service):
     big = two_models.asked(service, "big")
     assert len(big) < rows
     models = [line["model"] for line in windows.lines("out.jsonl")]
-    assert models == [
-        "big" if n in big else "small" for n in range(rows)
-    ]
+    assert models == ["big" if n in big else "small" for n in range(rows)]
 
 
 def test_the_built_in_model_gives_the_published_similarity(windows):
