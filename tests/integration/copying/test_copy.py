@@ -3,6 +3,7 @@
 import asyncio
 import json
 import random
+import shlex
 import signal
 import subprocess
 import sys
@@ -201,14 +202,14 @@ def test_every_command_says_that_an_unfinished_copy_must_be_completed_first(
     for words in asked:
         there = [target] if words[0] == "simulate" else ["--ledger", target]
         done = CliRunner().invoke(app, [*words, *there])
-        said = f"it is an unfinished copy of {source}; finish it first: wsaios ledger copy {source} {target}"
+        said = f"it is an unfinished copy of {source}; finish it first: wsaios ledger copy {shlex.join(ends)}"
         assert (words, done.exit_code, done.stdout) == (words, 2, "")
         assert said in done.stderr, words
     assert not Path(backup).exists()
     looked = CliRunner().invoke(app, ["doctor", "--json", "--ledger", target])
     found = json.loads(looked.stdout)
     assert (looked.exit_code, found["live"], found["ended"]) == (1, {}, {})
-    assert f"finish it first: wsaios ledger copy {source} {target}" in [each["remedy"] for each in found["wrong"]]
+    assert f"finish it first: wsaios ledger copy {shlex.join(ends)}" in [each["remedy"] for each in found["wrong"]]
     copy(source, target)
     assert contradictions(target) == []
 

@@ -55,7 +55,7 @@ async def test_stored_limits_are_reported_with_the_options_that_they_override(be
     assert (await bench.run(bench.plan(rate="100/s", running=5), listener)).succeeded == 3
     first, second = listener.notes
     assert "limits handler:rows_of_test:shout to 500 requests in 60 min; this overrides rate (" in first
-    assert "limits tenant:default to 7 tasks at a time (`wsaios limit remove tenant:*`" in second
+    assert "limits tenant:default to 7 tasks at a time (`wsaios limit remove 'tenant:*'`" in second
 
 
 @pytest.fixture
