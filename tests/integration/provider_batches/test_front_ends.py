@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from collections import Counter
 from threading import Event
 
@@ -43,6 +44,19 @@ def test_time_limit_on_azure_needs_an_online_deployment(openai, monkeypatch, tmp
         wsaios.map(rows_of(4), finish_within="8h", **options)
     assert not openai.steps
     assert [each.path for each in openai.requests] == ["/openai/deployments/wrong/chat/completions"] * bool(setting)
+    assert [each["result"] for each in wsaios.map(rows_of(4), **options)] == ANSWERS
+
+
+@pytest.mark.slow
+def test_time_limit_that_has_passed_on_azure_names_the_online_deployment(openai, monkeypatch):
+    monkeypatch.setenv("OPENAI_BASE_URL", openai.url.removesuffix("/v1") + "/openai/deployments/chat")
+    openai.batch_only, options = {"chat"}, {"model": "chat", "provider_batch": True, "quiet": True}
+    with pytest.raises(BatchStopped):
+        wsaios.map(rows_of(4), finish_within="8h", **options)
+    time.sleep(1)  # the limit counts from the first start
+    with pytest.raises(BatchStopped, match=r"set online_model .* or leave out finish_within") as stopped:
+        wsaios.map(rows_of(4), finish_within=1, **options)
+    assert "OperationNotSupported" in str(stopped.value)
     assert [each["result"] for each in wsaios.map(rows_of(4), **options)] == ANSWERS
 
 
