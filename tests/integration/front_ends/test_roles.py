@@ -151,6 +151,16 @@ def test_a_submitters_map_changes_its_own_cap_but_not_an_operators_cap_or_pause(
     assert len(submitter.api.map(rows, model="chat", prompt="{q}", token_budget=18)) == len(provider.bill) == 30
 
 
+def test_a_submitters_map_does_not_resume_a_batch_under_a_higher_cap_than_it_gives(user, provider):
+    submitter, rows = user("submitter"), new_rows()
+    batch = stopped_map(submitter, rows, token_budget=18).batch
+    user("operator").api.update_batch(batch, token_budget=999)
+    with pytest.raises(NotPossible, match="capped by an operator at token_budget=999; give that value, or none"):
+        submitter.api.map(rows, model="chat", prompt="{q}", token_budget=36)
+    assert sum(provider.bill) == 18
+    assert len(submitter.api.map(rows, model="chat", prompt="{q}")) == len(provider.bill) == 30
+
+
 def test_a_cap_with_which_an_operator_started_is_the_operators(user, provider):
     rows = new_rows()
     stopped_map(user("operator"), rows, token_budget=18)

@@ -153,7 +153,8 @@ class AbortBatch(msgspec.Struct):
 class DefineBatch(msgspec.Struct):
     """Change a sealed batch's definition by validated `options`. With `anew`, all others return to their defaults.
 
-    A `restricted` change is a submitter's. It keeps an operator's caps, and is refused during an operator's pause.
+    A `restricted` change is a submitter's. It keeps an operator's caps. It is refused during an operator's pause, and
+    if it gives a stopped batch a lower cap than the operator's.
     """
 
     token: Token

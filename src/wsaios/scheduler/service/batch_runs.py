@@ -95,7 +95,8 @@ class BatchRunService:
         other batches are replaced and nothing else happens. If `restricted`, an operator's caps stay as they are.
 
         Raises:
-            NotPossible: the call is `restricted`, and an operator has paused the batch.
+            NotPossible: the call is `restricted`, and an operator has paused the batch, or has given the stopped batch
+                a higher cap than `options` do.
             UnknownBatch: no accepted batch has this key.
             InvalidInput: an option is invalid or could have no effect.
         """

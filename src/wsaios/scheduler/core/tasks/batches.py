@@ -19,6 +19,7 @@ from wsaios.kernel.batch_definition import (
 )
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownBatch
 from wsaios.kernel.ids import IdRange, encode
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import AbortBatch, DefineBatch, OpenBatch, ReleaseBatch, SealBatch, StageRows, Token
 from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
 from wsaios.kernel.stage import put_stages
@@ -126,6 +127,11 @@ class Batches:
             if event.restricted and is_paused:
                 raise NotPossible("run", encode(batch.id, "batch"), "paused", "ask an operator to resume it")
             before, kept = definition_of(meta), operator_caps(meta) if event.restricted else {}
+            for name, value in kept.items() if STOP in meta else ():
+                # The submitter is about to resume the batch, which would then spend more than the submitter allows.
+                if (own := event.options.get(name)) is not None and value is not None and own < value:
+                    state = "capped by an operator at " + option(name, value)
+                    raise NotPossible("resume", encode(batch.id, "batch"), state, "give that value, or none")
             before = replace(fixed_part(before), **kept) if event.anew else before
             put_definition(meta, changed(before, event.options | kept, handlers_of(batch), table.executor.handlers.get))
             if not event.restricted:
