@@ -37,6 +37,8 @@ class RootPath:
         """Pass a request on, with the prefix in its path."""
         if scope["type"] == "http":
             scope["root_path"] = self._prefix
-            if self._is_ambiguous or not scope["path"].startswith(f"{self._prefix}/"):
+            if self._is_ambiguous or not f"{scope['path']}/".startswith(f"{self._prefix}/"):
                 scope["path"] = self._prefix + scope["path"]
+            elif scope["path"] == self._prefix:
+                scope["path"] += "/"
         await self._app(scope, receive, send)

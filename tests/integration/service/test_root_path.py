@@ -21,6 +21,8 @@ def test_links_stay_below_the_prefix_whether_or_not_the_proxy_removes_it(tmp_pat
             for link in (*links, f"{prefix}/ui/main.js"):
                 assert link.startswith(f"{prefix}/")
                 assert served.http.get(base + link.removeprefix(prefix)).status_code == 200
+            for start in (base, f"{base}/", f"{base}/ui"):
+                assert served.http.get(start).headers["location"] == f"{prefix}/ui/"
             assert ok(served.http.get(f"{base}/openapi.json"))["servers"] == [{"url": prefix}]
             services = served.http.get(f"{base}/api/v1/services", headers={"X-Forwarded-Proto": "https"}).text
             assert f"{served.url.replace('http', 'https')}{prefix}/api/v1/tasks" in services

@@ -43,9 +43,11 @@ class _Files(StaticFiles):
 
 
 def dashboard_routes() -> list[BaseRoute]:
-    """Return the routes of ``/ui/``, to which ``/`` leads. Addresses are relative, so the app can be mounted."""
+    """Return the routes of ``/ui/``, to which ``/`` leads. They also work if the app is mounted."""
     return [Route("/", _redirect), Route("/ui", _redirect), Mount("/ui", _Files(directory=FOLDER, html=True))]
 
 
-async def _redirect(_request: Request) -> Response:
-    return RedirectResponse("ui/")
+async def _redirect(request: Request) -> Response:
+    # From a prefix without its last slash, a relative address would lead out of the prefix.
+    prefix = request.scope.get("root_path", "")
+    return RedirectResponse(f"{prefix}/ui/" if prefix else "ui/")
