@@ -1,4 +1,4 @@
-"""The secrets that this process was configured with, so that they can be removed from stored log lines.
+"""The secrets that this process was configured with, so that they can be removed from stored log lines and errors.
 
 Like the environment from which most of them come, they belong to the whole process.
 """

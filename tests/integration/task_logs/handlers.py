@@ -2,6 +2,7 @@
 
 import logging
 import os
+import sys
 import time
 from pathlib import Path
 
@@ -27,6 +28,8 @@ async def flaky_coroutine(context):
 def leak():
     log.warning("%s %s %s", os.environ["SHOP_LOGIN"], os.environ["SHOP_URL"], os.environ["SHOP_WORD_KEY"])
     log.warning("%s%s", "x" * 1985, os.environ["OPENAI_API_KEY"])
+    sys.stderr.write(os.environ["OPENAI_API_KEY"])
+    raise ValueError(f"{os.environ['SHOP_LOGIN']} {'x' * 1960}{os.environ['OPENAI_API_KEY']}")
 
 
 def crash(path: str):

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import logging
+import os
 import secrets
 import shutil
 from contextlib import closing
@@ -18,6 +19,7 @@ from tests.integration.task_logs.handlers import log
 from tests.servers.redis import served_redis
 from wsaios import LaneSpec, Scheduler
 from wsaios.cli.task import task as task_command
+from wsaios.kernel.errors import TaskFailed
 from wsaios.kernel.task_log import KEPT_ATTEMPTS, MAX_BYTES, MAX_LINES
 from wsaios.sdk.admin.maintenance import prune
 
@@ -187,9 +189,15 @@ async def test_configured_secrets_are_removed(tmp_path, monkeypatch, kind):
     monkeypatch.setenv("OPENAI_API_KEY", secrets.token_hex(20))
     scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"own": LaneSpec("own", 1, kind)})
     scheduler.add_model("shop", api_key_env="SHOP_LOGIN")
-    scheduler.handler(name="leak", lane="own")(handlers.leak)
+    scheduler.handler(name="leak", lane="own", max_attempts=1)(handlers.leak)
     async with scheduler:
-        lines = await (await finished(scheduler, "leak")).logs()
+        task = await scheduler.submit("leak")
+        with pytest.raises(TaskFailed) as failed:
+            await task.result()
+        lines = await task.logs()
+    for text in (failed.value.message, failed.value.traceback):
+        assert f"<redacted> {'x' * 1960}<redacted>" in text
+        assert os.environ["OPENAI_API_KEY"] not in text
     assert [each.message.lstrip("x") for each in lines] == [
         "<redacted> redis://shop:<redacted>@db/0 none",
         "<redacted>",

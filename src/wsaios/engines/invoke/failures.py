@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.config.secrets import without_secrets
 from wsaios.engines.provider.response import read_body
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.model import RESPONSE_LABEL, ErrorResponse
@@ -29,11 +30,11 @@ def failure_of(error: BaseException, source: BaseException | None = None) -> Fai
     `source` is the provider's error that `error` is or wraps. Its message is added if the wrapper hides it.
     """
     source = error if source is None else source
-    message, inner, answer = message_of(error), message_of(source), response_body_of(source)
+    message, inner, answer = public_message_of(error), public_message_of(source), response_body_of(source)
     if inner not in message:
         message = shortened(f"{message}\nCaused by {_kind(source)}: {inner}", MAX_MESSAGE_CHARS)
     if answer:
-        message = shortened(f"{message}\nResponse body: {answer}", MAX_MESSAGE_CHARS)
+        message = shortened(f"{message}\nResponse body: {without_secrets(answer)}", MAX_MESSAGE_CHARS)
     trace = _response(error) if issubclass(type(error), ErrorResponse) else _traceback(error)
     return Failure(_kind(error), message, trace)
 
@@ -54,6 +55,18 @@ def response_body_of(error: BaseException) -> str:
 def message_of(error: BaseException) -> str:
     """Return the exception's message, truncated to `MAX_MESSAGE_CHARS`."""
     return shortened(_message(error), MAX_MESSAGE_CHARS)
+
+
+def public_message_of(error: BaseException) -> str:
+    """Return `message_of` without the configured secrets. They go first, so that none is cut in two."""
+    return shortened(without_secrets(_message(error)), MAX_MESSAGE_CHARS)
+
+
+def redacted_failure(failure: Failure) -> Failure:
+    """Remove this process's secrets from the failure of a worker process, which has not read the configuration."""
+    is_json = failure.traceback.startswith(RESPONSE_LABEL)
+    trace = failure.traceback if is_json else without_secrets(failure.traceback)
+    return msgspec.structs.replace(failure, message=without_secrets(failure.message), traceback=trace)
 
 
 def shortened(text: str, chars: int) -> str:
@@ -92,7 +105,7 @@ def _traceback(error: BaseException) -> str:
         return ""
     try:
         summary = traceback.TracebackException(type(error), error, frames, limit=-MAX_FRAMES, compact=True)
-        text = storable("".join(summary.format()))
+        text = storable(without_secrets("".join(summary.format())))
     except BaseException:  # noqa: BLE001  # without a traceback, the failure still has a kind and a message
         return ""
     if len(text) <= MAX_TRACEBACK_CHARS:

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from wsaios.engines.invoke.durable.errors import origins
 from wsaios.engines.invoke.execution import Execution
-from wsaios.engines.invoke.failures import failure_of, message_of
+from wsaios.engines.invoke.failures import failure_of, public_message_of
 from wsaios.engines.invoke.usage import Metered
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.provider.classify import ProviderError, classify
@@ -64,9 +64,9 @@ def raised(attempts: Iterable[Attempt], error: BaseException) -> list[Ended]:
     cause, wait_s = Cause.NONE, 0.0
     if isinstance(error, RetryAfter):
         verdict, wait_s = Verdict.RETRY_AFTER, error.seconds
-        failure = Failure("RetryAfter", message_of(error))
+        failure = Failure("RetryAfter", public_message_of(error))
     elif isinstance(error, GiveUp):
-        verdict, failure = Verdict.GIVEN_UP, Failure(error.kind, message_of(error))
+        verdict, failure = Verdict.GIVEN_UP, Failure(error.kind, public_message_of(error))
     else:
         cause, source, wait_s = classify(error) or ProviderError(Cause.NONE, error)
         verdict, failure = _VERDICTS.get(cause, Verdict.FAILED), failure_of(error, source)

@@ -7,8 +7,9 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
+from wsaios.config.secrets import without_secrets
 from wsaios.engines.invoke.execution import Execution
-from wsaios.engines.invoke.failures import message_of
+from wsaios.engines.invoke.failures import message_of, redacted_failure
 from wsaios.engines.invoke.outcomes import failed, stopped
 from wsaios.engines.local.prefetch import AHEAD_US, MAX_AHEAD, PREFETCH_US, PrefetchEstimator
 from wsaios.engines.local.process.delays import Delays
@@ -527,7 +528,7 @@ class ProcessLane:
                     when = f" before it had imported {ref.what}"
                 # A worker never calls the job that it imports for: the job is returned and dispatched again.
                 self._tracker.report_unfinished(
-                    run, worker.body.describe_exit() + when, worker.final_output, begun=ref is None
+                    run, worker.body.describe_exit() + when, without_secrets(worker.final_output), begun=ref is None
                 )
         self._return(runs)
 
@@ -559,7 +560,7 @@ class ProcessLane:
     def _finish(self, run: Execution, ended: list[Ended], output: str = "") -> None:
         if output:
             # The output of a micro-batch is stored once, with its first row, and with every failure.
-            ended[0].output = output
+            ended[0].output = output = without_secrets(output)
             for end in ended:
                 end.failure = end.failure and end.failure.with_output(output)
         if not run.closed:
@@ -579,7 +580,7 @@ def _ended(end: RowOutcome, ran_us: int) -> Ended:
         end.fence,
         verdict,
         end.result,
-        end.failure,
+        end.failure and redacted_failure(end.failure),
         end.retry_after_s,
         ran_us=ran_us,
         cause=end.cause,
