@@ -42,6 +42,8 @@ USED_UP: Final = "quota"
 """The reason with which a window is parked when its tenant's quota is used up for the current period."""
 SILENT_ROWS: Final = 10
 """A batch with a cap stops if this many rows succeed before any has reported the capped unit, tokens or cost."""
+_ONLINE_SHARE: Final = 0.1
+"""The part of a tenant's unspent quota that providers' batches leave free. They may hold the rest for a day."""
 _MAX_SUBTOTALS: Final = 1_000_000
 _AFTER_DIGITS: Final = ":"
 _decode: Final = msgspec.json.Decoder(Subtotal).decode
@@ -122,7 +124,9 @@ class Caps:
         for (owner, cap), account in zip(caps, accounts, strict=True):
             if account.spent is None or account.uncounted:
                 return None
-            left.append(cap.minus(account.spent + (self.reserved(owner) or NOTHING) + self._in_flight(owner)))
+            unspent = cap.minus(account.spent)
+            kept_free = _online_share(unspent) if isinstance(owner, str) else NOTHING
+            left.append(unspent.minus(kept_free + (self.reserved(owner) or NOTHING) + self._in_flight(owner)))
         return left
 
     def record(self, shard: Shard, spend: Spend, *, whole: bool) -> None:
@@ -320,6 +324,11 @@ def _loaded(account: CapAccount, answer: Answer) -> None:
     subtotals = [_decode(record.value) for record in answer.records]
     account.spent = sum((each.spend for each in subtotals), NOTHING)
     account.metered.update(each.handler for each in subtotals)
+
+
+def _online_share(unspent: Cap) -> Spend:
+    tokens, nanocost = (int((each or 0) * _ONLINE_SHARE) for each in (unspent.tokens, unspent.nanocost))
+    return Spend(tokens=tokens, nanocost=nanocost)
 
 
 def _is_online(window: ShardWindow) -> bool:

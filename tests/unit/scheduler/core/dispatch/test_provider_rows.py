@@ -137,3 +137,13 @@ def test_rows_that_are_not_measured_yet_leave_half_of_a_cap_free():
     for token in "abc":
         sent += len(provider.tell(OpenJob(pb.Job(token=token, batch=provider.batch, **where), rows[sent:])).admitted)
     assert sent == 10
+
+
+def test_jobs_leave_a_part_of_the_tenants_quota_for_online_calls():
+    provider = Provider(200)
+    provider.step(SetQuotas({"default": Cap(tokens=10_000)}))
+    provider.open(provider.sent)
+    sent = len(provider.open(provider.sent).admitted)
+    sent += len(provider.open(provider.sent[sent:], "b").admitted)
+    provider.submit(NewTask(HANDLER, b'{"body": {"max_tokens": 100}}', transient=True))
+    assert (sent, [len(work.attempts) for work in provider.works]) == (90, [1])
