@@ -7,6 +7,7 @@ from wsaios import FairShare, Limit
 from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownTask
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.records import Records
 from wsaios.server.access.rules import RULES
@@ -127,3 +128,17 @@ async def test_a_submitters_answers_to_a_waiting_step_are_logged(service):
         ("cancel", rejected),
         ("signal", f"{approved} event=review approved=True"),
     ]
+
+
+async def test_an_event_is_logged_if_a_waiting_step_accepts_it(service):
+    submitter = service.user("a", "submitter")
+    run = await submitter.run(flow(wait_for={"event": "review", "filter": "event.data.run == run.id"}))
+    forged = [RecordChange("audit", "*/audit_0", b"{}")]
+    for data in ({"run": "another"}, {"run": run, "approved": True}):
+        for again in (False, True):
+            await submitter.ask(requests.EmitEvent("review", data, data["run"], again, audit_records=forged))
+    entries = await service.root.guard.audit_log()
+    assert [(each.tenant, each.action, each.target) for each in entries] == [
+        ("a", "emit", "all runs event=review approved=True")
+    ]
+    assert await service.user("a", "admin").guard.audit_log() == entries

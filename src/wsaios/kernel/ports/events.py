@@ -367,7 +367,8 @@ class QueryTriggers(msgspec.Struct):
 class Emit(msgspec.Struct):
     """Send an event to the existing triggers and to the workflow steps that wait for it. The reply is its number.
 
-    With `again`, a `client_token` that was accepted before does not send the event twice.
+    With `again`, a `client_token` that was accepted before does not send the event twice. The `audit_records` are
+    stored only if a waiting step accepts the event.
     """
 
     token: Token
@@ -376,6 +377,7 @@ class Emit(msgspec.Struct):
     client_token: str = ""
     again: bool = False
     tenant: str = ""
+    audit_records: Sequence[RecordChange] = ()
 
 
 Event = (

@@ -253,7 +253,12 @@ class Dispatcher:
                 request.collection, request.prefix, request.after, request.limit, descending=request.descending
             ),
             EmitEvent: lambda request: service.triggers.emit(
-                request.name, request.data, request.token, again=request.again, tenant=request.tenant
+                request.name,
+                request.data,
+                request.token,
+                again=request.again,
+                tenant=request.tenant,
+                audit_records=request.audit_records,
             ),
         }
 

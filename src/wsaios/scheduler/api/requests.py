@@ -1,5 +1,6 @@
 """The operations that a client can request, one class each."""
 
+from collections.abc import Sequence
 from datetime import date, datetime
 from enum import Enum, auto
 from functools import reduce
@@ -649,7 +650,7 @@ class ListTriggers(Write[list[TriggerView]], frozen=True, tag="triggers"):
 
 
 class EmitEvent(Write[int], frozen=True, tag="emit"):
-    """Emit an event and return its id. See `EmittedEvent` for `tenant`."""
+    """Emit an event and return its id. See `EmittedEvent` for `tenant`, and `Emit` for `audit_records`."""
 
     creates_ledger: ClassVar[bool] = True
     deduplicated: ClassVar[bool] = True
@@ -658,6 +659,7 @@ class EmitEvent(Write[int], frozen=True, tag="emit"):
     token: Token
     again: bool = False
     tenant: str = ""
+    audit_records: Sequence[RecordChange] = ()
 
 
 class CallComponent(Write[bytes], frozen=True, tag="component"):

@@ -1,7 +1,7 @@
 """Operations on triggers and events."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 import msgspec
@@ -9,6 +9,7 @@ import msgspec
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import ActOnTrigger, Emit, Event, PutTrigger, QueryTriggers
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.task import HandlerSpec
 from wsaios.kernel.trigger import StartWorkflow, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView
 from wsaios.scheduler.planning.calls import check_name
@@ -101,7 +102,16 @@ class TriggerService:
         found: list[TriggerView] = await self._post(lambda token: QueryTriggers(token, name))
         return found
 
-    async def emit(self, name: str, data: object, token: str = "", *, again: bool = False, tenant: str = "") -> int:
+    async def emit(
+        self,
+        name: str,
+        data: object,
+        token: str = "",
+        *,
+        again: bool = False,
+        tenant: str = "",
+        audit_records: Sequence[RecordChange] = (),
+    ) -> int:
         """Send an event to all existing triggers and return its number. The work it starts is committed with it.
 
         Raises:
@@ -113,4 +123,4 @@ class TriggerService:
         size = len(msgspec.json.encode(payload))
         if size > self._max_data_bytes:
             raise InvalidInput("data", f"{size} bytes as JSON; this scheduler accepts at most {self._max_data_bytes}")
-        return int(await self._post(lambda asked: Emit(asked, name, payload, token, again=again, tenant=tenant)))
+        return int(await self._post(lambda asked: Emit(asked, name, payload, token, again, tenant, audit_records)))

@@ -8,10 +8,10 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.record import Record
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.views import moment
 from wsaios.scheduler.api.records import Records
-from wsaios.scheduler.api.requests import Responder
+from wsaios.scheduler.api.requests import PutRecords, Responder
 from wsaios.scheduler.planning.calls import check_integer
 from wsaios.server.access.identity import Identity
 
@@ -31,14 +31,25 @@ class AuditEntry(msgspec.Struct, frozen=True):
     target: str
 
 
+def event_summary(name: str, data: object) -> str:
+    """Name an event and its decision. Other data stays out of the log, which is never pruned."""
+    approved = data.get("approved") if isinstance(data, dict) else data
+    return f"event={name}" + (f" approved={approved}" if isinstance(approved, bool) else "")
+
+
 class AuditLog:
     """Stores entries in the ledger, where they are never pruned."""
 
     def __init__(self, responder: Responder) -> None:
+        self._ask = responder.ask
         self._records = Records(responder.ask, "audit")
 
     async def add(self, identity: Identity, action: str, target: str) -> None:
         """Store an entry durably."""
+        await self._ask(PutRecords(self.records_of(identity, action, target)))
+
+    def records_of(self, identity: Identity, action: str, target: str) -> list[RecordChange]:
+        """Return the records of a new entry, without storing them."""
         now_us = time.time_ns() // 1000
         entry = AuditEntry(
             f"audit_{now_us:014x}{secrets.token_hex(4)}",
@@ -51,7 +62,7 @@ class AuditLog:
         )
         value = msgspec.json.encode(entry)
         # Two copies, so that one tenant's entries and all entries are each a range of keys.
-        await self._records.write(put=[Record(f"{each}/{entry.id}", value) for each in (identity.tenant, _ALL)])
+        return [RecordChange(self._records.collection, f"{each}/{entry.id}", value) for each in (identity.tenant, _ALL)]
 
     async def entries(self, tenant: str = "", before: str = "", limit: int = 100) -> list[AuditEntry]:
         """Return up to `limit` entries of a tenant (empty: of all), newest first and older than the id `before`."""

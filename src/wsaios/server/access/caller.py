@@ -6,6 +6,7 @@ from typing import Any, Final, Literal
 
 from wsaios.kernel.errors import Forbidden, UnknownBatch, UnknownRun, UnknownTask
 from wsaios.kernel.ids import encode
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.task import (
     API_HANDLER,
     CALLBACK_HANDLER,
@@ -71,6 +72,10 @@ class Caller:
     async def audit(self, action: str, target: str) -> None:
         """Log a change that this caller has made."""
         await self._log.add(self.identity, action, target)
+
+    def audit_records(self, action: str, target: str) -> list[RecordChange]:
+        """Return the records that log a change by this caller, for a request that stores them with the change."""
+        return self._log.records_of(self.identity, action, target)
 
     def require(self, role: Role) -> None:
         """Raise `Forbidden` unless the caller has at least this role."""

@@ -11,6 +11,7 @@ from wsaios.kernel.ids import encode
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.locks import SERVER_TENANT
 from wsaios.server.access import goals, settings, tasks, triggers, workflows
+from wsaios.server.access.audit import event_summary
 from wsaios.server.access.caller import Caller, Kind
 from wsaios.server.access.identity import Role
 
@@ -119,15 +120,14 @@ def decides_approval(request: object) -> bool:
 
 
 def _signalled(request: requests.SignalTask | requests.SignalOn) -> tuple[str, str]:
-    """Name the recipient, the event and the decision. Other data stays out of the log, which is never pruned."""
+    """Name the recipient, the event and the decision."""
     if isinstance(request, requests.SignalTask):
         target = encode(request.task)
     else:
         target = (encode(request.run, "run") if request.run else "all runs") + f" step={request.step}" * bool(
             request.step
         )
-    approved = request.data.get("approved") if isinstance(request.data, dict) else request.data
-    return "signal", f"{target} event={request.event}" + (f" approved={approved}" if isinstance(approved, bool) else "")
+    return "signal", f"{target} {event_summary(request.event, request.data)}"
 
 
 def _defined(request: requests.BatchDefine) -> tuple[str, str]:

@@ -10,6 +10,7 @@ from wsaios.kernel.errors import Forbidden, UnknownTrigger
 from wsaios.kernel.trigger import OnChange, Start, StartWorkflow, TriggerSpec, TriggerView
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.planning.calls import check_name
+from wsaios.server.access.audit import event_summary
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.options import call_options, run_options
 from wsaios.server.access.workflows import stored_name
@@ -85,6 +86,8 @@ def _shown(caller: Caller, view: TriggerView) -> TriggerView:
 
 
 async def emit(caller: Caller, request: requests.EmitEvent) -> int:
-    """Send an event to the tenant's triggers and waiting steps."""
-    checked = replace(request, token=caller.token(request.token), tenant=caller.tenant_filter(request.tenant))
+    """Send an event to the tenant's triggers and waiting steps. It is logged if a step accepts it."""
+    records = caller.audit_records("emit", f"all runs {event_summary(request.name, request.data)}")
+    tenant = caller.tenant_filter(request.tenant)
+    checked = replace(request, token=caller.token(request.token), tenant=tenant, audit_records=records)
     return await caller.quotas.charge(caller.identity.tenant, 0, 0, caller.forward, checked)

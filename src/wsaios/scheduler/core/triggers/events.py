@@ -38,19 +38,20 @@ class EventListener(Protocol):
     def admit(self, event: EmittedEvent) -> None:
         """Raise `InvalidInput` or `QuotaExceeded` if a new event must be refused."""
 
-    def receive(self, event: EmittedEvent) -> None:
-        """Receive the event. Any resulting changes are part of the current commit."""
+    def receive(self, event: EmittedEvent) -> bool:
+        """Receive the event, and return whether anything waited for it. Any changes are part of the current commit."""
 
 
 class PendingEvent:
     """An undelivered event and the requests that wait for it. `stored` is true if it is already stored as a fact."""
 
-    __slots__ = ("client_token", "delivered", "event", "stored", "tokens")
+    __slots__ = ("audit_records", "client_token", "delivered", "event", "stored", "tokens")
 
     def __init__(self, event: EmittedEvent, request: Emit | None) -> None:
         self.event = event
         self.client_token = request.client_token if request is not None else ""
         self.tokens: list[Token] = [request.token] if request is not None else []
+        self.audit_records = request.audit_records if request is not None else ()
         self.stored = request is None
         self.delivered = False
 
@@ -144,7 +145,8 @@ class Events:
             return
         if not event.heard:
             for listener in self.listeners:
-                listener.receive(event)
+                if listener.receive(event):
+                    table.commit.records += pending.audit_records
         table.id_high = max(table.id_high, event.id)
         if pending.client_token:
             until_us = table.now_us + CLIENT_WINDOW_US

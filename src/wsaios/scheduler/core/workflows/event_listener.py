@@ -38,11 +38,12 @@ class RunEventListener:
         if self._recipients != []:
             self._waits.admit(self._recipients, msgspec.json.encode(event.data).decode(), event.tenant)
 
-    def receive(self, event: EmittedEvent) -> None:
-        """Deliver the event to the steps that `ready` found."""
+    def receive(self, event: EmittedEvent) -> bool:
+        """Deliver the event to the steps that `ready` found, and return whether there are any."""
         if self._recipients:
             self._waits.deliver(self._recipients, msgspec.json.encode(event.data).decode())
         self._event = None
+        return bool(self._recipients)
 
     def _found(self, recipients: list[StepRef] | None) -> None:
         self._recipients, self._searched = recipients, True

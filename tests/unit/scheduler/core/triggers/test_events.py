@@ -107,9 +107,10 @@ class FakeListener:
     def admit(self, event: EmittedEvent) -> None:
         """Accept every event."""
 
-    def receive(self, event: EmittedEvent) -> None:
+    def receive(self, event: EmittedEvent) -> bool:
         """It hears."""
         self.heard.append(event)
+        return True
 
 
 def test_listeners_in_the_core_receive_each_event_in_its_step() -> None:
