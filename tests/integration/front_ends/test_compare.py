@@ -80,6 +80,28 @@ def test_a_trial_a_comparison_and_its_printed_command_pay_once_for_each_answer(c
     assert len(pd.read_csv("in-results.csv")) == 400
 
 
+@pytest.mark.slow
+def test_prices_that_are_added_or_corrected_apply_to_the_earlier_answers(command, calls):
+    Path("wsaios.toml").unlink()
+    words = (*BIG_AND_SMALL, "--sample", "4", "--json")
+    assert [each["projected_cost"] for each in command(*words)["candidates"]] == [None, None]
+    for prices, costs in ((("1000,4000", "100,400"), [0.9, 0.09]), (("10,40", "100,400"), [0.009, 0.09])):
+        found = command(*words, "--price", prices[0], "--price", prices[1])
+        assert [each["projected_cost"] for each in found["candidates"]] == pytest.approx(costs)
+    assert len(calls) == 8
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("data", ["copy.xlsx", pd.DataFrame(rows(60))], ids=["workbook", "frame"])
+def test_the_cost_is_known_if_the_answers_came_from_another_copy_of_the_input(command, calls, data):
+    command("batch", "run", *ASKED, "--model", "small", "--sample", "4", "--out", "trial.csv")
+    pd.DataFrame(rows(60)).to_excel("copy.xlsx", index=False)
+    options = {"prompt": "It's {text}", "labels": ["odd", "<b>even"], "expect": "kind", "sample": 4}
+    result = wsaios.compare(data, model=["big", "small"], **options)
+    assert [each.projected_cost for each in result.candidates] == pytest.approx([0.9, 0.09])
+    assert (result.leader.model, len(calls)) == ("small", 8)
+
+
 def test_few_labelled_rows_give_a_leader_and_no_recommendation(command, calls):
     write([row if at < 10 else row | {"kind": ""} for at, row in enumerate(rows(60))])
     out = command(*BIG_AND_SMALL, "--report", "report.html")
@@ -137,7 +159,7 @@ async def test_a_scheduler_that_owns_the_ledger_runs_the_comparison(calls):
     async with wsaios.Scheduler():
         options = {"model": ["big", "poor"], "prompt": "Say {text}", "expect": "kind", "out": "both.jsonl"}
         result = await asyncio.to_thread(wsaios.compare, "in.csv", **options)
-    assert result.recommended.model == "big"
+    assert (result.recommended.model, result.recommended.projected_cost) == ("big", pytest.approx(0.9))
 
 
 @pytest.mark.parametrize(

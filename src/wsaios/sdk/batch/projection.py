@@ -1,11 +1,15 @@
 """Project the cost of a whole input from a sample of it."""
 
+import time
 from collections.abc import AsyncIterator
 from typing import Final
 
+from msgspec.structs import replace
+
 from wsaios.kernel.ids import decode
+from wsaios.kernel.prices import BATCH_TIER
 from wsaios.kernel.task import MODEL, Batch
-from wsaios.kernel.usage import BILLION, NOTHING
+from wsaios.kernel.usage import BILLION, NOTHING, USD, Charge, Spend
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api.requests import BatchProgressOf, BatchStatusOf, ListBatches
 from wsaios.sdk.batch.changes import ROW_CONTENT, differences
@@ -15,7 +19,7 @@ from wsaios.sdk.trial.report import Projection
 from wsaios.sdk.trial.trial import SAMPLE
 
 _RECENT_BATCHES: Final = 200
-_OTHER_ROWS: Final = ROW_CONTENT | {SAMPLE, "limit", "id"}
+_OTHER_ROWS: Final = ROW_CONTENT | {SAMPLE, "limit", "id", "reading"}
 
 
 async def project(plan: BatchPlan, ask: Ask, batch: Batch) -> Projection | None:
@@ -35,20 +39,45 @@ async def project(plan: BatchPlan, ask: Ask, batch: Batch) -> Projection | None:
             break
     if not rows or not (spent.tokens or spent.nanocost):
         return None
-    factor = plan.trial.rows / rows
+    spent, factor = _at_current_price(plan, spent), plan.trial.rows / rows
     cost, usd = (round(each * factor) / BILLION for each in (spent.nanocost, spent.nanodollars))
     return Projection(plan.trial.rows, None if spent.unpriced else cost, round(spent.tokens * factor), rows, usd)
 
 
+def _at_current_price(plan: BatchPlan, spent: Spend) -> Spend:
+    """Price the tokens again, because the user may have added or corrected the price since the calls were made.
+
+    Calls that were paid at a published price keep their cost, which also reflects their service tier.
+    """
+    request = plan.request
+    model = plan.models.served.get(request.model or "")
+    if model is None or (price := model.price) is None or any(name.startswith(MODEL) for name in request.then):
+        return spent
+    # A running scheduler does not tell its prices, and its models have a price of 0 here.
+    is_hidden = price.free and request.price is None
+    if is_hidden or not spent.tokens or (price.source and not spent.unpriced):
+        return spent
+    tier = BATCH_TIER if request.provider_batch else ""
+    rates = price.rates(time.time_ns() // 1000, spent.input_tokens // spent.calls, tier)
+    parts = spent.cached_input_tokens, spent.cache_write_tokens, spent.reasoning_tokens
+    total = Charge(request.callee, spent.input_tokens, spent.output_tokens, *parts)
+    cost = replace(rates, requests=rates.requests * spent.calls).nanocost(total) // (2 if price.is_halved(tier) else 1)
+    return replace(spent, nanocost=cost, nanodollars=cost if price.currency == USD else 0, unpriced=0)
+
+
 async def _alike(plan: BatchPlan, ask: Ask, batch: Batch) -> AsyncIterator[BatchView]:
-    """Yield the batch, and then the finished ones that asked the same about other rows of its input, newest first."""
+    """Yield the batch, and then the finished ones that asked the same about other rows, newest first.
+
+    Those of the same input come before the others, which may have been a copy of it under another name.
+    """
     own: BatchView = await ask(BatchStatusOf(batch.id))
     yield own
-    for other in await ask(ListBatches(_RECENT_BATCHES, states=["sealed"])):
+    recent: list[BatchView] = await ask(ListBatches(_RECENT_BATCHES, states=["sealed"]))
+    for other in sorted(recent, key=lambda each: each.meta.get("name") != own.meta.get("name")):
         if (
             other.finished
             and other.id != own.id
-            and all(other.meta.get(name) == own.meta.get(name) for name in ("name", "revisions"))
+            and other.meta.get("revisions") == own.meta.get("revisions")
             and other.definition.provider_batch == own.definition.provider_batch
             and _OTHER_ROWS.issuperset(differences(plan, other.meta))
         ):
