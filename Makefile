@@ -12,6 +12,7 @@ READY := $(VENV)/.ready
 PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
 PARALLEL := --numprocesses auto --dist loadfile --no-loadscope-reorder --durations 10
 PYTEST := $(PY) -m pytest tests $(PARALLEL)
+OTHER_TYPES := $(PY) -m mypy --config-file tools/platform_types.ini
 BIOME := tools/biome.sh $(VENV)
 WINE := build/wine
 OPENAI_2 := $(VENV)/openai-2
@@ -112,8 +113,10 @@ lint: $(READY) ## check rules and formatting with ruff
 lint-js: $(READY) ## check the JavaScript's rules and formatting with Biome; needs Node.js
 	$(BIOME) check --error-on-warnings
 
-types: $(READY) ## check the types in src with mypy
+types: $(READY) ## check the types in src with mypy, also for Windows and macOS
 	$(PY) -m mypy
+	$(OTHER_TYPES) --platform win32 --cache-dir .mypy_cache/win32
+	$(OTHER_TYPES) --platform darwin --cache-dir .mypy_cache/darwin
 
 arch: $(READY) ## check the import contracts
 	$(VENV)/bin/lint-imports --no-logo
