@@ -3,6 +3,18 @@
 import time
 
 
+class IdClock:
+    """Times for ids that sort in the order of their creation, although Windows' clock advances in steps of 16 ms."""
+
+    def __init__(self) -> None:
+        self._last_us = 0
+
+    def next_us(self) -> int:
+        """Return the time in microseconds since the Unix epoch, or one more than the last result if that is later."""
+        self._last_us = max(time.time_ns() // 1000, self._last_us + 1)
+        return self._last_us
+
+
 class SystemClock:
     """The system's wall clock, made monotonic.
 

@@ -2,12 +2,14 @@
 
 import asyncio
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from wsaios.system import processes
+from wsaios.system import processes, sockets
 
 KEPT_BYTES: Final = 64 << 10
 """The end of each output stream that is kept. Escaped as JSON, both streams still fit in a task's result."""
@@ -105,11 +107,44 @@ async def run_program(
     # uvloop would cut the text off there.
     if any("\0" in text for text in (*argv, *(env or {}).values(), str(cwd))):
         raise ValueError("an argument, a variable or the folder contains a null byte")
+    run = partial(_run, argv, stdin, {**os.environ, **(env or {})}, cwd, max_output_bytes)
+    # The event loop of a notebook on Windows cannot start programs.
+    with suppress(NotImplementedError):
+        return await run()
+    return await _on_another_loop(run)
+
+
+async def _on_another_loop(run: Callable[[], Coroutine[Any, Any, Finished]]) -> Finished:
+    """Await `run` in a thread with its own event loop. A cancellation is passed on, and waits for its end."""
+    cancelled: Future[None] = Future()
+
+    async def cancellable() -> Finished:
+        task = asyncio.create_task(run())
+        asyncio.wrap_future(cancelled).add_done_callback(lambda _: task.cancel())
+        return await task
+
+    def in_thread() -> Finished:
+        with asyncio.Runner(loop_factory=sockets.LOOP_FACTORY) as runner:
+            return runner.run(cancellable())
+
+    # Long programs would use up the loop's default threads, which also resolve host names.
+    thread = ThreadPoolExecutor(1, "wsaios-program")
+    ended = asyncio.wrap_future(thread.submit(in_thread))
+    thread.shutdown(wait=False)
+    try:
+        return await asyncio.shield(ended)
+    except asyncio.CancelledError:
+        cancelled.set_result(None)
+        await asyncio.gather(ended, return_exceptions=True)
+        raise
+
+
+async def _run(
+    argv: Sequence[str], stdin: bytes, env: dict[str, str], cwd: str | Path | None, max_output_bytes: int | None
+) -> Finished:
     process = _Process(stdin, max_output_bytes)
     starting = asyncio.ensure_future(
-        asyncio.get_running_loop().subprocess_exec(
-            lambda: process, *argv, env={**os.environ, **(env or {})}, cwd=cwd, **processes.detached()
-        )
+        asyncio.get_running_loop().subprocess_exec(lambda: process, *argv, env=env, cwd=cwd, **processes.detached())
     )
     try:
         # If asyncio handled a cancellation during the start, it would kill only the first process.
@@ -119,8 +154,6 @@ async def run_program(
         with suppress(TimeoutError):
             async with asyncio.timeout(_PIPES_WAIT_S):
                 await process.closed.wait()
-    except NotImplementedError:
-        raise OSError("this event loop cannot start programs; run the scheduler outside the notebook") from None
     finally:
         process.abandon()
         if not starting.done() or (not starting.cancelled() and starting.exception() is None):

@@ -1,7 +1,9 @@
 """Pythons and systems that lack Linux's newer calls, such as conda-forge's builds and macOS."""
 
 import ctypes
+import fcntl
 import os
+import stat
 import subprocess
 import sys
 import time
@@ -13,7 +15,7 @@ from typer.testing import CliRunner
 from wsaios import Client, Scheduler, errors
 from wsaios.cli.root import app
 from wsaios.ledger.sqlite.connection import connect
-from wsaios.system import processes
+from wsaios.system import files, processes, sockets
 
 
 @pytest.fixture(autouse=True)
@@ -67,3 +69,37 @@ def test_a_dead_owner_is_recognised_without_proc(tmp_path, monkeypatch):
     with subprocess.Popen([sys.executable, "-c", ""]) as ended:
         pass
     assert (processes.started(os.getpid()), processes.started(ended.pid)) == ("running", "")
+
+
+def test_memory_is_measured_without_proc(tmp_path, monkeypatch):
+    monkeypatch.setattr(processes, "_PROC", tmp_path)
+    assert 1 << 20 < processes.resident_bytes() < 1 << 36
+
+
+@pytest.mark.parametrize("supported", [True, False])
+def test_a_sync_flushes_the_drives_cache_if_the_file_system_can(monkeypatch, supported):
+    synced = []
+
+    def full_sync(descriptor, command):
+        if not supported:
+            raise OSError
+        synced.append((command, descriptor))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
+        patch.setattr(fcntl, "fcntl", full_sync)
+        patch.setattr(os, "fsync", lambda descriptor: synced.append(("fsync", descriptor)))
+        files.sync_data(7)
+    assert synced == [(51 if supported else "fsync", 7)]
+
+
+def test_the_socket_is_private_although_its_mode_cannot_be_set_before_binding(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise OSError
+
+    monkeypatch.setattr(os, "fchmod", refuse)
+    monkeypatch.setattr("pathlib.Path.chmod", lambda *_: None)
+    address = sockets.SocketAddress(tmp_path / "work.db")
+    with address.bind() as bound:
+        assert stat.S_IMODE(os.stat(bound.getsockname()).st_mode) == 0o600  # noqa: PTH116
+    address.remove()

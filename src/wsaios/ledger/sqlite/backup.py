@@ -88,7 +88,7 @@ def _temporary_file(partial: Path) -> Iterator[int]:
     """Yield the descriptor of a new, locked temporary file that replaces any leftover one, and delete it afterwards."""
     fd = _open_empty(partial)
     try:
-        partial.chmod(0o600)
+        os.chmod(fd if os.chmod in os.supports_fd else partial, 0o600)  # noqa: PTH101
         yield fd
     finally:
         files.remove(partial)

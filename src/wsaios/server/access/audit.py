@@ -1,12 +1,12 @@
 """The audit log: who changed what, and when."""
 
 import secrets
-import time
 from datetime import datetime
 from typing import Final
 
 import msgspec
 
+from wsaios.bootstrap.clock import IdClock
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.views import moment
@@ -17,6 +17,7 @@ from wsaios.server.access.identity import Identity
 
 _ALL: Final = "*"
 _MAX_TARGET_CHARS: Final = 2000
+_CLOCK: Final = IdClock()
 
 
 class AuditEntry(msgspec.Struct, frozen=True):
@@ -50,7 +51,7 @@ class AuditLog:
 
     def records_of(self, identity: Identity, action: str, target: str) -> list[RecordChange]:
         """Return the records of a new entry, without storing them."""
-        now_us = time.time_ns() // 1000
+        now_us = _CLOCK.next_us()
         entry = AuditEntry(
             f"audit_{now_us:014x}{secrets.token_hex(4)}",
             moment(now_us),

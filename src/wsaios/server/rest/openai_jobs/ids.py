@@ -2,17 +2,19 @@
 
 import re
 import secrets
-import time
 from typing import Final
+
+from wsaios.bootstrap.clock import IdClock
 
 FILE: Final = "file-"
 BATCH: Final = "batch_"
 _DIGITS: Final = re.compile(r"[0-9a-f]{24}")
+_CLOCK: Final = IdClock()
 
 
 def new_id(prefix: str) -> str:
     """Return an id made of the time in microseconds and 40 random bits."""
-    return f"{prefix}{time.time_ns() // 1000:014x}{secrets.token_hex(5)}"
+    return f"{prefix}{_CLOCK.next_us():014x}{secrets.token_hex(5)}"
 
 
 def is_id(text: str, prefix: str) -> bool:
