@@ -17,7 +17,9 @@ def prepare_models(registry: Registry) -> None:
         InvalidInput: a model reserves all its calls.
     """
     if MODEL + MINILM not in registry.specs and MINILM in downloaded():
-        registry.add_model(MINILM, *declaration(MINILM, MiniLmModel, {"batch_size": BATCH_SIZE}))
+        # It costs nothing unless [prices] says otherwise. Without a price, a cost cap would refuse it.
+        price = None if MINILM in registry.models.config.prices else {"input": 0}
+        registry.add_model(MINILM, *declaration(MINILM, MiniLmModel, {"batch_size": BATCH_SIZE, "price": price}))
     registry.reserve_for_online_calls()
 
 

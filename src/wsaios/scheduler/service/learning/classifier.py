@@ -1,5 +1,6 @@
 """A logistic regression from the vectors of rows to their labels. Importing it needs the extra ``classifier``."""
 
+import warnings
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -32,6 +33,8 @@ class Classifier:
         )
         numbers = {name: number for number, name in enumerate(self._names)}
         if rows:
+            # Many labels in few rows are no mistake here. `catch_warnings` would not be safe in a thread.
+            warnings.filterwarnings("ignore", "The number of unique classes is greater than 50%", UserWarning)
             with self._threads.limit(limits=1):
                 self._model.fit(_matrix(vectors, rows), [numbers[labels[row]] for row in rows])
 

@@ -1,0 +1,53 @@
+"""A classifier learns from OpenAI's models and from Claude, online and with their batch APIs."""
+
+import json
+
+import pytest
+
+from tests.acceptance import learned_labels
+from tests.acceptance.learned_labels import LABELS, PROMPT, label_of, labelled, number_in, rows_of
+from tests.acceptance.model_service import Reply
+from tests.integration.provider_batches.helpers import HANDLER, LEDGER, outcome
+from wsaios import Scheduler
+from wsaios.scheduler.core.cascade import cascades, procedure
+
+ROWS, POOL_ROWS = 240, 150
+
+
+def claude_answer(request):
+    content = [{"type": "text", "text": label_of(number_in(json.dumps(request.body["messages"])))}]
+    message = {"id": "msg_1", "type": "message", "role": "assistant", "model": "chat", "content": content}
+    message |= {"stop_reason": "end_turn", "usage": {"input_tokens": 7, "output_tokens": 2}}
+    return Reply(200, message)
+
+
+@pytest.fixture
+def chat(request, openai, monkeypatch):
+    """The provider of the model `chat`. The vectors always come from `openai`."""
+    monkeypatch.setattr(cascades, "_SEEDS", 0)
+    monkeypatch.setattr(procedure, "POOL_ROWS", POOL_ROWS)
+    found = request.getfixturevalue(request.param)
+    found.script = claude_answer
+    openai.script = learned_labels.answer
+    return found
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "chat, provider_batch", [("anthropic", True), ("openai", True), ("anthropic", False)], indirect=["chat"]
+)
+async def test_no_row_is_paid_for_twice_and_the_rest_gets_the_batch_price(chat, openai, provider_batch):
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_model("vectors", backend="openai", api="embeddings", price={"input": 1})
+        options = {"prompt": PROMPT, "labels": LABELS, "cheap_model": "vectors", "agreement": 0.9}
+        options |= {"max_cost": 100, "params": {"max_tokens": 20}}
+        batch = await scheduler.submit_many(HANDLER, rows_of(ROWS), provider_batch=provider_batch, **options)
+        view, _, rows = await outcome(scheduler, batch.id)
+    asked, cascade = labelled(chat), view.cascade
+    assert (view.ended, cascade.asked) == ({"succeeded": ROWS}, ROWS)
+    assert cascade.kept == ROWS - asked.total() == ROWS - len(asked) > ROWS / 4
+    assert all(rows[number].result == label_of(number) for number in asked)
+    assert {row.result for row in rows} == set(LABELS)
+    rest = ROWS - cascade.kept - cascade.trained - cascade.sampled
+    assert sum("messages" in each.body for each in chat.batched) == rest * provider_batch
+    assert sum("input" in each.body for each in openai.batched) >= (ROWS - POOL_ROWS - 5) * provider_batch
