@@ -38,4 +38,4 @@ async def test_the_built_in_model_of_a_service_is_free_under_a_cost_cap(request,
     async with rest(request.getfixturevalue) as way:
         view = await finished(way, await way.submit(ROWS, **options))
     assert (view.ended, view.cascade.cheap_cost) == ({"succeeded": 100}, 0)
-    assert view.cascade.kept == 100 - labelled(provider).total() > 20
+    assert view.cascade.kept == 100 - labelled(provider).total() > 0

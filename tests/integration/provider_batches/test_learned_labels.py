@@ -1,17 +1,18 @@
 """A classifier learns from OpenAI's models and from Claude, online and with their batch APIs."""
 
 import json
+from collections import Counter
 
 import pytest
 
 from tests.acceptance import learned_labels
-from tests.acceptance.learned_labels import LABELS, PROMPT, label_of, labelled, number_in, rows_of
+from tests.acceptance.learned_labels import LABELS, PROMPT, label_of, number_in, rows_of
 from tests.acceptance.model_service import Reply
 from tests.integration.provider_batches.helpers import HANDLER, LEDGER, outcome
 from wsaios import Scheduler
 from wsaios.scheduler.core.cascade import cascades, procedure
 
-ROWS, POOL_ROWS = 240, 150
+ROWS, POOL_ROWS = 400, 300
 
 
 def claude_answer(request):
@@ -39,15 +40,29 @@ def chat(request, openai, monkeypatch):
 async def test_no_row_is_paid_for_twice_and_the_rest_gets_the_batch_price(chat, openai, provider_batch):
     async with Scheduler(LEDGER) as scheduler:
         scheduler.add_model("vectors", backend="openai", api="embeddings", price={"input": 1})
-        options = {"prompt": PROMPT, "labels": LABELS, "cheap_model": "vectors", "agreement": 0.9}
+        options = {"prompt": PROMPT, "labels": LABELS, "cheap_model": "vectors", "agreement": 0.95}
         options |= {"max_cost": 100, "params": {"max_tokens": 20}}
         batch = await scheduler.submit_many(HANDLER, rows_of(ROWS), provider_batch=provider_batch, **options)
         view, _, rows = await outcome(scheduler, batch.id)
-    asked, cascade = labelled(chat), view.cascade
+    chats = [each.body["messages"] for each in (*chat.online, *chat.batched) if "messages" in each.body]
+    asked, cascade = Counter(number_in(json.dumps(each)) for each in chats), view.cascade
     assert (view.ended, cascade.asked) == ({"succeeded": ROWS}, ROWS)
-    assert cascade.kept == ROWS - asked.total() == ROWS - len(asked) > ROWS / 4
+    assert cascade.kept == ROWS - asked.total() == ROWS - len(asked) > 0
     assert all(rows[number].result == label_of(number) for number in asked)
     assert {row.result for row in rows} == set(LABELS)
     rest = ROWS - cascade.kept - cascade.trained - cascade.sampled
+    assert rest > 0
     assert sum("messages" in each.body for each in chat.batched) == rest * provider_batch
     assert sum("input" in each.body for each in openai.batched) >= (ROWS - POOL_ROWS - 5) * provider_batch
+
+
+async def test_a_classifier_that_must_cost_more_than_the_providers_batch_is_not_trained(openai):
+    openai.script = learned_labels.answer
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_model("vectors", backend="openai", api="embeddings")
+        options = {"prompt": PROMPT, "labels": LABELS, "cheap_model": "vectors", "agreement": 0.8}
+        batch = await scheduler.submit_many(HANDLER, rows_of(80), provider_batch=True, **options)
+        await scheduler.wait(batch.id)
+        view = await batch.status()
+    assert (view.ended, len(openai.batched)) == ({"succeeded": 80}, 80)
+    assert "too small" in view.cascade.abandoned

@@ -50,8 +50,12 @@ class Training(NamedTuple):
 
     @property
     def is_too_small(self) -> bool:
-        """Whether even a perfect classifier would lose most of the other rows to the sample."""
-        return self.rows - self.random_rows < 2 * -log(1 - self.confidence) / (1 - self.agreement)
+        """Whether even a perfect classifier would lose most of the other rows to the sample.
+
+        With a provider's batch, it must also make up for the random rows, which run online at twice that price.
+        """
+        needed = 2 * -log(1 - self.confidence) / (1 - self.agreement)
+        return self.rows - self.random_rows < needed + (self.random_rows if self.provider_batch else 0)
 
     def pays(self, agrees: Sequence[bool], price_ratio: float = 0.0) -> bool:
         """Return whether a classifier is worth using. See `cross_validated` and `pays_off` for the arguments."""
