@@ -40,9 +40,12 @@ def test_an_excel_file_with_chinese_text_is_stopped_and_resumes(windows, service
     write_workbook(windows.folder / "评 论.xlsx", TEXTS)
     source, out, ledger = (windows_path(windows.folder / name) for name in ("评 论.xlsx", "结 果.xlsx", "账 本.db"))
     command = ("batch", "run", source, *ASK, "--out", out, "--ledger", f"sqlite:///{ledger}", "--running", "1")
-    with Gate(service, TEXTS[12]) as gate, windows.started("python", "-m", "wsaios", *command, "--grace", "0") as first:
+    with Gate(service, TEXTS[12]) as gate, windows.interruptible("-m", "wsaios", *command, "--grace", "0") as first:
         first.wait_until(gate.reached)
-        first.process.send_signal(stop)
+        if stop == signal.SIGINT:
+            windows.press_ctrl_c()
+        else:
+            first.kill()
         status = first.finish()
     if stop == signal.SIGINT:
         assert (status, "run the same command again" in first.output) == (130, True), first.output

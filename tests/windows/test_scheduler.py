@@ -1,7 +1,6 @@
 """A scheduler on Windows: in a program, in a notebook and as a service."""
 
 import json
-import signal
 
 import httpx
 
@@ -65,10 +64,10 @@ def test_the_service_answers_calls_commands_and_clients_and_survives_a_kill(wind
         assert "using the scheduler" in windows.run("wsaios", *batch).stderr
         assert windows.lines("out.jsonl") == [{"id": 1, "result": "你好 A"}]
         server.kill()
-    with windows.started(*SERVE) as server:
+    with windows.interruptible(*SERVE[1:]) as server:
         server.wait_for(SERVING)
         assert task in windows.run("wsaios", "task", "list").stdout
-        server.process.send_signal(signal.SIGINT)
+        windows.press_ctrl_c()
         assert server.finish() in {0, 130}, server.output
         assert "Traceback" not in server.output
     assert len(service.requests) == 3

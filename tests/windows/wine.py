@@ -13,6 +13,7 @@ FOLDER_VARIABLE = "WINE_FOLDER"
 PROGRAMS = Path(__file__).parent / "programs"
 CODE_PAGE = "cp1252"
 TIMEOUT_S = 240
+_CTRL_C = "ctrl-c"
 
 
 def windows_path(path):
@@ -118,6 +119,13 @@ class Windows:
             finally:
                 with suppress(subprocess.TimeoutExpired):
                     program.kill()
+
+    def interruptible(self, *arguments):
+        """Start Python with a script or ``-m MODULE``, so that `press_ctrl_c` reaches it."""
+        return self.started("python", windows_path(PROGRAMS / "with_ctrl_c.py"), _CTRL_C, *arguments)
+
+    def press_ctrl_c(self):
+        (self.folder / _CTRL_C).touch()
 
     @contextmanager
     def holding(self, name):

@@ -1,0 +1,26 @@
+"""Run a script or ``-m MODULE``, and press Ctrl-C when a file appears.
+
+Wine passes on Ctrl-C only from a console. Like Windows, this raises the signal in a thread of its own.
+"""
+
+import runpy
+import signal
+import sys
+import threading
+import time
+from pathlib import Path
+
+
+def press_when_asked(request: Path) -> None:
+    while not request.exists():
+        time.sleep(0.05)
+    signal.raise_signal(signal.SIGINT)
+
+
+threading.Thread(target=press_when_asked, args=(Path(sys.argv.pop(1)),), daemon=True).start()
+if sys.argv[1] == "-m":
+    del sys.argv[:2]
+    runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
+else:
+    del sys.argv[0]
+    runpy.run_path(sys.argv[0], run_name="__main__")
