@@ -48,7 +48,7 @@ def read_rows(folder: Path) -> list[dict[str, str]]:
 
 def learn(vectors: Vectors, truth: Sequence[str], training: Training, seed: int) -> Learned:
     """Train a classifier as a batch does with this seed."""
-    pool = training_order(seed, list(vectors))[:POOL_ROWS]
+    pool = training_order(seed, {row: row for row in vectors})[:POOL_ROWS]
     drawn = pool[: training.random_rows]
     labels = {row: truth[row] for row in drawn}
     while True:

@@ -37,6 +37,9 @@ class CascadeRow(msgspec.Struct, array_like=True, gc=False):
         error: Why the cheap model gave no answer with a score, if the cause may apply to all rows.
         training: Why a classifier is trained on the row; empty if it is not.
         label: The expensive model's answer to such a row.
+        key: Decides the row's place in the random orders. It is a hash of what the row sends, so that a later batch
+            draws the same rows. If it is 0, as in the batches of earlier releases, the row's id decides.
+        answered: Whether an earlier batch has the expensive model's answer.
     """
 
     place: int = Place.HELD
@@ -49,13 +52,15 @@ class CascadeRow(msgspec.Struct, array_like=True, gc=False):
     error: str = ""
     training: TrainingRole = ""
     label: str = ""
+    key: int = 0
+    answered: bool = False
 
 
 class Cascade(msgspec.Struct):
     """The progress of a cascade, stored by the commits that move its rows.
 
     Attributes:
-        seed: Fixes the order in which rows are sampled.
+        seed: Fixes the order in which rows are sampled, together with their keys. Only earlier releases varied it.
         held: The unfinished rows that are at neither model.
         cutoff: Once decided, the score and id of the last row that keeps its cheap answer; None if none does.
         abandoned: Why the cheap model was not used after the pilot.
@@ -221,7 +226,7 @@ def _saving(view: CascadeView) -> str:
     if not view.kept:
         return f"nothing; {view.cheap_model} cost {money(view.cheap_cost)}" if view.cheap_cost else "nothing"
     if view.saved is None:
-        return "no amount is known, because the expensive model has no price"
+        return "no amount is known, because the expensive model has no price or was not called"
     if view.cheap_cost is None:
         return f"about {money(max(view.saved, 0))}, before the cost of {view.cheap_model}, which has no price"
     if view.saved <= 0:

@@ -6,6 +6,7 @@ import msgspec
 
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.cascade import TrainingRole
 from wsaios.kernel.task import HandlerSpec, Shard
 
 REUSED: Final = "reused"
@@ -44,6 +45,8 @@ class FoundRow(msgspec.Struct, gc=False):
         entry: The row's own entry for the index; None if no request can be made from it.
         source: Another batch's entry with a valid answer, which is then `result`.
         job: Without such an entry, the token of an open job that has the same request.
+        cascade_key: In a batch with a cheap model, the row's `CascadeRow.key`.
+        role: If an earlier cascade has trained on the row or scored it, what it was there; otherwise ``reused``.
     """
 
     task: int
@@ -52,6 +55,8 @@ class FoundRow(msgspec.Struct, gc=False):
     result: bytes = b""
     thinking: str = ""
     job: str = ""
+    cascade_key: int = 0
+    role: TrainingRole = "reused"
 
 
 def waits_for_jobs(*, provider_batch: bool, out: object, other_out: object) -> bool:

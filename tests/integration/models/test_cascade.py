@@ -15,6 +15,7 @@ from wsaios.kernel.ids import decode
 from wsaios.scheduler.api.requests import BatchResults
 from wsaios.scheduler.core.cascade import procedure
 from wsaios.scheduler.core.dispatch import breakers
+from wsaios.scheduler.service.reuse import index
 
 ROWS = 160
 
@@ -97,6 +98,8 @@ async def test_rows_that_fail_allow_no_more_errors_among_the_answers(scheduler, 
     monkeypatch.setattr(procedure, "pays_off", lambda *_: True)
     monkeypatch.setattr(procedure, "PROBE_ROWS", 16)
     # The sample starts with the last rows, so it misses the errors and only their allowed number limits them.
+    numbers = count(1)
+    monkeypatch.setattr(index, "_cascade_key", lambda *_: next(numbers))
     monkeypatch.setattr(procedure, "sample_key", lambda _, row: -row)
     _, rows = await finish(scheduler, await submit(scheduler, rows=100))
     answers = [json.loads(row.result) for row in rows if row.failure is None]
@@ -171,6 +174,16 @@ async def test_only_the_expensive_answers_are_reused_as_the_expensive_models(sch
     service.requests.clear()
     view, _ = await finish(scheduler, await submit(scheduler, rows=ROWS + 3, reuse=True))
     assert (view.reused, len(service.requests)) == (ROWS, 6)
+
+
+@pytest.mark.slow
+async def test_the_same_requests_in_a_new_batch_cost_nothing(scheduler, service):
+    first, expected = await finish(scheduler, await submit(scheduler))
+    service.requests.clear()
+    view, rows = await finish(scheduler, await submit(scheduler, reuse=True))
+    assert not service.requests
+    assert [row.model for row in rows] == [row.model for row in expected]
+    assert view.cascade.sampled == first.cascade.sampled > 0
 
 
 async def test_another_target_and_more_rows_pay_for_no_answer_again(scheduler, service):

@@ -17,7 +17,6 @@ from tests.integration.models.test_cascade import finish, until
 from wsaios import Scheduler
 from wsaios.kernel.cascade import describe_cascade
 from wsaios.kernel.errors import MissingExtra
-from wsaios.scheduler.core.cascade import cascades, procedure, training
 
 ROWS = 400
 
@@ -35,12 +34,6 @@ def imported_library(request):
     """On a busy machine, the import would use up the time that a batch is given."""
     if request.node.get_closest_marker("slow"):
         import_module("wsaios.scheduler.service.learning.classifier")
-
-
-@pytest.fixture(autouse=True)
-def fixed_seed(monkeypatch):
-    """The guarantee allows a tenth of the seeds to miss the agreement."""
-    monkeypatch.setattr(cascades, "_SEEDS", 0)
 
 
 @pytest.fixture
@@ -89,17 +82,34 @@ async def test_earlier_answers_and_vectors_are_learned_from_and_not_paid_for_aga
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("trial_rows", [0, 40])
+async def test_the_same_requests_in_a_new_batch_cost_nothing(scheduler, service, trial_rows):
+    if trial_rows:
+        await finish(scheduler, await submit(scheduler, rows=trial_rows, cheap_model=None, agreement=None))
+    first, expected = await finish(scheduler, await submit(scheduler, reuse=True))
+    assert first.cascade.kept > 0
+    service.requests.clear()
+    options = {"prompt": PROMPT, "labels": LABELS, "cheap_model": "vectors", "agreement": 0.9, "reuse": True}
+    for step in (1, -1):
+        edited = [row | {"note": step} for row in rows_of(ROWS)[::step]]
+        view, rows = await finish(scheduler, await scheduler.submit_many("model/big", edited, **options))
+        assert not service.requests
+        assert [(row.model, row.result) for row in rows[::step]] == [(row.model, row.result) for row in expected]
+        assert (view.cascade.trained, view.cascade.sampled) == (first.cascade.trained, first.cascade.sampled)
+
+
+@pytest.mark.slow
+async def test_added_rows_keep_the_training_rows_and_every_answer_of_the_model(scheduler, service):
+    first, _ = await finish(scheduler, await submit(scheduler))
+    view, rows = await finish(scheduler, await submit(scheduler, rows=ROWS + 3, reuse=True))
+    assert view.cascade.trained >= first.cascade.trained
+    assert {number for number, row in enumerate(rows) if row.model == "big"} == labelled(service).keys()
+    assert {*labelled(service).values(), *embedded(service).values()} == {1}
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("calls_before", [40, 210, 320], ids=["random rows", "least sure rows", "later"])
-async def test_a_restarted_scheduler_has_the_same_classifier(service, monkeypatch, calls_before):
-    # Task ids depend on the time, and the rows' order on their ids.
-    first_ids = []
-    key = procedure.sample_key
-    for module in (procedure, training):
-        monkeypatch.setattr(module, "sample_key", lambda seed, row: key(seed, row - first_ids[-1]))
-    original = cascades.Procedure
-    monkeypatch.setattr(
-        cascades, "Procedure", lambda *given: first_ids.append(given[3].ranges[0][0]) or original(*given)
-    )
+async def test_a_restarted_scheduler_has_the_same_classifier(service, calls_before):
     service.script, options = answer, {"rows": 600, "agreement": 0.98}
     async with scheduler_for(service, "whole.db") as scheduler:
         whole, expected = await finish(scheduler, await submit(scheduler, **options))
@@ -146,7 +156,8 @@ async def test_vectors_that_cost_too_much_are_given_up_after_the_random_rows(ser
     service.script = answer
     async with scheduler_for(service, vector_price=1_000_000) as scheduler:
         view, _ = await finish(scheduler, await submit(scheduler, rows=200))
-    assert (view.cascade.abandoned, embedded(service).total() <= 71) == ("it is not cheap enough", True)
+        await finish(scheduler, await submit(scheduler, rows=201, reuse=True))
+    assert (view.cascade.abandoned, embedded(service).total() <= 76) == ("it is not cheap enough", True)
 
 
 @pytest.mark.slow

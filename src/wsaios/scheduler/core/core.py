@@ -103,8 +103,8 @@ class Core:
         self.provider_jobs = ProviderJobs(table, self.cycle, self._reports, opening, recover=recover)
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
-        self._cascades = Cascades(table, self.cycle, rng, self._control.is_sweeping)
-        self.reuse = Reuse(table, self.cycle, self._cascades.bypass, self._cascades.holds_answered)
+        self._cascades = Cascades(table, self.cycle, self._control.is_sweeping)
+        self.reuse = Reuse(table, self.cycle, self._cascades.bypass, self._cascades.holds_looked_up)
         table.cascade_rows, self._reports.record_in_index = self._cascades.rows, self.reuse.answered
         self.cycle.awaits_cascade, self.cycle.looked_up_rows = self._cascades.holds, self.reuse.rows_allowed
         self.functions = Functions(table, self._admission, self._batches, self._control)

@@ -8,9 +8,9 @@ import msgspec
 
 from wsaios.kernel.batch_definition import DEFINITION, Stop
 from wsaios.kernel.cascade import CASCADE, Cascade, CascadeRow, cascade_of
-from wsaios.kernel.clock import Rng
 from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.reuse import FoundRow
 from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task
 from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
 from wsaios.scheduler.core.cascade.rows import CascadeRows
@@ -21,7 +21,6 @@ from wsaios.scheduler.planning.cascade_options import embeds
 
 STARTING: Final = "cascade"
 """The reason with which a window is parked while a new cascade puts its rows on hold."""
-_SEEDS: Final = 1 << 52
 _NO_ANSWER: Final = Answer()
 
 
@@ -44,10 +43,9 @@ class Cascades:
     would decide on only some of the rows.
     """
 
-    def __init__(self, table: TaskTable, cycle: Cycle, rng: Rng, is_sweeping: Callable[[], bool]) -> None:
+    def __init__(self, table: TaskTable, cycle: Cycle, is_sweeping: Callable[[], bool]) -> None:
         self._table = table
         self._cycle = cycle
-        self._rng = rng
         self._is_sweeping = is_sweeping
         self._runs: dict[int, _Run] = {}
         self._starting: dict[int, set[int]] = {}
@@ -78,17 +76,21 @@ class Cascades:
             cascade.reused += 1
             self.rows.note_spelling(batch, cascade, result)
 
-    def holds_answered(self, batch: Batch, task: Task) -> bool:
-        """Hold a row that could reuse an answer, if a classifier is to learn from it. Return whether it is held.
+    def holds_looked_up(self, batch: Batch, task: Task, found: FoundRow) -> bool:
+        """Hold a row that has been looked up, if it takes part in a new cascade. Return whether it is held.
 
-        The row reuses the answer once it has a vector.
+        A row with an answer keeps the role that it had in an earlier cascade, and reuses the answer when it is
+        released. So the rows of the earlier sample are not trained on, and are drawn again at no cost. Other answered
+        rows take part only if a classifier is to learn from them.
         """
-        cheap = batch.meta.get(DEFINITION, {}).get("cheap_model")
-        if not cheap or task.body.cascade is not None or not embeds(self._table.executor.handlers.get(MODEL + cheap)):
+        if not found.cascade_key or task.body.cascade is not None or self._cascade_of(batch).phase != "starting":
             return False
-        if self._table.shards[task.shard].handler != batch.handler or self._cascade_of(batch).phase != "starting":
+        answered = found.source is not None
+        role = found.role if answered else ""
+        cheap = self._table.executor.handlers.get(MODEL + batch.meta[DEFINITION]["cheap_model"])
+        if role and not embeds(cheap):
             return False
-        self.rows.hold(task, CascadeRow(training="reused"))
+        self.rows.hold(task, CascadeRow(training=role, key=found.cascade_key, answered=answered))
         return True
 
     def fitted(self, event: Fitted) -> None:
@@ -115,10 +117,10 @@ class Cascades:
         rows.changed.clear()
 
     def _cascade_of(self, batch: Batch) -> Cascade:
-        """Return the cascade of a batch with a cheap model, creating it with a random seed on first use."""
+        """Return the cascade of a batch with a cheap model, creating it on first use."""
         cascade = cascade_of(batch.meta)
         if cascade is None:
-            cascade = batch.meta[CASCADE] = Cascade(int(self._rng.random() * _SEEDS))
+            cascade = batch.meta[CASCADE] = Cascade(seed=0)
             self._table.touch_batch(batch)
         return cascade
 
@@ -147,7 +149,7 @@ class Cascades:
         return run
 
     def _hold_rows(self, batch: Batch) -> None:
-        """Hold the ready rows in memory that have no answer to reuse. Their windows then load the next ones."""
+        """Hold the ready rows in memory that no look-up has held. Their windows then load the next ones."""
         table = self._table
         for window in map(table.executor.windows.get, sorted(self._starting.get(batch.id, ()))):
             if window is not None and window.parked not in {"handler", "lane"}:

@@ -86,9 +86,14 @@ class Procedure:
         return sum(batch.ended.values()) + at_later_stages + self._cascade.held >= batch.rows
 
     def _pilot(self) -> Steps:
-        seed, keys, found = self._cascade.seed, list[tuple[int, int]](), dict[int, CascadeRow]()
-        yield from self._read(self._all(), lambda number, _: keys.append((sample_key(seed, number), number)))
-        pilot = [number for _, number in nsmallest(pilot_size(len(keys)), keys)]
+        seed, keys, found = self._cascade.seed, list[tuple[int, int, bool]](), dict[int, CascadeRow]()
+        yield from self._read(
+            self._all(), lambda number, row: keys.append((sample_key(seed, row.key or number), number, row.answered))
+        )
+        if keys and all(answered for _, _, answered in keys):
+            self._enter("decided")
+            return
+        pilot = [number for _, number, _ in nsmallest(pilot_size(len(keys)), keys)]
         yield from self._ask_cheap(pilot[:PROBE_ROWS])
         yield from self._read(pilot[:PROBE_ROWS], found.__setitem__)
         if found and all(row.error for row in found.values()):
@@ -138,20 +143,30 @@ class Procedure:
 
     def _learn(self) -> Generator[ById | Condition, Answer, str]:
         """Get the answers that a classifier is trained on. Return why it is given up; empty if it is not."""
-        cascade, definition, roles = self._cascade, self._definition, dict[int, TrainingRole]()
-        yield from self._read(self._all(), lambda number, row: roles.__setitem__(number, row.training))
-        order = training_order(cascade.seed, list(roles))
+        cascade, definition = self._cascade, self._definition
+        roles, keys, answered = dict[int, TrainingRole](), dict[int, int](), set[int]()
+
+        def note(number: int, row: CascadeRow) -> None:
+            roles[number], keys[number] = row.training, row.key or number
+            if row.answered:
+                answered.add(number)
+
+        yield from self._read(self._all(), note)
+        order = training_order(cascade.seed, keys)
         reused, fresh = ([each for each in order if (roles[each] == "reused") is wanted] for wanted in (True, False))
         targets = definition.agreement, definition.confidence, definition.provider_batch
         training = Training(len(fresh), len(definition.labels or ()), *targets)
-        if training.is_too_small:
-            return "too few rows lack an answer for it to pay for itself" if reused else _TOO_SMALL
+        # With the sample of an earlier batch, even a few rows are worth labelling. Without one, they must pay for it.
+        has_sample = any(not roles[each] for each in answered)
+        if (training if has_sample else training._replace(rows=len(set(fresh) - answered))).is_too_small:
+            return "too few rows lack an answer for it to pay for itself" if answered else _TOO_SMALL
         # An empty fit shows that the library works, before the expensive model is called.
         yield from self._fit({}, [], [])
         drawn, pool = fresh[: training.random_rows], fresh[:POOL_ROWS]
-        yield from self._ask_cheap([*drawn, *reused[:MAX_REUSED_ROWS]])
+        trained_before = [each for each in fresh[len(drawn) :] if roles[each]]
+        yield from self._ask_cheap([*drawn, *trained_before, *reused[:MAX_REUSED_ROWS]])
         yield from self._train_on(reused, "reused")
-        yield from self._train_on(drawn, "random")
+        yield from self._train_on([*drawn, *trained_before], "random")
         expensive = cascade.expensive_nanocost(cascade.asked)
         if expensive and not training.pays([True] * len(drawn), cascade.cheap_nanocost / expensive):
             return "it is not cheap enough"
@@ -172,7 +187,7 @@ class Procedure:
         asked: list[int] = []
 
         def ask(task: Task, row: CascadeRow) -> None:
-            row.training = role
+            row.training = row.training or role
             asked.append(task.id)
             self._rows.ask_expensive(task, row, _TRAINS)
 
@@ -214,7 +229,7 @@ class Procedure:
 
         def note(number: int, row: CascadeRow) -> None:
             if row.score is not None:
-                ranked.append((-row.score, number, sample_key(seed, number)))
+                ranked.append((-row.score, number, sample_key(seed, row.key or number)))
                 if row.place == Place.EXPENSIVE:
                     known[number] = row
 
@@ -255,7 +270,7 @@ class Procedure:
 
         def give(task: Task, row: CascadeRow) -> None:
             is_confident = cutoff and row.score is not None and (-row.score, task.id) <= (-cutoff[0], cutoff[1])
-            if not is_confident or task.state == State.PAUSED:
+            if not is_confident or row.answered or task.state == State.PAUSED:
                 self._rows.ask_expensive(task, row, "the cheap model's answer is not kept")
             elif waiting is not None and self._rows.awaits_spelling(task, row):
                 waiting.append(task.id)

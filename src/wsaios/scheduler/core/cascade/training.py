@@ -28,9 +28,9 @@ _ONLINE_SHARE: Final = 0.05
 """The share of the rows that the rounds may take from a provider's batch. They run online, at twice its price."""
 
 
-def training_order(seed: int, rows: Sequence[int]) -> list[int]:
-    """Return the rows in a random order. It is independent of the sample's order, as the guarantee requires."""
-    return sorted(rows, key=lambda row: sample_key(seed + 1, row))
+def training_order(seed: int, keys: Mapping[int, int]) -> list[int]:
+    """Return the rows in a random order of their keys. The guarantee requires it to be independent of the sample's."""
+    return sorted(keys, key=lambda row: sample_key(seed + 1, keys[row]))
 
 
 class Training(NamedTuple):

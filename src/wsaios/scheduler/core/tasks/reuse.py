@@ -44,7 +44,7 @@ class Reuse:
         table: TaskTable,
         cycle: Cycle,
         bypass_cascade: Callable[[Batch, bytes], None],
-        cascade_holds: Callable[[Batch, Task], bool],
+        cascade_holds: Callable[[Batch, Task, FoundRow], bool],
     ) -> None:
         self._cascade_holds = cascade_holds
         self._bypass_cascade = bypass_cascade
@@ -179,9 +179,10 @@ class Reuse:
         if row.source is None:
             if not (row.job and self.awaited.holds(batch, look_up.definition, task, row.job)):
                 task.looked_up = self._round
+                self._cascade_holds(batch, task, row)
         elif task.body.then and not self._has_room(look_up.shard):
             self._full.add(task.shard)
-        elif not self._cascade_holds(batch, task):
+        elif not self._cascade_holds(batch, task, row):
             self._give(batch, look_up.shard, task, row)
 
     def _give(self, batch: Batch, shard: Shard, task: Task, row: FoundRow) -> None:

@@ -2,19 +2,20 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from hashlib import blake2b
 from typing import Any
 
 import msgspec
 
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.ports.ledger import EntriesOfRequests, EntriesOfRows, LastOccurrences, Payload, Reads
+from wsaios.kernel.ports.ledger import ById, EntriesOfRequests, EntriesOfRows, LastOccurrences, Payload, Reads
 from wsaios.kernel.reuse import FoundRow, LookUp
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Codec
 from wsaios.scheduler.planning.cascade_options import embeds
 from wsaios.scheduler.planning.rendering import render_payload
-from wsaios.scheduler.service.reuse.digests import ModelScope, is_valid_under, request_of
+from wsaios.scheduler.service.reuse.digests import ModelScope, Request, is_valid_under, request_of
 
 Schema = dict[str, Any] | None
 
@@ -25,20 +26,28 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     scope, payloads = ModelScope(shard.tenant, spec.fingerprints), reads.payloads(look_up.tasks)
     default = None if spec.model is None else spec.model.schema
     found: list[tuple[FoundRow, Schema]] = []
+    requests: dict[int, Request] = {}
     for task in look_up.tasks:
         arguments = _arguments(look_up, payloads.get(task))
-        entry = None if arguments is None else scope.entry(shard.batch, task, shard.handler, request_of(arguments))
+        if arguments is not None:
+            requests[task] = request_of(arguments)
+        entry = None if arguments is None else scope.entry(shard.batch, task, shard.handler, requests[task])
         own = arguments if isinstance(arguments, dict) else {}
         found.append((FoundRow(task, entry), None if "body" in own else own.get("schema", default)))
     rows = [(row, row.entry) for row, _ in found if row.entry is not None]
     number_entries(reads, [entry for _, entry in rows])
+    if shard.handler == look_up.definition.expensive_handler and look_up.definition.cheap_model:
+        for row, entry in rows:
+            row.cascade_key = _cascade_key(look_up.definition.cheap_model, requests[row.task], entry.occurrence)
     if look_up.definition.reuse or look_up.jobs:
         is_cheap = shard.handler == look_up.definition.cheap_handler and not embeds(spec)
         offers = offers_for(reads, [entry for _, entry in rows], look_up.jobs, is_cheap=is_cheap)
         for (row, _), offered in zip(rows, offers, strict=True):
             row.job = next((each.job for each in offered if each.completion is None), "")
         if look_up.definition.reuse:
-            _take_answers(reads, [(row, each) for (row, _), each in zip(rows, offers, strict=True) if each])
+            offered_rows = [(row, each) for (row, _), each in zip(rows, offers, strict=True) if each]
+            _take_answers(reads, offered_rows)
+            _take_roles(reads, [(row, each) for row, each in offered_rows if row.cascade_key])
     return found
 
 
@@ -106,6 +115,25 @@ def _take_answers(reads: Reads, offers: list[tuple[FoundRow, list[IndexEntry]]])
             assert entry.completion is not None
             if found := (entry.data, entry.completion.thinking) if entry.data else results.get(entry.task):
                 row.source, (row.result, row.thinking) = entry, found
+
+
+def _cascade_key(cheap_model: str, request: Request, occurrence: int) -> int:
+    sent = msgspec.json.encode((cheap_model, request[0], occurrence))
+    return int.from_bytes(blake2b(sent, digest_size=6).digest())
+
+
+def _take_roles(reads: Reads, offers: list[tuple[FoundRow, list[IndexEntry]]]) -> None:
+    """Give each row the role that it had in the newest cascade that drew rows in the same order."""
+    if not offers:
+        return
+    found = reads.asked(ById(tuple(each.task for _, offered in offers for each in offered)))
+    earlier = {each.id: each.body.cascade for each in found.tasks}
+    earlier |= {each.id: each.body.cascade for each in found.outcomes}
+    for row, offered in offers:
+        for before in (earlier.get(each.task) for each in offered):
+            if before is not None and before.key == row.cascade_key and (before.training or before.score is not None):
+                row.role = before.training
+                break
 
 
 def _arguments(look_up: LookUp, payload: Payload | None) -> object:
