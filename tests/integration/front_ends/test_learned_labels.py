@@ -7,7 +7,6 @@ from tests.acceptance.learned_labels import LABELS, PROMPT, answer, label_of, la
 from tests.integration.front_ends.ways import CONFIG, HANDLER, finished, rest
 from tests.integration.weights import required_weights
 from wsaios.inference.weights import MINILM
-from wsaios.scheduler.core.cascade import cascades
 
 pytestmark = pytest.mark.slow
 ROWS = [{"text": f"{label_of(number)} row {number}", "colour": label_of(number)} for number in range(100)]
@@ -15,7 +14,6 @@ OPTIONS = {"prompt": PROMPT, "labels": LABELS, "agreement": 0.8, "max_cost": 100
 
 
 def test_map_learns_the_labels_and_a_repeated_call_pays_nothing(provider, tmp_path, monkeypatch):
-    monkeypatch.setattr(cascades, "_SEEDS", 0)
     monkeypatch.chdir(tmp_path)
     (tmp_path / "wsaios.toml").write_text(CONFIG + '[models.vectors]\napi = "embeddings"\nprice = {input = 1}\n')
     provider.script = answer

@@ -10,7 +10,7 @@ from tests.acceptance.learned_labels import LABELS, PROMPT, label_of, number_in,
 from tests.acceptance.model_service import Reply
 from tests.integration.provider_batches.helpers import HANDLER, LEDGER, outcome
 from wsaios import Scheduler
-from wsaios.scheduler.core.cascade import cascades, procedure
+from wsaios.scheduler.core.cascade import procedure
 
 ROWS, POOL_ROWS = 400, 300
 
@@ -25,7 +25,6 @@ def claude_answer(request):
 @pytest.fixture
 def chat(request, openai, monkeypatch):
     """The provider of the model `chat`. The vectors always come from `openai`."""
-    monkeypatch.setattr(cascades, "_SEEDS", 0)
     monkeypatch.setattr(procedure, "POOL_ROWS", POOL_ROWS)
     found = request.getfixturevalue(request.param)
     found.script = claude_answer
@@ -40,7 +39,7 @@ def chat(request, openai, monkeypatch):
 async def test_no_row_is_paid_for_twice_and_the_rest_gets_the_batch_price(chat, openai, provider_batch):
     async with Scheduler(LEDGER) as scheduler:
         scheduler.add_model("vectors", backend="openai", api="embeddings", price={"input": 1})
-        options = {"prompt": PROMPT, "labels": LABELS, "cheap_model": "vectors", "agreement": 0.95}
+        options = {"prompt": PROMPT, "labels": LABELS, "cheap_model": "vectors", "agreement": 0.9}
         options |= {"max_cost": 100, "params": {"max_tokens": 20}}
         batch = await scheduler.submit_many(HANDLER, rows_of(ROWS), provider_batch=provider_batch, **options)
         view, _, rows = await outcome(scheduler, batch.id)

@@ -156,9 +156,9 @@ class Procedure:
         reused, fresh = ([each for each in order if (roles[each] == "reused") is wanted] for wanted in (True, False))
         targets = definition.agreement, definition.confidence, definition.provider_batch
         training = Training(len(fresh), len(definition.labels or ()), *targets)
-        # With the sample of an earlier batch, even a few rows are worth labelling. Without one, they must pay for it.
+        # The rows without an answer must pay for the training and the sample, unless an earlier batch has done so.
         has_sample = any(not roles[each] for each in answered)
-        if (training if has_sample else training._replace(rows=len(set(fresh) - answered))).is_too_small:
+        if not has_sample and training._replace(rows=len(set(fresh) - answered)).is_too_small:
             return "too few rows lack an answer for it to pay for itself" if answered else _TOO_SMALL
         # An empty fit shows that the library works, before the expensive model is called.
         yield from self._fit({}, [], [])

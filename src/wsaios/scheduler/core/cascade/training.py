@@ -34,7 +34,7 @@ def training_order(seed: int, keys: Mapping[int, int]) -> list[int]:
 
 
 class Training(NamedTuple):
-    """The rules for a batch in which `rows` rows have no answer yet, and there are `labels` labels."""
+    """The rules for a batch in which `rows` rows can be drawn, and there are `labels` labels."""
 
     rows: int
     labels: int
@@ -52,15 +52,22 @@ class Training(NamedTuple):
     def is_too_small(self) -> bool:
         """Whether even a perfect classifier would lose most of the other rows to the sample.
 
-        With a provider's batch, it must also make up for the random rows, which run online at twice that price.
+        With a provider's batch, each row that runs online, at twice that price, uses up the saving of one more row.
         """
-        needed = 2 * -log(1 - self.confidence) / (1 - self.agreement)
-        return self.rows - self.random_rows < needed + (self.random_rows if self.provider_batch else 0)
+        online = self.random_rows + self._sample_rows if self.provider_batch else 0
+        return self.rows - self.random_rows < 2 * (self._sample_rows + online)
+
+    @property
+    def _sample_rows(self) -> float:
+        """The size of the sample for a classifier that is always right."""
+        return -log(1 - self.confidence) / (1 - self.agreement)
 
     def pays(self, agrees: Sequence[bool], price_ratio: float = 0.0) -> bool:
         """Return whether a classifier is worth using. See `cross_validated` and `pays_off` for the arguments."""
         remaining = self.rows - self.random_rows
-        return pays_off(agrees, remaining, self.agreement, self.confidence, price_ratio + _CHANCE_SAVING)
+        # The random rows have been paid for by now, but the sample has yet to run online.
+        online = self._sample_rows / max(1, remaining) if self.provider_batch else 0.0
+        return pays_off(agrees, remaining, self.agreement, self.confidence, price_ratio + _CHANCE_SAVING + online)
 
     def next_round(self, agrees: Sequence[bool], candidates: Mapping[int, Prediction], chosen: int) -> list[int]:
         """Return the `candidates` to train on next; none if training should end. Earlier rounds had `chosen` rows."""
