@@ -46,7 +46,7 @@ class FoundRow(msgspec.Struct, gc=False):
         source: Another batch's entry with a valid answer, which is then `result`.
         job: Without such an entry, the token of an open job that has the same request.
         cascade_key: In a batch with a cheap model, the row's `CascadeRow.key`.
-        role: If an earlier cascade has trained on the row or scored it, what it was there; otherwise ``reused``.
+        role: If `source` took part in a cascade, its `CascadeRow.training`; otherwise ``reused``.
     """
 
     task: int

@@ -186,6 +186,13 @@ async def test_the_same_requests_in_a_new_batch_cost_nothing(scheduler, service)
     assert view.cascade.sampled == first.cascade.sampled > 0
 
 
+@pytest.mark.slow
+async def test_the_pilot_of_an_abandoned_cascade_is_not_part_of_a_later_sample(scheduler, service):
+    first, _ = await finish(scheduler, await submit(scheduler, rows=20, agreement=0.99))
+    view, _ = await finish(scheduler, await submit(scheduler, reuse=True))
+    assert (bool(first.cascade.abandoned), view.cascade.asked) == (True, ROWS - 20)
+
+
 async def test_another_target_and_more_rows_pay_for_no_answer_again(scheduler, service):
     await finish(scheduler, await submit(scheduler))
     view, _ = await finish(scheduler, await submit(scheduler, rows=ROWS + 3, agreement=0.7, reuse=True))

@@ -8,8 +8,17 @@ from typing import Any
 import msgspec
 
 from wsaios.kernel.answer_index import IndexEntry
+from wsaios.kernel.cascade import cascade_of
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.ports.ledger import ById, EntriesOfRequests, EntriesOfRows, LastOccurrences, Payload, Reads
+from wsaios.kernel.ports.ledger import (
+    BatchById,
+    ById,
+    EntriesOfRequests,
+    EntriesOfRows,
+    LastOccurrences,
+    Payload,
+    Reads,
+)
 from wsaios.kernel.reuse import FoundRow, LookUp
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Codec
@@ -38,16 +47,15 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     number_entries(reads, [entry for _, entry in rows])
     if shard.handler == look_up.definition.expensive_handler and look_up.definition.cheap_model:
         for row, entry in rows:
-            row.cascade_key = _cascade_key(look_up.definition.cheap_model, requests[row.task], entry.occurrence)
+            row.cascade_key = _cascade_key(requests[row.task], entry.occurrence)
     if look_up.definition.reuse or look_up.jobs:
         is_cheap = shard.handler == look_up.definition.cheap_handler and not embeds(spec)
         offers = offers_for(reads, [entry for _, entry in rows], look_up.jobs, is_cheap=is_cheap)
         for (row, _), offered in zip(rows, offers, strict=True):
             row.job = next((each.job for each in offered if each.completion is None), "")
         if look_up.definition.reuse:
-            offered_rows = [(row, each) for (row, _), each in zip(rows, offers, strict=True) if each]
-            _take_answers(reads, offered_rows)
-            _take_roles(reads, [(row, each) for row, each in offered_rows if row.cascade_key])
+            _take_answers(reads, [(row, each) for (row, _), each in zip(rows, offers, strict=True) if each])
+            _take_roles(reads, [row for row, _ in rows])
     return found
 
 
@@ -117,23 +125,27 @@ def _take_answers(reads: Reads, offers: list[tuple[FoundRow, list[IndexEntry]]])
                 row.source, (row.result, row.thinking) = entry, found
 
 
-def _cascade_key(cheap_model: str, request: Request, occurrence: int) -> int:
-    sent = msgspec.json.encode((cheap_model, request[0], occurrence))
-    return int.from_bytes(blake2b(sent, digest_size=6).digest())
+def _cascade_key(request: Request, occurrence: int) -> int:
+    return int.from_bytes(blake2b(f"{request[0]}/{occurrence}".encode(), digest_size=6).digest())
 
 
-def _take_roles(reads: Reads, offers: list[tuple[FoundRow, list[IndexEntry]]]) -> None:
-    """Give each row the role that it had in the newest cascade that drew rows in the same order."""
-    if not offers:
+def _take_roles(reads: Reads, rows: Sequence[FoundRow]) -> None:
+    """Give each row the role that the source of its answer had, if that took part in a cascade with keys.
+
+    A cascade that was abandoned does not count. Its pilot would be the only rows left of it, and be drawn too often.
+    """
+    sources = [(row, row.source) for row in rows if row.cascade_key and row.source is not None]
+    if not sources:
         return
-    found = reads.asked(ById(tuple(each.task for _, offered in offers for each in offered)))
+    numbers = {source.batch for _, source in sources}
+    cascades = {each.id: cascade_of(each.meta) for n in numbers for each in reads.asked(BatchById(n)).batches}
+    found = reads.asked(ById(tuple(source.task for _, source in sources)))
     earlier = {each.id: each.body.cascade for each in found.tasks}
     earlier |= {each.id: each.body.cascade for each in found.outcomes}
-    for row, offered in offers:
-        for before in (earlier.get(each.task) for each in offered):
-            if before is not None and before.key == row.cascade_key and (before.training or before.score is not None):
-                row.role = before.training
-                break
+    for row, source in sources:
+        cascade, before = cascades.get(source.batch), earlier.get(source.task)
+        if cascade is not None and not cascade.abandoned and before is not None and before.key:
+            row.role = before.training
 
 
 def _arguments(look_up: LookUp, payload: Payload | None) -> object:
