@@ -20,6 +20,7 @@ _KEYWORDS = {
     "docs/how-to/label-rows.md": ["labels"],
     "docs/tutorials/label-a-spreadsheet.md": ["classify", "classification"],
     "docs/how-to/measure-accuracy.md": ["accuracy"],
+    "docs/how-to/run-on-windows.md": ["Windows"],
 }
 """The search puts these pages first for these words, which their titles lack or share with other pages."""
 _LINK = re.compile(r"\[([^\]]*)\]\(([^)#\s:]+)(?:#[^)]*)?\)")
