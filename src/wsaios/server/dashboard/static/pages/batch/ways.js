@@ -64,7 +64,11 @@ export const wayFields = () => [
       }),
     ),
     h("small", {}, t("With this confidence, at least this share of the answers equal those of the main model.")),
-    h("small", {}, t("If you give labels, it can be an embedding model. A classifier then learns them during the run.")),
+    h(
+      "small",
+      {},
+      t("If you give labels, it can be an embedding model. A classifier then learns them during the run."),
+    ),
   ),
 ];
 
