@@ -13,10 +13,13 @@ assert [row["result"] for row in out] == ["FIRST", "HELD"], out
 
 manager, client = start_new_kernel(startup_timeout=200)
 try:
-    client.execute(CELL)
+    cell = client.execute(CELL)
     input()
     manager.interrupt_kernel()
-    print("interrupted:", client.get_shell_msg(timeout=200)["content"].get("ename"))
+    # After a slow start, replies to repeated requests for the kernel's details come first.
+    while (reply := client.get_shell_msg(timeout=200))["parent_header"]["msg_id"] != cell:
+        pass
+    print("interrupted:", reply["content"].get("ename"))
     input()
     print("again:", json.dumps(client.execute(CELL, reply=True, timeout=200)["content"]))
 finally:
