@@ -13,8 +13,8 @@ from tests.architecture.modules import SOURCE, module_names
 from tests.selection import runs_all
 
 PROBE = Path(__file__).with_name("import_probe.py")
-# Their own imports read system files; only adapters that need them import them.
-LIBRARIES = ("openpyxl", "celery.worker.consumer", "psutil", "ray", "prometheus_client")
+# Their own imports read system files or set variables; only adapters that need them import them.
+LIBRARIES = ("openpyxl", "celery.worker.consumer", "psutil", "ray", "prometheus_client", "sklearn.linear_model")
 
 
 def probe(source: Path, names: list[str], folder: Path, libraries=(), every=1) -> list[list[str]]:

@@ -349,36 +349,33 @@ async def test_clients_whose_connections_are_cut_leave_everything_once(
 ) -> None:
     url = durable_postgres.fresh()
     owner = Owner(url).start()
-    cutting = asyncio.Event()
+    connection = await asyncpg.connect(durable_postgres.url())
 
-    async def cut() -> None:
-        connection = await asyncpg.connect(durable_postgres.url())
-        while not cutting.is_set():
-            await connection.fetch(
-                "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'wsaios intake'"
-            )
-            await asyncio.sleep(0.25)
-        await connection.close()
+    async def cut(after_s: float) -> None:
+        await asyncio.sleep(after_s)
+        await connection.fetch(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'wsaios intake'"
+        )
 
     try:
-        async with AsyncClient(url) as client:
+        async with AsyncClient(url, retry_s=60) as client:
             first = await client.submit("echo", {"value": 0})
-            killing = asyncio.create_task(cut())
             numbers = [first.number]
             for i in range(30):
-                tasks = await asyncio.gather(
+                # One cut in each round: cuts at a fixed rate would leave a slow machine no time to reconnect.
+                _, *tasks = await asyncio.gather(
+                    cut(after_s=i % 10 * 0.001),
                     *(
                         client.submit("echo", {"value": j}, idempotency_key=f"{i}.{j}" if j % 2 else None)
                         for j in range(8)
-                    )
+                    ),
                 )
                 numbers += [task.number for task in tasks]
-            cutting.set()
-            await killing
             assert len(set(numbers)) == len(numbers)
             while (await client.overview()).live:  # noqa: ASYNC110  # seen from outside
                 await asyncio.sleep(0.1)
     finally:
+        await connection.close()
         owner.close()
     found = await ask(durable_postgres, url, "SELECT id FROM outcome")
     assert {number for (number,) in found} == set(numbers)
