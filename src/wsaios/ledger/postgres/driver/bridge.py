@@ -4,9 +4,10 @@ import asyncio
 import threading
 from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
+_CANCEL_TIMEOUT_S: Final = 1.0
 
 
 class Bridge:
@@ -34,10 +35,23 @@ class Bridge:
     def close(self) -> None:
         """Close the event loop. Safe to call twice; a later `run` creates a new loop."""
         with self._lock:
-            runner, self._runner = self._runner, None
-            if runner is not None:
-                # `Runner.close` would run the loop, which is impossible inside another running loop.
-                runner.get_loop().close()
+            if self._runner is None:
+                return
+            # `Runner.close` would run the loop in this thread, which is impossible inside another running loop.
+            loop = self._runner.get_loop()
+            try:
+                if left := asyncio.all_tasks(loop):
+                    self.run(_cancel(left))
+            finally:
+                self._runner = None
+                loop.close()
+
+
+async def _cancel(tasks: "set[asyncio.Task[Any]]") -> None:
+    """End the driver's own tasks, such as a request to cancel a statement, so that their sockets are closed."""
+    for task in tasks:
+        task.cancel()
+    await asyncio.wait(tasks, timeout=_CANCEL_TIMEOUT_S)
 
 
 def _inside_a_loop() -> bool:

@@ -2,6 +2,7 @@
 
 import asyncio
 import signal
+import socket
 
 import pytest
 
@@ -30,3 +31,31 @@ def test_ctrl_c_ends_the_call_in_order_and_the_next_one_finds_nothing_of_it() ->
     finally:
         signal.signal(signal.SIGINT, before)
         bridge.close()
+
+
+@pytest.mark.parametrize("inside_a_loop", [False, True])
+def test_closing_lets_a_leftover_task_close_its_socket(inside_a_loop):
+    async def hold():
+        transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, sock=near)
+        try:
+            connected.set()
+            await asyncio.Event().wait()
+        finally:
+            transport.close()
+
+    async def leave_a_task():
+        tasks.append(asyncio.create_task(hold()))
+        await connected.wait()
+
+    async def close():
+        bridge.close()
+
+    bridge, connected, tasks = Bridge(), asyncio.Event(), []
+    near, far = socket.socketpair()
+    with near, far:
+        bridge.run(leave_a_task())
+        if inside_a_loop:
+            asyncio.run(close())
+        else:
+            bridge.close()
+        assert near.fileno() == -1
