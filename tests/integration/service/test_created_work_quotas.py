@@ -1,12 +1,16 @@
 """Quotas hold after a restart and for replays, and a firing that must wait for room is not lost."""
 
 import asyncio
+import json
 
 import pytest
 
 from tests.integration.access.service import until
 from tests.integration.service.helpers import ok
 from tests.integration.service.test_bounds import ADMIN, declare, run, serving, trigger, waiting
+from wsaios import Context
+from wsaios.kernel.errors import QuotaExceeded
+from wsaios.scheduler.api.requests import BatchAbort, BatchOpen, BatchRows
 
 
 @pytest.fixture(autouse=True)
@@ -75,3 +79,37 @@ async def test_a_replay_needs_room_for_all_of_its_rows(tmp_path):
         assert await until(lambda: accepted(f"/batches/{batches[0]}/replay")) == {"count": 8}
         assert (await http.post(f"/batches/{batches[1]}/replay")).status_code == 429
         assert await waiting(http) == 8
+
+
+@pytest.mark.parametrize("ending", ["aborted", "left open"])
+async def test_a_handlers_upload_counts_against_stored_bytes_until_it_is_given_up(tmp_path, ending):
+    row = {"value": "x" * 60_000}
+
+    async def fits():
+        answer = await http.post("/tasks", json={"handler": "echo", "arguments": row, "delay_s": 3600})
+        return answer.is_success
+
+    async def parent(context: Context):
+        ask = context._ask  # noqa: SLF001
+        handle = await ask(BatchOpen("echo", {}, keep=False, meta={}, key=""))
+        await ask(BatchRows(handle, [json.dumps(row).encode()]))
+        # The tenant's use is measured meanwhile, and the ledger does not have the row yet.
+        await asyncio.sleep(0.5)
+        try:
+            await server.scheduler.submit("echo", row, delay_s=3600)
+        except QuotaExceeded:
+            if ending == "aborted":
+                await ask(BatchAbort(handle))
+            refused.set_result(True)
+        else:
+            refused.set_result(False)
+        if ending == "aborted":
+            await finish.wait()
+
+    refused, finish = asyncio.Future(), asyncio.Event()
+    async with serving(tmp_path, "stored_bytes = 100_000") as (server, http):
+        server.scheduler.add_handler("parent", parent)
+        ok(await http.post("/tasks", json={"handler": "parent"}), 201)
+        assert await refused
+        await until(fits)
+        finish.set()

@@ -1,5 +1,6 @@
 """The port through which the core counts the work that runs, triggers and events create for a tenant."""
 
+from contextlib import AbstractContextManager
 from typing import Protocol
 
 
@@ -18,3 +19,6 @@ class TenantQuotas(Protocol):
         Raises:
             QuotaExceeded: it does not fit, and nothing was counted.
         """
+
+    def storing(self, tenant: str, size_bytes: int) -> AbstractContextManager[None]:
+        """Like `take`, for data that may not reach the ledger until the block ends."""

@@ -3,6 +3,8 @@
 import asyncio
 import secrets
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, ExitStack, nullcontext
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
@@ -17,6 +19,7 @@ from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.requests import (
     A,
     AwaitStep,
+    BatchAbort,
     BatchOpen,
     BatchRows,
     BatchSeal,
@@ -42,6 +45,14 @@ def stale(task: int) -> NotPossible:
     return NotPossible("answer", f"a request of task {encode(task)}", state)
 
 
+@dataclass(slots=True)
+class _Upload:
+    """A batch that a call has opened, and the room that its rows hold in the tenant's quota."""
+
+    options: dict[str, Any]
+    room: ExitStack = field(default_factory=ExitStack)
+
+
 class CallDispatcher:
     """Checks a call's fence and tenant, and passes its request to a `Dispatcher`. Use it on the event loop.
 
@@ -54,7 +65,7 @@ class CallDispatcher:
         self._loop = loop
         self._shared = Dispatcher(service)
         self._own: dict[Key, Dispatcher] = {}
-        self._uploads: dict[Key, dict[int, dict[str, Any]]] = {}
+        self._uploads: dict[Key, dict[int, _Upload]] = {}
 
     def caller(self, attempts: Sequence[Attempt], holds: Holds) -> Caller:
         """Return the call with those of `attempts` that are current. Raises `NotPossible` if none is."""
@@ -74,13 +85,13 @@ class CallDispatcher:
         allowed = await rule_of(request)(caller, request)
         # The rule may have waited for the ledger.
         self.caller(caller.attempts, holds)
-        self._count_bytes(caller, allowed)
         key = attempts[0].task, attempts[0].fence
         if key not in self._own and isinstance(request, BatchOpen | FollowOpen):
             # A handle that an earlier owner gave out must not be valid here.
             self._own[key] = Dispatcher(self._service, first_handle=1 + secrets.randbits(48))
             self._close_when_over(key, holds)
-        answer: A = await self._own.get(key, self._shared).ask(allowed)
+        with self._count_bytes(caller, key, allowed):
+            answer: A = await self._own.get(key, self._shared).ask(allowed)
         await self._keep_subtask(key, allowed, answer)
         return answer
 
@@ -90,9 +101,19 @@ class CallDispatcher:
         if isinstance(request, SubmitOne | RunStart):
             await durable.keep(key[0], "task" if isinstance(request, SubmitOne) else "run", request.options)
         elif isinstance(request, BatchOpen):
-            self._uploads.setdefault(key, {})[answer] = request.options
+            self._uploads.setdefault(key, {})[answer] = _Upload(request.options)
         elif isinstance(request, BatchSeal):
-            await durable.keep(key[0], "batch", self._uploads.get(key, {}).pop(request.handle, {}))
+            await durable.keep(key[0], "batch", self._end_upload(key, request.handle))
+        elif isinstance(request, BatchAbort):
+            self._end_upload(key, request.handle)
+
+    def _end_upload(self, key: Key, handle: int) -> dict[str, Any]:
+        """Forget an upload that was sealed or aborted, and return its options."""
+        upload = self._uploads.get(key, {}).pop(handle, None)
+        if upload is None:
+            return {}
+        upload.room.close()
+        return upload.options
 
     async def write_once(
         self, attempts: Sequence[Attempt], holds: Holds, call: ComponentCall, receipt: tuple[str, int], *, again: bool
@@ -100,23 +121,30 @@ class CallDispatcher:
         """Apply a worker's write of the state or the relations; see `Receipts.write`."""
         return await self._receipts.write(call, *receipt, partial(self.caller, attempts, holds), again=again)
 
-    def _count_bytes(self, caller: Caller, request: Request[Any]) -> None:
+    def _count_bytes(self, caller: Caller, key: Key, request: Request[Any]) -> AbstractContextManager[None]:
         """Count what a tenant's call submits against its stored bytes, or raise `QuotaExceeded`.
+
+        Execute the request within the returned context, so that a measurement does not miss data on its way.
 
         The quota on waiting tasks is not applied to subtasks. Their parent could neither wait for room nor finish
         without them.
         """
         core = self._loop.core
         if core is None or core.table.quotas is None or not caller.confined:
-            return
-        tenant = caller.attempts[0].tenant
+            return nullcontext()
+        quotas, tenant = core.table.quotas, caller.attempts[0].tenant
         if isinstance(request, SubmitOne | RunStart):
             data = request.arguments if isinstance(request, SubmitOne) else request.input
-            core.table.quotas.take(request.options.get("tenant") or tenant, 0, len(data))
-        elif isinstance(request, BatchRows | AwaitStep):
-            core.table.quotas.take(tenant, 0, sum(map(len, request.rows)))
-        elif isinstance(request, PutBlob):
-            core.table.quotas.take(request.tenant or tenant, 0, len(request.data))
+            return quotas.storing(request.options.get("tenant") or tenant, len(data))
+        if isinstance(request, PutBlob):
+            return quotas.storing(request.tenant or tenant, len(request.data))
+        if isinstance(request, BatchRows) and (upload := self._uploads.get(key, {}).get(request.handle)):
+            # Rows can stay in a buffer until the upload is sealed.
+            upload.room.enter_context(quotas.storing(tenant, sum(map(len, request.rows))))
+        elif isinstance(request, AwaitStep):
+            # Its answer comes only when the step has ended, long after its rows were stored.
+            quotas.take(tenant, 0, sum(map(len, request.rows)))
+        return nullcontext()
 
     def _replaced(self, attempt: Attempt) -> bool:
         core = self._loop.core
@@ -128,5 +156,6 @@ class CallDispatcher:
         if holds(key):
             asyncio.get_running_loop().call_later(_SWEEP_S, self._close_when_over, key, holds)
         else:
-            self._uploads.pop(key, None)
+            for upload in self._uploads.pop(key, {}).values():
+                upload.room.close()
             self._own.pop(key).close()

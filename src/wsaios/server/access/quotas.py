@@ -1,8 +1,8 @@
 """The quotas that are checked when work is submitted or created. The core applies limits and caps to accepted work."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeVar
@@ -119,6 +119,26 @@ class Quotas:
             meter.check(amount)
         for meter, amount in needed:
             meter.added += amount
+
+    @contextmanager
+    def storing(self, tenant: str, size_bytes: int) -> Iterator[None]:
+        """Like `take`, for data that may not reach the ledger until the block ends.
+
+        If the data is not stored after all, the next measurement gives its room back.
+        """
+        meter = self._meters_of(tenant).get(BYTES)
+        if meter is None or not size_bytes:
+            yield
+            return
+        meter.wanted = True
+        meter.check(size_bytes)
+        meter.pending += size_bytes
+        try:
+            yield
+        finally:
+            meter.pending -= size_bytes
+            meter.added += size_bytes
+            meter.wanted = True
 
     async def keep_fresh(self) -> None:
         """Keep the estimates current on which `take` relies, until cancelled."""
