@@ -97,12 +97,16 @@ def workbook(*sheets):
 
 
 CSV = "id,text,n\na,Grüße,1\nb,two,2.5\n"
+LABELS = {"Grüße": "a greeting", "two words": "", "-1": "anything else"}
+MANY = [{"text": f"row {n}", "right": "" if n % 3 else "Grüße"} for n in range(20)]
 BODY = {"model": "big", "temperature": 0, "messages": [{"role": "user", "content": "Grüße"}], "max_tokens": 5}
 FILES = {
     "wsaios.toml": CONFIG.encode(),
     "pinned_job.py": JOB.encode(),
     "prompt.txt": b"Say {text}\n",
     "schema.json": json.dumps(SCHEMA).encode(),
+    "labels.txt": "Grüße: a greeting\ntwo words\n-1: anything else\n".encode(),
+    "many.jsonl": lines(MANY),
     "dot.png": base64.b64decode(PNG),
     "photos.zip": archive({"dot.png": base64.b64decode(PNG)}),
     "rows.jsonl": lines(ROWS),
@@ -169,6 +173,12 @@ COMMANDS = {
     "own model": "rows.jsonl --model own --prompt '{text}'",
     "openai file": "openai.jsonl",
     "openai file, other model": "openai.jsonl --model tuned --param seed=1",
+    "labels": f"rows.jsonl {ASK} --labels 'Grüße,two words,-1'",
+    "labels, file": f"rows.jsonl {ASK} --labels-file labels.txt",
+    "labels, system": f"rows.jsonl {ASK} --labels-file labels.txt --system 'Be brief.' --param max_tokens=99",
+    "sample": f"many.jsonl {ASK} --sample 4",
+    "sample, expect": f"many.jsonl {ASK} --labels-file labels.txt --sample 4 --expect right",
+    "expect": f"many.jsonl {ASK} --labels-file labels.txt --expect right",
 }
 """The arguments of ``wsaios batch run``."""
 
@@ -177,6 +187,7 @@ REQUESTS = {
     for name in (
         *("prompt", "system", "params", "schema", "attach", "then prompt", "cheap model", "prompt column"),
         *("messages column", "declared model", "embeddings", "own model", "openai file"),
+        *("labels", "labels, file", "labels, system", "sample", "sample, expect"),
     )
 }
 """The commands whose requests are recorded too."""
@@ -205,6 +216,10 @@ CALLS = {
     "caps": (ROWS, SAY | {"price": (1, 2), "max_cost": 5, "token_budget": 100_000, "running": 2, "outage_timeout": 60}),
     "handler": (ROWS, {"handler": "pinned_job:measure", "map": {"text": "id"}, "max_attempts": 5, "lane": "thread"}),
     "function": (ROWS, {"handler": "function"}),
+    "labels": (ROWS, SAY | {"labels": list(LABELS)}),
+    "labels with descriptions": (ROWS, SAY | {"labels": LABELS}),
+    "sample": (MANY, SAY | {"sample": 4}),
+    "sample, expect": (MANY, SAY | {"sample": 4, "expect": "right"}),
 }
 """The data and options of `wsaios.map`. `batch_keys.py` replaces the words for a frame, class or function."""
 
@@ -226,6 +241,8 @@ SUBMISSIONS = {
     "cheap model": ("model/big", TEMPLATE | {"cheap_model": "mini"}),
     "cheap model, other shares": ("model/big", TEMPLATE | {"cheap_model": "mini", "agreement": 0.8, "confidence": 0.7}),
     "embeddings": ("model/vectors", TEMPLATE),
+    "labels": ("model/big", TEMPLATE | {"labels": list(LABELS)}),
+    "labels with descriptions": ("model/big", TEMPLATE | {"labels": LABELS}),
 }
 """The handler and options with which `submit_many` and ``POST /batches`` get `ROWS`."""
 
@@ -242,5 +259,7 @@ UPLOADS = {
     "sheet": ("rows.xlsx", FORM | {"sheet": "second"}),
     "attach": ("photos.jsonl", FORM | {"attach": ["photo"]}),
     "openai file": ("openai.jsonl", {"handler": "model/big"}),
+    "labels": ("rows.jsonl", FORM | {"options": json.dumps({"labels": LABELS})}),
+    "sample": ("many.jsonl", FORM | {"sample": "4"}),
 }
 """The file and the form of ``POST /batches/upload``."""

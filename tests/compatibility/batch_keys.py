@@ -33,7 +33,7 @@ IDENTIFYING = ("key", "digest", "revisions", "request_digest", "idempotency_dige
 """The metadata by which a repeated submission finds its batch, or is refused."""
 DEFAULTS = {
     **dict.fromkeys(("hold", "max_cost", "token_budget", "prompt", "system", "schema", "params", "id_column")),
-    **dict.fromkeys(("finish_within_s", "cheap_model")),
+    **dict.fromkeys(("finish_within_s", "cheap_model", "labels")),
     **dict.fromkeys(("store_columns", "embeds", "reuse", "provider_batch"), False),
     "outage_timeout_s": 600,
     "on_stop": "fail",
@@ -42,7 +42,7 @@ DEFAULTS = {
     "confidence": 0.9,
     "expensive_handler": "",
 }
-"""The fields of a definition in release 0.3.0. Only other values are recorded, and fields that came later are not."""
+"""The fields of a definition in release 0.4.0. Only other values are recorded, and fields that came later are not."""
 FRAMES = {
     "pandas": lambda: importlib.import_module("pandas").DataFrame(cases.ROWS),
     "polars": lambda: importlib.import_module("polars").DataFrame(cases.ROWS),

@@ -3,6 +3,7 @@
 The name in that address is never resolved: the fake listens on 127.0.0.1, and clients reach it as their HTTP proxy.
 """
 
+import json
 import os
 import zlib
 from contextlib import contextmanager
@@ -17,7 +18,10 @@ URL = "http://provider.invalid/v1"
 
 
 def answer(request):
-    """Answer a request with attachments, or with logprobs. None leaves the others to the fake's usual answers."""
+    """Answer a request with labels, attachments or logprobs. None leaves the others to the fake's usual answers."""
+    fields = request.body.get("response_format", {}).get("json_schema", {}).get("schema", {}).get("properties", {})
+    if choices := {name: field["enum"][0] for name, field in fields.items() if "enum" in field}:
+        return chat(json.dumps(choices))
     content = request.body.get("messages", [{}])[-1].get("content")
     if isinstance(content, list):
         return chat(" ".join(part.get("text") or part["image_url"]["url"][-8:] for part in content))

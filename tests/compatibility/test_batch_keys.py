@@ -1,4 +1,4 @@
-"""Batches and requests have the keys that release 0.3.0 gave them. With another key, a user would pay again."""
+"""Batches and requests have the keys that the releases gave them. With another key, a user would pay again."""
 
 import json
 import sys
