@@ -25,6 +25,7 @@ ONLY ?=
 export PYTHON
 
 .PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-outside test-windows test-setup lint lint-js types arch pins reference generated proto check format
+.PHONY: test-slow-setup test-downloads test-slow-main test-rabbitmq test-openai-2
 .PHONY: crash reruns chaos simulate bench soak growth docs site clean FORCE
 
 help: ## show this list
@@ -77,14 +78,27 @@ test-setup: setup
 test: test-setup ## run the tests of every subsystem, except the slow ones
 	$(PYTEST) -m "not slow"
 
-test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and server outages
+test-slow-setup: $(READY)
 	@tools/apt_install.sh chromium prometheus iproute2 rabbitmq-server
 	-@$(PY) -m tests.servers.transformers_serve
-	$(PYTEST) -m slow -k "not rabbitmq"
-# Beside other tests, RabbitMQ takes minutes to start, and stalls.
-	$(PY) -m pytest tests/conformance/engine tests/integration/cluster -m slow -k rabbitmq
-# The OpenAI API again, with the previous major version of the official client.
 	@test -d $(OPENAI_2) || $(PY) -m pip -q --disable-pip-version-check install --no-deps --target $(OPENAI_2) $(OPENAI_2_PINS)
+
+# Each target installs what it needs. This one does so in advance, so that .ci/run can download during the fast tests.
+test-downloads: test-slow-setup
+	-$(PY) -m tests.outside --install
+	-tools/wine.sh $(CURDIR)/$(PY) $(WINE)
+
+test-slow: test-slow-main test-rabbitmq test-openai-2 ## run the slow tests: crash rounds, real timeouts and server outages
+
+test-slow-main: test-setup test-slow-setup
+	$(PYTEST) -m slow -k "not rabbitmq"
+
+# RabbitMQ needs a processor of its own. Beside the other slow tests, it takes minutes to start, and stalls.
+test-rabbitmq: test-setup test-slow-setup
+	$(PY) -m pytest tests/conformance/engine tests/integration/cluster -m slow -k rabbitmq
+
+# The OpenAI API again, with the previous major version of the official client.
+test-openai-2: test-setup test-slow-setup
 	PYTHONPATH=$(CURDIR)/$(OPENAI_2) $(PY) -m pytest tests/integration/openai_api $(PARALLEL) -m "not slow"
 
 test-all: export WSAIOS_ALL_TESTS = 1

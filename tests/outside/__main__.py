@@ -1,6 +1,6 @@
 """Run `wsaios batch run` and LangChain's tests against real servers. What passes directly must pass through WSAIOS.
 
-Usage: ``python -m tests.outside [--all] [--server NAME]``
+Usage: ``python -m tests.outside [--all] [--server NAME] [--install]``
 """
 
 import argparse
@@ -118,6 +118,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--all", action="store_true", help="run every test, not only the sample")
     parser.add_argument("--server", choices=SERVERS, help="use only this server")
+    parser.add_argument("--install", action="store_true", help="only install the servers, the model and the tests")
     arguments = parser.parse_args()
     if shutil.which("micromamba") is None:
         print("The outside suite is skipped, because it needs micromamba to install llama.cpp and Ollama.")
@@ -127,6 +128,8 @@ def main():
     except servers.Unavailable as error:
         print(f"The outside suite did not run, because {error}.")
         return int(arguments.all)
+    if arguments.install:
+        return 0
     for name in [each for each in os.environ if each.startswith(_FOREIGN) or each.lower().endswith("_proxy")]:
         del os.environ[name]
     problems = []
