@@ -39,7 +39,7 @@ class After(msgspec.Struct):
     now_us: int
     scenario: Scenario
     held: bool = False
-    only: int = 0
+    only: frozenset[int] | None = None
     counted: dict[tuple[int, str], list[int]] | None = None
 
     def shard(self, number: int) -> Shard:

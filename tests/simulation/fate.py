@@ -165,7 +165,7 @@ class Fate(Driver):
         """What only the owner's memory held is gone; who asked it something hears nothing."""
         self.inbox.clear()
         self.occupancy.forget()
-        self.held, self.only = False, 0
+        self.held, self.only = False, None
         self.known = Known()
         self.world.owner_died()
 

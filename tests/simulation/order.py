@@ -167,7 +167,7 @@ def _check_let(after: After) -> None:
     """Nothing has started that was not let."""
     for work in after.started:
         shard = after.shard(after.tables.live[work.attempts[0].task].shard)
-        let = not after.held and not after.paused(shard, work.lane) and after.only in {0, shard.batch}
+        let = not after.held and not after.paused(shard, work.lane) and (not after.only or shard.batch in after.only)
         require(let, Check.PAUSES, "a task of {} starts", shard)
         for sweep in cancels(after):
             if sweep.scope.kind == "lane" and not shard.lane:
@@ -221,7 +221,7 @@ def _waiting(after: After) -> Iterator[tuple[str, Waiting]]:
 
 
 def may_start(after: After, shard: Shard, lane: str) -> bool:
-    if after.paused(shard, lane) or (after.only and shard.batch != after.only) or held_back(after, shard):
+    if after.paused(shard, lane) or (after.only and shard.batch not in after.only) or held_back(after, shard):
         return False
     key = shard.concurrency_key
     return not key or after.occupancy.keyed(key) < limit_of(key)

@@ -326,10 +326,10 @@ class Degrade(msgspec.Struct):
     wanted: Degradation | None
 
 
-class RestrictToBatch(msgspec.Struct):
-    """Start only the tasks of this batch; 0 removes the restriction."""
+class RestrictToBatches(msgspec.Struct):
+    """Start only the tasks of these batches; None removes the restriction."""
 
-    batch: int
+    batches: frozenset[int] | None
 
 
 class SetQuotas(msgspec.Struct):
@@ -412,7 +412,7 @@ Event = (
     | ActOnJob
     | Hold
     | Degrade
-    | RestrictToBatch
+    | RestrictToBatches
     | SetQuotas
     | PutTrigger
     | ActOnTrigger

@@ -166,7 +166,7 @@ class Core:
             ev.WriteRecords: self._write_records,
             ev.Hold: self._hold,
             ev.Degrade: self.degraded_mode.change,
-            ev.RestrictToBatch: self._restrict_to_batch,
+            ev.RestrictToBatches: self._restrict_to_batches,
             ev.RequeueRunning: self._requeue_running,
             ev.PutTrigger: self.triggers.put,
             ev.ActOnTrigger: self.triggers.act,
@@ -498,8 +498,9 @@ class Core:
             self._stopping = stopping
             self.table.commit.facts.append((*_STOPPING, stopping or None))
 
-    def _restrict_to_batch(self, event: ev.RestrictToBatch) -> None:
-        self.cycle.only = self.cycle.stops.followed = event.batch
+    def _restrict_to_batches(self, event: ev.RestrictToBatches) -> None:
+        self.table.effects.recalls |= event.batches is not None and bool((self.cycle.only or set()) - event.batches)
+        self.cycle.only, self.cycle.stops.followed = event.batches, event.batches or frozenset()
         self.cycle.wake("only")
         free_keys(self.table)
 

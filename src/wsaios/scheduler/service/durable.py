@@ -201,7 +201,7 @@ class DurableService:
             if option in given and (option, given[option]) != ("tenant", tenant):
                 raise InvalidInput(option, f"not an option of a child: {reason}")
         batch = core.table.batches.get(core.table.shards[parent.shard].batch)
-        if core.cycle.only:
+        if core.cycle.only is not None:
             raise InvalidInput(
                 "call", "this process runs only one batch; run the function in a scheduler or `wsaios work`"
             )

@@ -16,7 +16,7 @@ from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.batch_progress import BatchProgress
 from wsaios.kernel.config_version import ModelUpdate
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
-from wsaios.kernel.ports.events import Hold, RestrictToBatch
+from wsaios.kernel.ports.events import Hold, RestrictToBatches
 from wsaios.kernel.task import MODEL, Batch, HandlerSpec, Outcome
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
@@ -122,7 +122,7 @@ class OwnScheduler(FileHost):
             listener.note(note)
         if self._refusal is not None:
             raise self._refusal
-        wiring.loop.post(RestrictToBatch(batch.id))
+        wiring.loop.post(RestrictToBatches(frozenset({batch.id})))
         wiring.loop.post(Hold(held=False))
 
     async def wait(self, batch: Batch) -> None:

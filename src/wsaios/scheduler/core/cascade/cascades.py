@@ -200,4 +200,4 @@ class Cascades:
     def _may_run(self, batch: Batch) -> bool:
         paused, cycle = self._table.paused, self._cycle
         is_paused = "all:*" in paused or f"batch:{batch.id}" in paused
-        return not (is_paused or cycle.held or cycle.only not in {0, batch.id} or self._is_sweeping())
+        return not (is_paused or cycle.held or cycle.excludes(batch.id) or self._is_sweeping())

@@ -65,7 +65,7 @@ class Cycle:
         self.bulk_held = ""
         self.emptied: frozenset[str] = frozenset()
         self.stalled: frozenset[str] = frozenset()
-        self.only = 0
+        self.only: frozenset[int] | None = None
         self.first = 0
         self.quarantine = Quarantine(table, self._start_alone, self._resume, self.allows)
         self.stops = Stops(table)
@@ -123,7 +123,7 @@ class Cycle:
         if self.caps.accounts:
             self.caps.run()
         if self.provider_rows.used and not self.held:
-            self.provider_rows.run(self.only)
+            self.provider_rows.run(self.excludes)
         if self.stops.failing and not self.held:
             self.stops.run()
 
@@ -212,10 +212,14 @@ class Cycle:
         """Return whether no pause or batch restriction blocks the window's tasks."""
         return self.allows(window.shard, window.lane)
 
+    def excludes(self, batch: int) -> bool:
+        """Return whether this process is restricted to other batches. `batch` is 0 for a task outside any."""
+        return self.only is not None and batch not in self.only
+
     def allows(self, shard: Shard, lane: str) -> bool:
         """Return whether no pause, batch restriction or degraded mode blocks the shard's tasks."""
         paused = self._paused()
-        if (self.only and shard.batch != self.only) or (self.bulk_held and not shard.grade):
+        if self.excludes(shard.batch) or (self.bulk_held and not shard.grade):
             return False
         return not paused or not {"all:*", f"lane:{lane}", f"batch:{shard.batch}"} & paused
 
@@ -430,7 +434,7 @@ class Cycle:
         self._stage_room = self._room_in_next_stage(shard) if shard.batch else MANY
         if paused and shard.batch and f"batch:{shard.batch}" in paused:
             window.parked = "pause"
-        elif self.only and shard.batch != self.only:
+        elif self.excludes(shard.batch):
             window.parked = "only"
         elif self.bulk_held and not shard.grade:
             window.parked = "degraded"

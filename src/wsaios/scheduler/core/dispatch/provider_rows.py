@@ -153,16 +153,16 @@ class ProviderRows:
         own = (each for each in windows if each.shard.batch == number and handler in {None, each.shard.handler})
         return any(each.place() is not None for each in own)
 
-    def run(self, only: int) -> None:
+    def run(self, is_excluded: Callable[[int], bool]) -> None:
         """Switch the batches that are short of time to online calls, and let the parked windows be examined again.
 
-        A batch is not switched while it is paused, or while the process is restricted to another batch, whose id is
-        `only`. Its jobs continue at the provider.
+        A batch is not switched while it is paused, or while the process is restricted to other batches. Its jobs
+        continue at the provider.
         """
         table, self.again_us = self._table, None
         self._watched &= table.batches.keys()
         for number in sorted(self._watched):
-            if only in {0, number} and not {"all:*", f"batch:{number}"} & table.paused:
+            if not is_excluded(number) and not {"all:*", f"batch:{number}"} & table.paused:
                 self._check_time(table.batches[number])
         for window in map(table.executor.windows.get, sorted(self._parked)):
             if window is not None and window.parked == SENDING:

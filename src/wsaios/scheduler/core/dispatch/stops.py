@@ -23,13 +23,13 @@ class Stops:
 
     Attributes:
         failing: For each stopped batch whose remaining rows are being failed, the failure that they get.
-        followed: The batch whose stop is not logged, because this process runs only it and reports the stop itself.
+        followed: The batches whose stops are not logged, because the runs that follow them report those themselves.
     """
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
         self.failing: dict[int, Failure] = {}
-        self.followed: int | None = None
+        self.followed: frozenset[int] = frozenset()
         for batch in table.batches.values():
             stop = stop_of(batch.meta)
             if stop is not None and not pauses(definition_of(batch.meta), stop) and not self._paused(batch):
@@ -43,7 +43,7 @@ class Stops:
         batch.meta[STOP] = msgspec.to_builtins(stop)
         table.touch_batch(batch)
         table.effects.recalls = True
-        if batch.id != self.followed:
+        if batch.id not in self.followed:
             table.warn("a batch has stopped", batch=encode(batch.id, "batch"), reason=str(stop))
         if pauses(definition_of(batch.meta), stop):
             table.paused.add(key)
