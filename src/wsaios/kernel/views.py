@@ -172,6 +172,7 @@ class RowResult(msgspec.Struct, frozen=True):
         model: In a batch with a cheap model, the one of the two whose answer the row has; otherwise empty.
         prompt_warning: ``"cut"`` if the server read only a part of the prompt, ``"blank"`` if the row had no text for
             it, and otherwise empty. Only `BatchRowsOf` gives ``"blank"``.
+        handler: In a batch with several stages, the one at which the row ended without a result; otherwise empty.
     """
 
     row: int
@@ -185,6 +186,7 @@ class RowResult(msgspec.Struct, frozen=True):
     thinking: str = ""
     model: str = ""
     prompt_warning: str = ""
+    handler: str = ""
 
 
 BLANK_PROMPT: Final = "blank"

@@ -94,6 +94,14 @@ def test_a_failed_row_counts_as_wrong_and_keeps_its_number(run, batch, provider)
     batch("export", summary["id"], "--out", "export.csv", "--keep-columns")
     exported = [(int(row["row"]), row["input_id"], row["text"]) for row in read("export.csv")]
     assert exported == [(each, f"k{each}", f"row {each}") for each in DRAWN]
+    assert [row["correct"] for row in read("export.csv")] == [row["correct"] for row in read("trial.csv")]
+
+
+def test_an_export_grades_from_the_ledger_once_the_input_is_gone(run, batch):
+    summary = run("--sample", "5", "--expect", "KIND", "--json")
+    Path("in.csv").unlink()
+    batch("export", summary["id"], "--out", "export.csv")
+    assert [row["correct"].lower() for row in read("export.csv")] == [str(each % 2 == 1).lower() for each in DRAWN]
 
 
 def test_changing_the_right_answers_pays_for_nothing(run, provider):

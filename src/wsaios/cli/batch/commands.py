@@ -146,7 +146,7 @@ def errors(
 
     from wsaios.cli.views import error_json, error_lines, unsuccessful
     from wsaios.kernel.errors import InputError
-    from wsaios.sdk.batch.result_files import RowId
+    from wsaios.sdk.batch.result_reader import RowId
     from wsaios.sdk.batch.row_ids import ids_of
     from wsaios.sdk.trial.trial import sample_in
 

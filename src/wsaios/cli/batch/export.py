@@ -16,6 +16,7 @@ from wsaios.sdk.batch.export import BatchExport
 from wsaios.sdk.batch.result_files import Paths, refuse_held, temp_path
 from wsaios.sdk.batch.row_ids import OriginalInput
 from wsaios.sdk.remote.client import AsyncClient
+from wsaios.sdk.trial.trial import EXPECT
 from wsaios.system import files
 
 
@@ -71,7 +72,8 @@ def _refuse_existing(path: Path, url: str, batch: BatchView, *, overwrite: bool)
 
 def _original_input(batch: BatchView, *, keep_columns: bool) -> OriginalInput | None:
     """Return the input of a batch from ``batch run``, if it has something to add and is still as it was."""
-    if not isinstance(batch.meta.get("input"), str) or not (keep_columns or batch.meta.get("id")):
+    grades = EXPECT in batch.meta and not batch.stores_columns
+    if not isinstance(batch.meta.get("input"), str) or not (keep_columns or grades or batch.meta.get("id")):
         return None
     try:
         return OriginalInput(batch.meta, batch.rows)
@@ -79,6 +81,7 @@ def _original_input(batch: BatchView, *, keep_columns: bool) -> OriginalInput | 
         if batch.stores_columns:
             return None
         effects = ["there is no column input_id"] if batch.meta.get("id") else []
+        effects += ["there is no column correct"] if grades else []
         effects += ["the rows' arguments take the place of its columns"] if keep_columns and not batch.then else []
         effect = f", so {' and '.join(effects)}" if effects else ""
         print_stderr(printable(f"wsaios: the batch's input cannot be used{effect}: {error.spelled(flag_spelling)}"))

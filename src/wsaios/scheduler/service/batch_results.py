@@ -1,21 +1,23 @@
 """Read the rows of a batch a page at a time, in input order: their outcomes, ids, inputs and fields."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from itertools import chain, islice
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.kernel.batch_definition import definition_of
+from wsaios.kernel.batch_definition import definition_of, handlers_of
 from wsaios.kernel.blobs import MARK
 from wsaios.kernel.cascade import is_kept
 from wsaios.kernel.errors import NotPossible, UnknownTask
-from wsaios.kernel.ids import IdRange, decode, encode, walk
+from wsaios.kernel.ids import IdRange, decode, encode
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, BatchState, Failure
+from wsaios.kernel.task import MODEL, Batch, BatchState, Failure, Outcome
+from wsaios.kernel.usage import NOTHING
 from wsaios.kernel.value_type import ValueType
 from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, RowResult
 from wsaios.scheduler.planning.json_schema import schema_fields
@@ -33,6 +35,7 @@ RESULT_TYPE: Final = "result_type"
 INPUT_IDS: Final = "input_ids"
 """The records in which release 0.2.0 stored an upload's ids, `IDS_PER_RECORD` under each key ``BATCH/ROWS_BEFORE``."""
 IDS_PER_RECORD: Final = 1000
+_SUCCEEDED: Final = State.SUCCEEDED.word
 _PAGE_BYTES: Final = 8 << 20
 _ARGUMENT_BYTES: Final = 4 << 20
 _ARGUMENTS_PER_QUERY: Final = 100
@@ -42,34 +45,30 @@ _decode_ids: Final = msgspec.json.Decoder(list[str | int | None]).decode
 async def results_page(waits: WaitService, batch: Batch, after: int, limit: int) -> list[RowResult]:
     """Return up to `limit` rows that follow the first `after`; fewer once their results exceed 8 MiB."""
     window = list(_window(batch, after, limit))
-    found: dict[int, tuple[str, bytes, Failure | None, bool]] = {}
-    thinking: dict[int, str] = {}
-    models: dict[int, str] = {}
-    warnings: dict[int, str] = {}
-    size_bytes, last, cheap_model = 0, 0, definition_of(batch.meta).cheap_model
+    rows = {number: row for row, number in enumerate(chain(*(each.span(0, each.length) for each in window)), after + 1)}
+    found: dict[int, RowResult] = {}
+    size_bytes, stages, cheap_model = 0, handlers_of(batch), definition_of(batch.meta).cheap_model
     async for outcome, result in waits.outcomes([(part.first, part.length) for part in window]):
-        state = State(outcome.state)
-        failure = None if state == State.SUCCEEDED else outcome.failure or Failure("", outcome.body.reason or "")
-        truncated = failure is None and outcome.body.spend is not None and outcome.body.spend.truncated > 0
-        found[outcome.id] = (state.word, result, failure, truncated)
-        thinking[outcome.id] = outcome.body.thinking
-        if cheap_model is not None and failure is None:
-            models[outcome.id] = cheap_model if is_kept(outcome.body.cascade) else batch.handler.removeprefix(MODEL)
-        if failure is None and outcome.body.spend is not None and outcome.body.spend.cut_prompts:
-            warnings[outcome.id] = CUT_PROMPT
+        found[outcome.id] = _row_result(rows[outcome.id], outcome, result, stages, cheap_model)
         size_bytes += len(result) + len(outcome.body.thinking)
         if size_bytes > _PAGE_BYTES:
-            last = outcome.id
+            rows = dict(islice(rows.items(), rows[outcome.id] - after))
             break
-    absent = ("pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished", b"", None, False)
-    page = []
-    for row, number in enumerate(walk(window), after + 1):
-        thought, model, warning = (each.get(number, "") for each in (thinking, models, warnings))
-        ending = found.get(number, absent)
-        page.append(RowResult(row, encode(number), *ending, thinking=thought, model=model, prompt_warning=warning))
-        if number == last:
-            break
-    return page
+    absent = "pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished"
+    return [found.get(number) or RowResult(row, encode(number), absent, b"", None) for number, row in rows.items()]
+
+
+def _row_result(row: int, outcome: Outcome, result: bytes, stages: Sequence[str], cheap_model: str | None) -> RowResult:
+    body, name = outcome.body, encode(outcome.id)
+    if outcome.state != State.SUCCEEDED:
+        failure = outcome.failure or Failure("", body.reason or "")
+        stage = stages[-1 - len(body.then)] if len(stages) > 1 else ""
+        return RowResult(row, name, State(outcome.state).word, result, failure, thinking=body.thinking, handler=stage)
+    spend, model = body.spend or NOTHING, ""
+    if cheap_model is not None:
+        model = cheap_model if is_kept(body.cascade) else stages[0].removeprefix(MODEL)
+    warning = CUT_PROMPT if spend.cut_prompts else ""
+    return RowResult(row, name, _SUCCEEDED, result, None, spend.truncated > 0, None, b"", body.thinking, model, warning)
 
 
 async def with_input_ids(records: RecordService, batch: Batch, page: list[RowResult]) -> list[RowResult]:

@@ -21,6 +21,9 @@ STANDARD_INPUT: Final = "-"
 class InputFile:
     """A regular file, or a temporary copy of standard input. `source` is its name in error messages."""
 
+    is_whole = True
+    """Whether its table has all columns."""
+
     def __init__(self, source: str) -> None:
         """Check the file without reading it.
 

@@ -45,7 +45,8 @@ from wsaios.sdk.batch.plan_identity import key_of, model_fingerprints, revisions
 from wsaios.sdk.batch.plan_trial import plan_trial
 from wsaios.sdk.batch.prompts import prompts_of
 from wsaios.sdk.batch.request import BatchRequest, check_combination
-from wsaios.sdk.batch.result_files import Paths, RowId
+from wsaios.sdk.batch.result_files import Paths
+from wsaios.sdk.batch.result_reader import Ask, ResultReader, RowId
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
@@ -157,12 +158,14 @@ class BatchPlan(msgspec.Struct, frozen=True):
         is_own = not self.request.then and self.request.given(("schema", "labels"))
         return self.layout.answer is not None and not is_own
 
-    def tally(self) -> Tally:
-        """Return new counts for the results. A later stage replaces the labels, so they are then not counted."""
-        prompts = self.intake.prompts
-        return Tally(None if prompts is None or self.request.then else prompts.labels)
+    def reader(self, ask: Ask, batch: int) -> ResultReader:
+        """Return a reader for the results of the plan's batch."""
+        prompts, blank_rows = self.intake.prompts, self.table.findings.blank_rows
+        # A later stage replaces the labels, so they are then not counted.
+        tally, trial = Tally(None if prompts is None or self.request.then else prompts.labels), self._trial_results()
+        return ResultReader(ask, batch, numbers=self.table.only, tally=tally, trial=trial, blank_rows=blank_rows)
 
-    def trial_results(self) -> TrialResults | None:
+    def _trial_results(self) -> TrialResults | None:
         """Return a new collector for the results of a trial. A sample shows its first rows as examples."""
         if self.trial is None:
             return None
@@ -187,6 +190,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "id": request.id_column,
             "limit": request.limit,
             **({} if self.table.only is None else {SAMPLE: self.table.only}),
+            **({} if self.trial is None else self.trial.meta()),
             "handler": request.callee,
             "lane": request.lane,
             "batch_size": request.batch_size,

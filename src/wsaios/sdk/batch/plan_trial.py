@@ -40,6 +40,6 @@ def plan_trial(
         grader = Grader.of(column, schema, decimal_comma=table.decimal_comma)
         cells = islice(file.rows_with(column, table), request.limit)
         rows, expected = read_expected(cells, column, grader, file.source, note)
-        trial = Trial(rows, draw(rows, request.sample, expected), expected, grader)
+        trial = Trial(rows, draw(rows, request.sample, expected), expected, grader, column if file.is_whole else None)
     table.only = trial.numbers
     return trial

@@ -9,9 +9,9 @@ from wsaios.kernel.usage import BILLION, NOTHING
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api.requests import BatchProgressOf, BatchStatusOf, ListBatches
 from wsaios.sdk.batch.changes import ROW_CONTENT, differences
-from wsaios.sdk.batch.export import Ask
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.repricing import at_current_price
+from wsaios.sdk.batch.result_reader import Ask
 from wsaios.sdk.trial.report import Projection
 from wsaios.sdk.trial.trial import SAMPLE
 

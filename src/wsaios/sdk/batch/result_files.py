@@ -13,17 +13,16 @@ from typing import IO, Any, Final, TypeVar
 import msgspec
 
 from wsaios.inference.formats.batch_lines import error_line, output_line
-from wsaios.kernel.cascade import is_kept
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ids import decode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Outcome
-from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT
+from wsaios.kernel.task import Failure
+from wsaios.kernel.views import RowResult
 from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.kept_columns import KeptColumns
-from wsaios.sdk.batch.tally import Tally
-from wsaios.sdk.trial.report import TrialResults
+from wsaios.sdk.batch.result_reader import ResultRow, RowId
 from wsaios.system import files
 from wsaios.tables.output.formats import check_extension, writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
@@ -33,10 +32,8 @@ from wsaios.tables.output.table import Table
 _BUFFER_BYTES: Final = 1 << 20
 _ERROR_COLUMNS: Final = ("id", "row", "type", "message")
 _PLAIN: Final = ResultLayout.of()
-_SUCCEEDED: Final = int(State.SUCCEEDED)
 _encode: Final = msgspec.json.Encoder().encode
 _T = TypeVar("_T")
-RowId = str | int
 
 
 class Paths(msgspec.Struct, frozen=True):
@@ -87,8 +84,6 @@ class ResultFiles:
 
     `stages` are the handlers that a row passes through. If there are several, an error names the one that failed.
     `results` and `errors` collect JSON lines, which `finish` converts if the output has another format.
-    `truncated` counts the results that may be incomplete, and `tally` their labels and warnings.
-    `trial` grades them, if it is set.
     """
 
     def __init__(
@@ -101,69 +96,55 @@ class ResultFiles:
         layout: ResultLayout,
         *,
         openai_format: bool = False,
-        cheap_model: str | None = None,
     ) -> None:
-        self._cheap_model = cheap_model
         self._openai_format = openai_format
         self._paths = paths
         self._stages = stages
         self._results = results
         self._errors = errors
         self._failed = False
-        self._any_thinking = False
+        self._any_thinking = self._any_truncated = self._any_warning = False
         self._error_thinking = False
-        self.truncated = 0
-        self.tally = Tally(None)
-        self.trial: TrialResults | None = None
         self._layout = layout
         self._inputs = None if kept is None else kept.values()
         self._write_table = writer_for(paths.results)
         self._stop = threading.Event()
 
-    def add(self, number: int, row_id: RowId, outcome: Outcome, result: bytes, *, blank: bool = False) -> None:
-        """Write the outcome of data row `number` (counted from 1). `blank` says that it had no text for its prompt."""
-        truncated = outcome.state == _SUCCEEDED and outcome.body.spend is not None and outcome.body.spend.truncated > 0
-        self.truncated += truncated
-        warning = self._count(outcome, result, blank=blank)
+    def add(self, row: ResultRow, row_id: RowId) -> None:
+        """Write a finished row."""
+        outcome, layout = row.outcome, self._layout
         if self._openai_format:
-            self._add_openai_line(str(row_id), outcome, result)
+            self._add_openai_line(str(row_id), outcome)
             return
         more = {} if self._inputs is None else next(self._inputs, {})
-        if self.trial is not None:
-            failed = outcome.state != _SUCCEEDED
-            correct = self.trial.add(number, None if failed else msgspec.json.decode(result), failed=failed)
-            more = more if self._layout.correct is None else {self._layout.correct: correct, **more}
-        if thinking := outcome.body.thinking:
-            more = {self._layout.thinking: thinking, **more}
-        if warning:
-            more = {self._layout.prompt_warning: warning, **more}
-        if outcome.state == _SUCCEEDED:
-            if self._layout.model is not None:
-                model = self._cheap_model if is_kept(outcome.body.cascade) else self._stages[0].removeprefix(MODEL)
-                more = {self._layout.model: model, **more}
-            self._add_result(row_id, result, {self._layout.truncated: True, **more} if truncated else more, None)
-            return
-        failure, word = outcome.failure, State(outcome.state).word
-        kind = failure.kind if failure is not None else word.capitalize()
-        message = failure.message if failure is not None else outcome.body.reason or word
-        error = {"id": row_id, "row": number, "type": kind, "message": message}
+        if layout.correct is not None:
+            more = {layout.correct: row.correct, **more}
+        if thinking := outcome.thinking:
+            more = {layout.thinking: thinking, **more}
+        if row.warning:
+            more, self._any_warning = {layout.prompt_warning: row.warning, **more}, True
+        if (failure := outcome.failure) is None:
+            if layout.model is not None:
+                more = {layout.model: outcome.model, **more}
+            if outcome.truncated:
+                more, self._any_truncated = {layout.truncated: True, **more}, True
+            self._add_result(row_id, outcome.result, more, None)
+        else:
+            self._add_error(row, row_id, failure, more)
+
+    def _add_error(self, row: ResultRow, row_id: RowId, failure: Failure, more: dict[str, Any]) -> None:
+        outcome = row.outcome
+        kind = failure.kind or outcome.state.capitalize()
+        message = failure.message if failure.kind else failure.message or outcome.state
+        error = {"id": row_id, "row": row.number, "type": kind, "message": message}
         if len(self._stages) > 1:
-            error["handler"] = self._stages[-1 - len(outcome.body.then)]
-        if thinking:
-            error["thinking"], self._error_thinking = thinking, True
+            error["handler"] = outcome.handler or None  # an owner of an earlier release does not tell it
+        if outcome.thinking:
+            error["thinking"], self._error_thinking = outcome.thinking, True
         self._errors.write(_encode(error) + b"\n")
         self._failed = True
         if self._layout.error is not None:
             self._add_result(row_id, b"null", more, error_text(kind, message))
-
-    def _count(self, outcome: Outcome, result: bytes, *, blank: bool) -> str:
-        """Add a row to `tally`, and return the warning about its prompt, if any."""
-        is_cut = outcome.state == _SUCCEEDED and outcome.body.spend is not None and outcome.body.spend.cut_prompts > 0
-        if warning := BLANK_PROMPT if blank else CUT_PROMPT if is_cut else "":
-            self.tally.warnings[warning] += 1
-        if self.tally.labels is not None and outcome.state == _SUCCEEDED:
-            self.tally.add_label(msgspec.json.decode(result))
-        return warning
 
     def _add_result(self, row_id: RowId, result: bytes, more: dict[str, Any], error: str | None) -> None:
         if self._layout.error is not None:
@@ -172,11 +153,13 @@ class ResultFiles:
         rest = b"," + _encode(more)[1:-1] if more else b""
         self._results.write(b'{"id":%b,"result":%b%b}\n' % (_encode(row_id), result, rest))
 
-    def _add_openai_line(self, custom_id: str, outcome: Outcome, result: bytes) -> None:
-        if outcome.state == _SUCCEEDED:
-            self._results.write(output_line(outcome.id, custom_id, result))
+    def _add_openai_line(self, custom_id: str, outcome: RowResult) -> None:
+        task, failure = decode(outcome.id), outcome.failure
+        if failure is None:
+            self._results.write(output_line(task, custom_id, outcome.result))
         else:
-            self._errors.write(error_line(outcome.id, custom_id, outcome.state, outcome.failure))
+            state = State[outcome.state.upper()]
+            self._errors.write(error_line(task, custom_id, state, failure if failure.kind else None))
             self._failed = True
 
     async def finish(self) -> list[str]:
@@ -236,9 +219,9 @@ class ResultFiles:
         return layout.table(
             self._results,
             self._stop,
-            any_truncated=self.truncated > 0,
+            any_truncated=self._any_truncated,
             any_thinking=self._any_thinking,
-            any_warning=bool(self.tally.warnings),
+            any_warning=self._any_warning,
             as_lines=as_lines,
             skip=skip,
         )
@@ -271,7 +254,6 @@ def result_files(
     layout: ResultLayout = _PLAIN,
     *,
     openai_format: bool = False,
-    cheap_model: str | None = None,
 ) -> Iterator[ResultFiles]:
     """Open the temporary output files, and delete on exit those that were not installed.
 
@@ -283,9 +265,7 @@ def result_files(
     """
     try:
         with _open_lines(paths.results) as results, _open_lines(paths.errors) as errors:
-            yield ResultFiles(
-                paths, stages, results, errors, kept, layout, openai_format=openai_format, cheap_model=cheap_model
-            )
+            yield ResultFiles(paths, stages, results, errors, kept, layout, openai_format=openai_format)
     except OSError as error:
         hint = "nothing is lost, run the same command again" + rerun_suffix
         reason = f"{paths.results} cannot be written: {error.strerror or error}; " + hint

@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.kernel.errors import InputError
 from wsaios.sdk.batch.input_file import STANDARD_INPUT, InputFile, InputTable
-from wsaios.sdk.batch.result_files import RowId
+from wsaios.sdk.batch.result_reader import RowId
 from wsaios.sdk.batch.rows.reader import text_column
 from wsaios.sdk.trial.trial import SAMPLE
 from wsaios.tables.formats.mapping import row_id

@@ -172,13 +172,12 @@ class BatchRun:
         self._listener.note(f"{earlier.id} stays in the ledger{state}; to write its results: " + command)
 
     async def _wrote_files(self, view: BatchView) -> bool:
-        batch = await asyncio.to_thread(lambda: self._scheduler.ledger.reads().batch(decode(view.id, "batch")))
-        return batch is not None and await wrote_files(self._plan, self._scheduler, batch)
+        return await wrote_files(self._plan, self._scheduler.ask, view)
 
     async def _write(self, batch: Batch, guard: OutputGuard) -> None:
-        plan, blank_rows = self._plan, self._plan.table.findings.blank_rows
-        async with temporary_files(plan, self._scheduler, batch, plan.row_ids(), self._listener, blank_rows) as files:
-            self._truncated, self._tally, self._trial = files.truncated, files.tally, files.trial
+        plan, reader = self._plan, self._plan.reader(self._scheduler.ask, batch.id)
+        async with temporary_files(plan, reader, plan.row_ids(), self._listener) as files:
+            self._truncated, self._tally, self._trial = reader.tally.truncated, reader.tally, reader.trial
             if held := await why_held(*plan.paths.existing()):
                 self._paths = Paths.of(str(free_name(plan.paths.results)))
                 plan.warn(f"{held}, so the results go to {self._paths.results}")

@@ -49,7 +49,8 @@ class InputRows(InputFile):
         needed = [name for name in names if folded(name) in forms]
         # If a column is missing, the error lists those that exist.
         complete = all(any(folded(each).startswith(folded(name)) for name in needed) for each in wanted)
-        records, left_out = self._rows.records(needed if only_wanted and wanted and complete else names), {}
+        self.is_whole = not (only_wanted and wanted and complete)
+        records, left_out = self._rows.records(names if self.is_whole else needed), {}
         self._encode_images(records, [name for name in needed if folded(name) in self._attach])
         try:
             lines = _encoder.encode_lines(records)

@@ -1,4 +1,4 @@
-"""Count the labels and the warnings in a batch's results, for its summary."""
+"""Count the states, the labels and the warnings in a batch's results, for its summary."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -16,7 +16,9 @@ class Tally:
 
     def __init__(self, labels: Mapping[str, str] | None) -> None:
         self.labels = None if labels is None else dict.fromkeys(labels, 0)
+        self.states: Counter[str] = Counter()
         self.warnings: Counter[str] = Counter()
+        self.truncated = 0
 
     def add_label(self, result: object) -> None:
         """Count a row's result, which may have logprobs."""

@@ -1,19 +1,20 @@
 """Write the rows of a finished batch to temporary output files, to install them or to compare them."""
 
-from collections.abc import AsyncIterator, Container, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
 from itertools import count, islice
 
 from msgspec.structs import replace
 
 from wsaios.kernel.errors import InputError, LedgerBroken
-from wsaios.kernel.ids import IdRange, encode, walk
-from wsaios.kernel.task import Batch
+from wsaios.kernel.ids import decode
+from wsaios.kernel.views import BatchView
 from wsaios.scheduler.service.batch_results import FIELDS
-from wsaios.sdk.batch.driver import CHUNK_ROWS, BatchListener, FileHost
+from wsaios.sdk.batch.driver import BatchListener
 from wsaios.sdk.batch.kept_columns import KeptColumns
 from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.batch.result_files import ResultFiles, RowId, result_files
+from wsaios.sdk.batch.result_files import ResultFiles, result_files
+from wsaios.sdk.batch.result_reader import WITHOUT_OUTCOME, Ask, ResultReader, RowId
 from wsaios.sdk.progress.displays import SilentProgress
 from wsaios.sdk.trial.trial import SAMPLE
 from wsaios.tables.output.layout import ResultLayout
@@ -21,47 +22,25 @@ from wsaios.tables.output.layout import ResultLayout
 
 @asynccontextmanager
 async def temporary_files(
-    plan: BatchPlan,
-    host: FileHost,
-    batch: Batch,
-    row_ids: Iterator[RowId],
-    listener: BatchListener,
-    blank_rows: Container[int] = (),
+    plan: BatchPlan, reader: ResultReader, row_ids: Iterator[RowId], listener: BatchListener
 ) -> AsyncIterator[ResultFiles]:
-    """Yield the complete temporary files of a batch. Those that are not installed are deleted on exit.
-
-    `blank_rows` are the numbers of the rows to mark because they had no text for their prompt.
-    """
-    listener.phase("write", batch.rows)
-    expected_rows = zip(walk([IdRange(*part) for part in batch.ranges]), row_ids, strict=True)
-    with result_files(
-        plan.paths,
-        plan.request.stages,
-        plan.request.rerun_suffix(accepted=True),
-        plan.kept,
-        plan.layout,
-        openai_format=plan.openai_format,
-        cheap_model=plan.request.cheap_model,
-    ) as files:
-        files.tally, files.trial = plan.tally(), plan.trial_results()
-        number, in_input = 0, plan.table.only
-        async for outcome, result in host.outcomes(batch):
-            task, row_id = next(expected_rows)
-            if outcome.id != task:
-                raise LedgerBroken(host.url, f"row {number + 1} of {encode(batch.id, 'batch')} has no outcome")
-            number += 1
-            row = number if in_input is None else in_input[number - 1]
-            files.add(row, row_id, outcome, result, blank=row in blank_rows)
-            if number % CHUNK_ROWS == 0:
-                listener.advance(number)
-        if next(expected_rows, None) is not None:
-            raise LedgerBroken(host.url, f"row {number + 1} of {encode(batch.id, 'batch')} has no outcome")
+    """Yield the complete temporary files of a finished batch. Those that are not installed are deleted on exit."""
+    listener.phase("write", plan.checked.rows)
+    stages, suffix = plan.request.stages, plan.request.rerun_suffix(accepted=True)
+    with result_files(plan.paths, stages, suffix, plan.kept, plan.layout, openai_format=plan.openai_format) as files:
+        async for page in reader.pages():
+            for row, row_id in zip(page, row_ids, strict=False):
+                if row.outcome.state in WITHOUT_OUTCOME:
+                    raise LedgerBroken("the ledger", f"row {row.outcome.row} of {reader.name} has no outcome")
+                files.add(row, row_id)
+            listener.advance(page[-1].outcome.row)
+        next(row_ids, None)  # reading past the last row verifies the input
         for warning in await files.finish():
             listener.note(warning)
         yield files
 
 
-async def wrote_files(plan: BatchPlan, host: FileHost, batch: Batch) -> bool:
+async def wrote_files(plan: BatchPlan, ask: Ask, batch: BatchView) -> bool:
     """Return whether the plan's existing files are exactly what another finished batch writes.
 
     The ids and the kept columns come from the plan's input, so the rows that the batch read must still lead it.
@@ -82,7 +61,8 @@ async def wrote_files(plan: BatchPlan, host: FileHost, batch: Batch) -> bool:
     widest = ResultLayout.of(inputs=inputs, fields=meta.get(FIELDS, ()), keep_failed=True, names_model=names_model)
     theirs = replace(plan, request=request, kept=kept, layout=widest, trial=None)
     row_ids = islice((plan.table.only or count(1)) if request.id_column is None else theirs.row_ids(), batch.rows)
+    reader = ResultReader(ask, decode(batch.id, "batch"), numbers=plan.table.only, blank_rows=())
     with suppress(InputError, LedgerBroken):  # the input lacks the id column, or rows have been pruned
-        async with temporary_files(theirs, host, batch, row_ids, SilentProgress()) as files:
+        async with temporary_files(theirs, reader, row_ids, SilentProgress()) as files:
             return not files.differ() or (not plan.openai_format and await files.only_add_columns())
     return False

@@ -165,7 +165,7 @@ class Rounds:
                     raise
                 self.spent += driver.spent
                 if (stop := driver.stopped) is None:
-                    await results.read(host, batch, listener)
+                    await results.read(plan, host.ask, batch.id, listener)
                     self.answers[at].projections += filter(None, [await project(plan, host.ask, batch)])
                     return results
         if stop.reason == "cap":

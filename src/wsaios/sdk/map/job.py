@@ -2,7 +2,6 @@
 
 import os
 import sys
-from collections import Counter
 from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
@@ -16,7 +15,7 @@ from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.reuse import REUSED
-from wsaios.kernel.views import BLANK_PROMPT, BatchView, amount
+from wsaios.kernel.views import BatchView, amount
 from wsaios.scheduler.api.requests import ListBatches
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.batch.changes import PAYS_AGAIN, describe_no_work, describe_usage, is_related
@@ -169,7 +168,7 @@ class MapJob:
             await driver.announce(found, await self._previous(host))
             batch = await driver.start(found)
         await driver.follow(batch)
-        await self._results.read(host, batch, self._listener)
+        await self._results.read(self.plan, host.ask, batch.id, self._listener)
         if driver.stopped is None:
             self.projection = await project(self.plan, host.ask, batch)
 
@@ -193,11 +192,7 @@ class MapJob:
         Raises:
             BatchStopped: the batch has stopped by itself.
         """
-        frame, driver = self._frame, self._driver
-        if blank := self.plan.table.findings.blank_rows:
-            self._results.warnings |= {at: BLANK_PROMPT for at, each in enumerate(self.plan.numbers) if each in blank}
-        if (trial := self.plan.trial_results()) is not None:
-            self._results.grade(trial, self.plan.numbers)
+        frame, driver, trial = self._frame, self._driver, self._results.trial
         columns, types = self._results.columns(frame.names, self.plan.layout, self.call.run.into)
         rows = frame.with_columns(columns, self.plan.checked.rows, types, self._warn)
         if driver is None or driver.batch is None:
@@ -212,17 +207,14 @@ class MapJob:
             self._listener.note(line)
         for line in () if trial is None else trial_lines(tuple(trial.examples), trial.accuracy, self.projection):
             self._listener.note(line)
-        for line in warning_lines(Counter(self._results.warnings.values())):
+        for line in warning_lines(self._results.tally.warnings):
             self._warn(line)
         return rows
 
     def _summary(self, driver: BatchDriver, name: str, succeeded: int) -> Iterator[str]:
         rows, results = self.plan.checked.rows, self._results
         yield f"{name}: {amount(rows, 'row')}, {succeeded:,} succeeded, {rows - succeeded:,} failed"
-        tally = self.plan.tally()
-        for value in () if tally.labels is None else results.values:
-            tally.add_label(value)
-        yield from label_lines(tally.labels)
+        yield from label_lines(results.tally.labels)
         if driver.spent.tokens or driver.spent.nanocost:
             yield describe_usage(driver.spent.view(), rows, driver.before)
         if driver.cascade.view is not None:

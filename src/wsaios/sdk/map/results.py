@@ -1,32 +1,27 @@
-"""Read the outcomes of a batch, and turn them into the columns that `map` adds."""
+"""Lay the rows of a batch out as the columns that `map` adds."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from typing import Any, Final
 
-import msgspec
-
-from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch
 from wsaios.kernel.value_type import ValueType
-from wsaios.kernel.views import RowResult
-from wsaios.scheduler.api.requests import BatchResults
-from wsaios.sdk.batch.driver import CHUNK_ROWS, BatchListener, Host
+from wsaios.sdk.batch.driver import BatchListener
+from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.batch.result_reader import Ask
+from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.map.frames import Columns
 from wsaios.sdk.trial.report import TrialResults
 from wsaios.tables.output.column_types import declared_types
-from wsaios.tables.output.layout import ResultLayout, error_text, free_name, free_names
+from wsaios.tables.output.layout import ResultLayout, free_name, free_names
 from wsaios.tables.output.table import field_values
 
 _PREFIX: Final = "result_"
 _OPTIONAL: Final = ("truncated", "prompt_warning", "thinking", "model")
-_SUCCEEDED: Final = State.SUCCEEDED.word
-_decode: Final = msgspec.json.Decoder().decode
 
 
 class Results:
     """The result and the error of each row that has been read, the positions of truncated results, and any thinking.
 
-    `warnings` says, by position, which prompts were blank or cut. `grade` fills in `correct`.
+    `warnings` says, by position, which prompts were blank or cut. `tally` and `trial` are those of the reader.
     """
 
     def __init__(self) -> None:
@@ -37,27 +32,24 @@ class Results:
         self.warnings: dict[int, str] = {}
         self.models: list[str | None] = []
         self.correct: list[bool | None] = []
-        self._unfinished: set[int] = set()
+        self.tally = Tally(None)
+        self.trial: TrialResults | None = None
 
-    async def read(self, host: Host, batch: Batch, listener: BatchListener) -> None:
-        """Read all rows of a batch, finished or not."""
-        listener.phase("write", batch.rows)
-        while page := await host.ask(BatchResults(batch.id, len(self.values), CHUNK_ROWS)):
-            self.values += [_decode(row.result) if row.result else None for row in page]
-            self.errors += [None if row.state == _SUCCEEDED else _error(row) for row in page]
-            self.truncated.update(row.row - 1 for row in page if row.truncated)
-            self.thinking.update((row.row - 1, row.thinking) for row in page if row.thinking)
-            self.warnings.update((row.row - 1, row.prompt_warning) for row in page if row.prompt_warning)
-            self.models += [row.model or None for row in page]
-            self._unfinished.update(row.row - 1 for row in page if row.state == "unfinished")
+    async def read(self, plan: BatchPlan, ask: Ask, batch: int, listener: BatchListener) -> None:
+        """Read all rows of the plan's batch, finished or not."""
+        listener.phase("write", plan.checked.rows)
+        reader = plan.reader(ask, batch)
+        self.tally, self.trial = reader.tally, reader.trial
+        async for page in reader.pages():
+            placed = list(enumerate(page, len(self.values)))
+            self.values += [row.value for row in page]
+            self.errors += [row.error for row in page]
+            self.truncated.update(at for at, row in placed if row.outcome.truncated)
+            self.thinking.update((at, row.outcome.thinking) for at, row in placed if row.outcome.thinking)
+            self.warnings.update((at, row.warning) for at, row in placed if row.warning)
+            self.models += [row.outcome.model or None for row in page]
+            self.correct += [row.correct for row in page]
             listener.advance(len(self.values))
-
-    def grade(self, trial: TrialResults, numbers: Sequence[int]) -> None:
-        """Add the finished rows to a trial. `numbers` are those that the rows have in the input."""
-        self.correct = [
-            None if at in self._unfinished else trial.add(numbers[at], value, failed=self.errors[at] is not None)
-            for at, value in enumerate(self.values)
-        ]
 
     def columns(
         self, taken: Collection[str], layout: ResultLayout, into: str | None = None
@@ -103,8 +95,3 @@ def replaced_beside(into: str, layout: ResultLayout) -> set[str]:
     """Return the other columns that a call with `into` writes or clears."""
     correct = () if layout.correct is None else ("correct",)
     return {f"{into}_{name}" for name in (*layout.fields, *_OPTIONAL, *correct, "error")}
-
-
-def _error(row: RowResult) -> str:
-    kind, message = ("", "") if row.failure is None else (row.failure.kind, row.failure.message)
-    return error_text(kind or row.state.capitalize(), message)

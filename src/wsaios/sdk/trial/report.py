@@ -8,7 +8,7 @@ import msgspec
 from wsaios.kernel.usage import format_money
 from wsaios.kernel.views import amount
 from wsaios.sdk.trial.grading import Accuracy, Score, as_text
-from wsaios.sdk.trial.trial import Trial
+from wsaios.sdk.trial.trial import Trial, name_in
 from wsaios.tables.output.table import is_message
 
 EXAMPLES: Final = 3
@@ -40,17 +40,23 @@ class TrialResults:
     """Collects the results of a batch. `inputs` has the text of the rows to show as examples, by row number."""
 
     def __init__(self, trial: Trial, inputs: Mapping[int, str]) -> None:
-        self._expected = trial.expected
+        self._trial = trial
         self._score = None if trial.grader is None else Score(trial.grader)
         self._inputs = inputs
         self.examples: list[Example] = []
 
-    def add(self, number: int, result: object, *, failed: bool) -> bool | None:
+    def add(self, number: int, result: object, columns: Mapping[str, object], *, failed: bool) -> bool | None:
         """Add the row with this number in the input. Return whether it is correct, or None if that is not known."""
         if number in self._inputs and not failed:
             answer = as_text(result["content"] if is_message(result) else result)
             self.examples.append(Example(number, _shortened(self._inputs[number]), _shortened(answer)))
-        return None if self._score is None else self._score.add(self._expected.get(number), result, failed=failed)
+        return None if self._score is None else self._score.add(self.expected(number, columns), result, failed=failed)
+
+    def expected(self, number: int, columns: Mapping[str, object]) -> object:
+        """Return a row's expected answer: the one that was read when the batch was planned, or that in its columns."""
+        if self._trial.expected or self._trial.column is None:
+            return self._trial.expected.get(number)
+        return columns.get(name_in(columns, self._trial.column))
 
     @property
     def accuracy(self) -> Accuracy | None:

@@ -19,6 +19,8 @@ MAX_SAMPLE: Final = 10_000
 """A batch's metadata lists the rows of its sample, and is read and written often."""
 SAMPLE: Final = "sample"
 """The key of that list."""
+EXPECT: Final = "expect"
+"""The key under which the metadata has the column of expected answers, and how it is compared."""
 _LISTED_VALUES: Final = 5
 
 
@@ -30,12 +32,37 @@ class Trial(msgspec.Struct, frozen=True):
         numbers: The numbers of the rows that the batch has, in input order; None if it has all.
         expected: By row number, the expected answer of each row of the input that has one.
         grader: None if no column has expected answers.
+        column: That column, unless the batch's rows lack it.
     """
 
     rows: int
     numbers: list[int] | None
     expected: dict[int, object] = {}
     grader: Grader | None = None
+    column: str | None = None
+
+    def meta(self) -> dict[str, object]:
+        """Return what a batch records, so that it can be graded later."""
+        return {} if self.column is None else {EXPECT: msgspec.to_builtins(_Expected(self.column, self.grader))}
+
+
+class _Expected(msgspec.Struct, frozen=True):
+    column: str
+    grader: Grader | None
+
+
+def trial_in(meta: Mapping[str, object], rows: int) -> Trial | None:
+    """Return the trial of a batch that has recorded a column of expected answers. The answers are in its inputs."""
+    try:
+        found = msgspec.convert(meta.get(EXPECT), _Expected)
+    except msgspec.ValidationError:  # it is absent, or the submitter has used the key for something else
+        return None
+    return Trial(rows, sample_in(meta, rows), {}, found.grader, found.column)
+
+
+def name_in(values: Mapping[str, object], column: str) -> str:
+    """Return a row's name for a column, which may differ in letter case or spaces."""
+    return column if column in values else next(iter(wanted_names(values, [column])), column)
 
 
 def draw(rows: int, size: int | None, preferred: Collection[int] = ()) -> list[int] | None:
@@ -79,7 +106,7 @@ def read_expected(
     first, count, has_column, expected = None, 0, False, dict[int, object]()
     for row in rows:
         first, count = first or row, row.number
-        name = column if column in row.values else next(iter(wanted_names(row.values, [column])), column)
+        name = name_in(row.values, column)
         has_column |= name in row.values
         if (value := grader.expected(row.values.get(name))) is not None:
             expected[row.number] = value

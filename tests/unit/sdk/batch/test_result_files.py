@@ -11,20 +11,22 @@ import pytest
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.failpoints import nothing
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Failure, Outcome
+from wsaios.kernel.task import Failure
+from wsaios.kernel.views import RowResult
 from wsaios.sdk.batch.result_files import Paths, ResultFiles, result_files, temp_path
+from wsaios.sdk.batch.result_reader import ResultRow
 
 
-def outcome(state: State, failure: Failure | None = None, reason: str | None = None) -> Outcome:
-    return Outcome(1, 1, 1, state, 1, 0, 0, None, 0, 0, failure, Body(0, reason=reason))
+def row_of(number, state, result=b"", failure=None):
+    return ResultRow(number, RowResult(number, "task_1", state.word, result, failure))
 
 
 def fill(files: ResultFiles, failed: Sequence[int] = (), rows: int = 3) -> None:
     for row in range(1, rows + 1):
         if row in failed:
-            files.add(row, f"n{row}", outcome(State.FAILED, Failure("ValueError", "bad «row»")), b"")
+            files.add(row_of(row, State.FAILED, failure=Failure("ValueError", "bad «row»")), f"n{row}")
         else:
-            files.add(row, f"n{row}", outcome(State.SUCCEEDED), b'{"a":1}')
+            files.add(row_of(row, State.SUCCEEDED, b'{"a":1}'), f"n{row}")
     files.sync()
 
 
@@ -96,7 +98,7 @@ def test_rows_that_ended_otherwise_are_errors_too(
 ) -> None:
     paths = Paths.of(str(tmp_path / "r.jsonl"))
     with result_files(paths, ["work:say"]) as files:
-        files.add(7, 7, outcome(state, reason=reason), b"")
+        files.add(row_of(7, state, failure=Failure("", reason or "")), 7)
         files.sync()
         files.install(nothing)
     assert json.loads(paths.errors.read_text()) == {"id": 7, "row": 7, "type": kind, "message": message}
