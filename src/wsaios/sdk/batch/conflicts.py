@@ -14,11 +14,11 @@ from wsaios.kernel.task import Batch
 from wsaios.kernel.views import BatchView, amount
 from wsaios.ledger.location import files_of
 from wsaios.sdk.batch.changes import ROW_CONTENT, differences, functions_of
-from wsaios.sdk.batch.input_file import STANDARD_INPUT
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import free_name, temp_path
 from wsaios.sdk.batch.written_files import LastRun, Written, WrittenFiles
 from wsaios.sdk.trial.trial import SAMPLE
+from wsaios.tables.input_file import STANDARD_INPUT
 
 _OUT: Final = option("out")
 _MAX_COMPARED: Final = 5
@@ -155,7 +155,7 @@ class OutputGuard:
                 refuse(plan, f"{what}, and a changed command starts at the first row", "run them again")
 
     def _is_my_input(self, source: object) -> bool:
-        if not isinstance(source, str) or not source or STANDARD_INPUT in {source, self._plan.file.source}:
+        if not isinstance(source, str) or not source or STANDARD_INPUT in {source, self._plan.file.name}:
             return False
         return os.path.realpath(source) == os.path.realpath(self._plan.file.path)
 

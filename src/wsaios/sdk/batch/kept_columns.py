@@ -8,11 +8,11 @@ from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL
-from wsaios.sdk.batch.input_file import InputTable
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection
 from wsaios.tables.originals import TYPED_KINDS, Originals, python_values
 from wsaios.tables.output.layout import INPUT_PREFIX, RESULT_COLUMNS, free_name, free_names
+from wsaios.tables.source import InputTable
 
 
 class KeptColumns:

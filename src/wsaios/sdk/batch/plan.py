@@ -25,7 +25,6 @@ from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.scheduler.service.batch_results import FIELDS, RESULT_TYPE
 from wsaios.sdk.batch.attachments import Attachments
-from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.sdk.batch.kept_columns import KeptColumns, result_schema
 from wsaios.sdk.batch.on_workers import (
     with_own_actors,
@@ -59,7 +58,9 @@ from wsaios.sdk.trial.report import EXAMPLES, TrialResults
 from wsaios.sdk.trial.trial import SAMPLE, Trial
 from wsaios.tables.content import OnBytes
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
+from wsaios.tables.input_file import open_source
 from wsaios.tables.output.layout import ResultLayout
+from wsaios.tables.source import InputTable, Source
 
 
 class BatchPlan(msgspec.Struct, frozen=True):
@@ -79,7 +80,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     """
 
     request: BatchRequest
-    file: InputFile
+    file: Source
     table: InputTable
     intake: RowSelection
     checked: CheckedInput
@@ -254,7 +255,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             yield from self.numbers
             return
         for row in self.table.verified_rows(self.checked.rows):
-            yield row_id(row, column, source=self.file.source)
+            yield row_id(row, column, source=self.file.name)
 
 
 def prepare(
@@ -280,7 +281,7 @@ def prepare(
         UnknownHandler, UnknownModel, MissingExtra: a handler or model is not available.
     """
     given = supplied or Supplied(writes_file=True)
-    file = given.rows or InputFile(request.source)
+    file = given.rows or open_source(request.source)
     request, lines = with_request_lines(request, file)
     check_combination(request)
     columns = ColumnMapping(tuple(request.mapping.items()))
@@ -314,7 +315,7 @@ def prepare(
     schema = result_schema(request.stages, prompts, models.served)
     try:
         intake = RowSelection(
-            file.source,
+            file.name,
             table.kind,
             columns,
             request.id_column,
@@ -379,14 +380,14 @@ def handler_options(plan: BatchPlan, name: str) -> dict[str, Any]:
     return attempt_options(request) | (limit_options(request, plan.models) if name == request.callee else {})
 
 
-def _paths(request: BatchRequest, file: InputFile) -> Paths:
+def _paths(request: BatchRequest, file: Source) -> Paths:
     paths = Paths.of(request.out)
     if file.path.resolve() in {paths.results, paths.errors}:
         raise InvalidInput(option("out"), f"{request.out} would overwrite the input; name another file")
     return paths
 
 
-def with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRequest, RequestLines | None]:
+def with_request_lines(request: BatchRequest, file: Source) -> tuple[BatchRequest, RequestLines | None]:
     """Fill in the model and the id column if the input is in the OpenAI Batch format and is not read as plain rows."""
     plain = request.handler is not None or request.mapping or request.prompt is not None
     lines = None if plain else request_lines(file.content, request.reading, model_given=request.model is not None)
@@ -408,12 +409,12 @@ def _prompts(request: BatchRequest, models: Models, lines: RequestLines | None) 
 
 
 def _attachments(
-    request: BatchRequest, file: InputFile, folder: Path, models: Models, *, from_file: bool
+    request: BatchRequest, file: Source, folder: Path, models: Models, *, from_file: bool
 ) -> Attachments | None:
     if not request.attach:
         return None
     folders = [folder, file.path.parent] if from_file else [folder]
-    return Attachments(request.attach, file.source, folders, models.config.payloads.model_bytes)
+    return Attachments(request.attach, file.name, folders, models.config.payloads.model_bytes)
 
 
 def _cells(handler: Handler, *, spreadsheet: bool) -> TypedCells | None:

@@ -4,16 +4,16 @@ from collections.abc import Callable
 from itertools import islice
 
 from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.sdk.batch.request import BatchRequest
 from wsaios.sdk.batch.rows.reader import RowSelection, wanted_columns
 from wsaios.sdk.trial.grading import Grader
 from wsaios.sdk.trial.trial import Trial, check_unused, draw, read_expected
+from wsaios.tables.source import InputTable, Source
 
 
 def plan_trial(
     request: BatchRequest,
-    file: InputFile,
+    file: Source,
     table: InputTable,
     intake: RowSelection,
     schema: object,
@@ -39,7 +39,7 @@ def plan_trial(
         check_unused(column, (*used, *prompts.accepted) if prompts is not None and sends_by_name else used)
         grader = Grader.of(column, schema, decimal_comma=table.decimal_comma)
         cells = islice(file.rows_with(column, table), request.limit)
-        rows, expected = read_expected(cells, column, grader, file.source, note)
+        rows, expected = read_expected(cells, column, grader, file.name, note)
         trial = Trial(rows, draw(rows, request.sample, expected), expected, grader, column if file.is_whole else None)
     table.only = trial.numbers
     return trial

@@ -20,10 +20,10 @@ from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
 from wsaios.kernel.views import RowResult
-from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.kept_columns import KeptColumns
 from wsaios.sdk.batch.result_reader import ResultRow, RowId
 from wsaios.system import files
+from wsaios.tables.input_file import is_text
 from wsaios.tables.output.formats import check_extension, writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
 from wsaios.tables.output.layout import ResultLayout, error_text

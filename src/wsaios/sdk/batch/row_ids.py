@@ -7,11 +7,11 @@ from typing import Any
 import msgspec
 
 from wsaios.kernel.errors import InputError
-from wsaios.sdk.batch.input_file import STANDARD_INPUT, InputFile, InputTable
 from wsaios.sdk.batch.result_reader import RowId
 from wsaios.sdk.batch.rows.reader import text_column
 from wsaios.sdk.trial.trial import SAMPLE
 from wsaios.tables.formats.mapping import row_id
+from wsaios.tables.input_file import STANDARD_INPUT, open_source
 from wsaios.tables.options import TableOptions
 from wsaios.tables.originals import TYPED_KINDS, Originals
 
@@ -31,7 +31,7 @@ class OriginalInput:
         self.id_column = column if isinstance(column, str) else None
         options = msgspec.convert(meta.get("reading") or {}, TableOptions)
         wanted = meta.get("wanted", [] if self.id_column is None else [self.id_column])
-        self._table = InputTable(InputFile(self._source), options, wanted, text_column(wanted, self.id_column))
+        self._table = open_source(self._source).table(options, wanted, text_column(wanted, self.id_column))
         self._table.verify(str(meta.get("digest")))
         self._table.only = meta.get(SAMPLE)
         self._count = count

@@ -11,11 +11,11 @@ from wsaios.config.file import Config
 from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InputError
 from wsaios.sdk.batch.attachments import with_image_bytes
-from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.rows import Row
 from wsaios.tables.options import TableOptions
+from wsaios.tables.source import InputTable, Source
 
 _UNENCODABLE: Final = (TypeError, ValueError, OverflowError, RecursionError)
 
@@ -30,16 +30,17 @@ class Records(Protocol):
         """Return a new dict for each row, with its values in these columns."""
 
 
-class InputRows(InputFile):
+class InputRows(Source):
     """Rows in memory, which a batch reads as JSON Lines. The columns in `attach` may hold Pillow images."""
 
     def __init__(self, rows: Records, attach: Collection[str] = ()) -> None:
         self._rows = rows
         self._attach = set(map(folded, attach))
-        self.source, self.path = rows.label, Path(rows.label)
-        self.content, self.size_bytes = Content(io.BytesIO(), rows.label), 0
+        super().__init__(rows.label, Path(rows.label), Content(io.BytesIO(), rows.label))
 
-    def table(self, options: TableOptions, wanted: Sequence[str], text_column: str, *, only_wanted: bool) -> InputTable:
+    def table(
+        self, options: TableOptions, wanted: Sequence[str], text_column: str, *, only_wanted: bool = False
+    ) -> InputTable:
         """Copy the rows, with no more columns than necessary, so that a change to another one makes no other batch.
 
         Raises:
@@ -57,7 +58,7 @@ class InputRows(InputFile):
         except _UNENCODABLE:
             left_out = self._drop_unencodable(records, needed)
             lines = _encoder.encode_lines(records)
-        self.content, self.size_bytes = Content(io.BytesIO(lines), self.source), len(lines)
+        self.content, self.size_bytes = Content(io.BytesIO(lines), self.name), len(lines)
         table = _RowsTable(
             self, msgspec.structs.replace(options, format="jsonl", encoding="utf-8"), wanted, text_column
         )
@@ -84,7 +85,7 @@ class InputRows(InputFile):
                     record[name] = with_image_bytes(record[name])
                 except (OSError, ValueError) as error:
                     place = f"row {number}, column {name!r}"
-                    raise InputError(self.source, place, f"the image cannot be encoded: {error}") from None
+                    raise InputError(self.name, place, f"the image cannot be encoded: {error}") from None
 
     def _drop_unencodable(self, records: list[dict[str, Any]], needed: Collection[str]) -> dict[str, str]:
         reasons: dict[str, str] = {}
@@ -94,7 +95,7 @@ class InputRows(InputFile):
                     _encoder.encode(record[name])
                 except _UNENCODABLE as error:
                     if name in needed:
-                        raise InputError(self.source, f"row {number}, column {name!r}", str(error)) from None
+                        raise InputError(self.name, f"row {number}, column {name!r}", str(error)) from None
                     reasons[name] = str(error)
         for record in records:
             for name in reasons:
@@ -119,7 +120,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
         writes_file: Whether the results go to the request's `out`, and not back to the caller.
     """
 
-    rows: InputFile | None = None
+    rows: Source | None = None
     functions: Mapping[str, Callable[..., Any]] = {}
     config: Config | None = None
     revisions: Mapping[str, str] = {}

@@ -12,8 +12,8 @@ from wsaios.config.file import read_config
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.scheduler.planning.batch_options import Rule, check_options, number, text
-from wsaios.sdk.batch.input_file import STANDARD_INPUT
 from wsaios.sdk.map.options import MapCall, parse
+from wsaios.tables.input_file import STANDARD_INPUT
 
 FOR_FULL_RUN: Final = (
     *("system", "labels", "labels_file", "schema", "params", "attach", "id_column", "limit", "base_url", "config"),

@@ -17,13 +17,13 @@ from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.scheduler.planning.batch_options import declared
 from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.sdk.batch.driver import FileHost
-from wsaios.sdk.batch.input_file import InputFile
 from wsaios.sdk.batch.plan import with_request_lines
 from wsaios.sdk.batch.request import BatchRequest, check_combination
 from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.map.options import MapCall, RunOptions
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.map import RemoteScheduler
+from wsaios.tables.input_file import open_source
 
 _PAGE: Final = 1000
 
@@ -43,7 +43,7 @@ class OwningScheduler(RemoteScheduler, FileHost):
         given = [name for name in ("config", *declared(BatchRequest)) if getattr(request, name)]
         given += ["grace_s"] if has_grace else []
         # In the OpenAI Batch format, the input names the model.
-        file = InputFile(request.source) if request.model is None and request.handler is None else None
+        file = open_source(request.source) if request.model is None and request.handler is None else None
         named = request if file is None else with_request_lines(request, file)[0]
         check_combination(named)
         _, supplied = await self.stand_ins(MapCall(named, RunOptions(), {}, {name: name for name in given}))

@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from wsaios.kernel.errors import InputError
-from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.tables.content import CHUNK_BYTES
+from wsaios.tables.input_file import InputFile
 from wsaios.tables.options import DETECT
+from wsaios.tables.source import InputTable
 
 
 def test_chunks_are_the_bytes_and_say_how_far_they_are(tmp_path: Path) -> None:

@@ -1,0 +1,87 @@
+"""What a batch reads its rows from: a name, a digest, and a table whose rows can be read again."""
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from wsaios.kernel.errors import InputError
+from wsaios.tables.content import Content
+from wsaios.tables.formats.rows import Row
+from wsaios.tables.options import TableOptions
+from wsaios.tables.table import Table
+
+
+class Source:
+    """The input of a batch. Files, rows in memory and uploads are its subclasses.
+
+    Attributes:
+        name: Its name in messages.
+        path: What a batch records as its input. Only a source that the user has named may be opened by it.
+        content: The bytes of its table.
+        size_bytes: Their number, for the progress of reading; 0 if there are no rows.
+        is_whole: Whether its table has all of its columns.
+        max_bytes: The most that its content may expand to; None for the readers' own limits.
+    """
+
+    is_whole = True
+    max_bytes: int | None = None
+
+    def __init__(self, name: str, path: Path, content: Content) -> None:
+        self.name, self.path = name, path
+        self.content, self.size_bytes = content, content.size_bytes
+
+    def digest(self) -> str:
+        """Return the hex SHA-256 of what it holds now. It is part of a batch's key."""
+        return self.content.digest()
+
+    def table(
+        self,
+        options: TableOptions,
+        wanted: Sequence[str],
+        text_column: str,
+        *,
+        only_wanted: bool = False,  # noqa: ARG002  # for subclasses
+    ) -> "InputTable":
+        """Return its rows and the reader's notes. `only_wanted` says that the batch needs no other columns."""
+        return InputTable(self, options, wanted, text_column)
+
+    def rows_with(self, column: str, table: "InputTable") -> Iterator[Row]:  # noqa: ARG002  # for subclasses
+        """Yield the rows with at least this column, which the batch itself does not need."""
+        return table.rows()
+
+
+class InputTable(Table):
+    """The table of a source. `digest` is that of the source when the batch was planned."""
+
+    def __init__(self, source: Source, options: TableOptions, wanted: Sequence[str], text_column: str) -> None:
+        self.digest = source.digest()
+        self._source = source
+        super().__init__(source.content, source.name, options, wanted, text_column, max_bytes=source.max_bytes)
+
+    def verified_rows(self, count: int) -> Iterator[Row]:
+        """Yield the first `count` rows.
+
+        Raises:
+            InputError: after the last row, if the file has changed.
+        """
+        yield from islice(self.rows(), count)
+        self.verify(self.digest)
+
+    def verify(self, digest: str) -> None:
+        """Check that the file has this digest.
+
+        Raises:
+            InputError: the file has changed.
+        """
+        if self._source.digest() != digest:
+            raise InputError(self.name, "", "the file was changed while the batch ran; restore it and run again")
+
+    def reading(self) -> dict[str, Any] | None:
+        """Return what decides the rows apart from the content, once they have been read; None for a literal reading."""
+        given: dict[str, Any] = msgspec.to_builtins(self.options)
+        if self.findings.adjusted:
+            given["adjusted"] = sorted(self.findings.adjusted)
+        return given or None
