@@ -18,7 +18,7 @@ from tests.windows.wine import Gate, windows_path
 from wsaios.inference.weights import MINILM, MODELS, minilm_folder
 from wsaios.kernel.errors import ModelUnavailable
 
-ASK = ("--model", "gpt-4o-mini", "--prompt", "{text}")
+ASK = ("--model", "gpt-6-luna", "--prompt", "{text}")
 TEXTS = [f"第{number}行 row" for number in range(20)]
 PNG = b"\x89PNG\r\n\x1a\n" + bytes(range(256))
 

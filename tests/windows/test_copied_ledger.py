@@ -8,7 +8,7 @@ import pytest
 from tests.acceptance.model_service import chat
 from tests.windows.wine import PROGRAMS
 
-RUN = ("-m", "wsaios", "batch", "run", "in.csv", "--model", "gpt-4o-mini", "--prompt-file", "prompt.txt")
+RUN = ("-m", "wsaios", "batch", "run", "in.csv", "--model", "gpt-6-luna", "--prompt-file", "prompt.txt")
 
 
 @pytest.mark.parametrize("out", ["out.csv", "out.xlsx"])

@@ -12,7 +12,7 @@ MAP = """\
 import wsaios
 rows = [{"text": "first"}, {"text": "held"}]
 try:
-    print([row["result"] for row in wsaios.map(rows, model="gpt-4o-mini", prompt="{text}", running=1)])
+    print([row["result"] for row in wsaios.map(rows, model="gpt-6-luna", prompt="{text}", running=1)])
 except KeyboardInterrupt:
     print("caught Ctrl-C")
 """

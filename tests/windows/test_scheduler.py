@@ -54,7 +54,7 @@ def test_map_is_interrupted_in_a_notebook_and_resumes(windows, service):
 
 
 def test_the_service_answers_calls_commands_and_clients_and_survives_a_kill(windows, service):
-    windows.write("wsaios.toml", '# 配置\n[models.chat]\nmodel = "gpt-4o-mini"\n')
+    windows.write("wsaios.toml", '# 配置\n[models.chat]\nmodel = "gpt-6-luna"\n')
     windows.write("in.csv", "text\n你好 a\n")
     windows.variables["WSAIOS_API_KEY"] = ADMIN_KEY
     options = {"headers": {"Authorization": f"Bearer {ADMIN_KEY}"}, "timeout": 120, "trust_env": False}

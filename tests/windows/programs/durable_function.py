@@ -6,7 +6,7 @@ import json
 from wsaios import Context, Scheduler
 
 scheduler = Scheduler("work.db")
-scheduler.add_model("writer", model="gpt-4o-mini")
+scheduler.add_model("writer", model="gpt-6-luna")
 
 
 @scheduler.handler()

@@ -7,7 +7,7 @@ from jupyter_client.manager import start_new_kernel
 CELL = """
 import wsaios
 rows = [{"text": "first"}, {"text": "held"}]
-out = wsaios.map(rows, model="gpt-4o-mini", prompt="{text}", running=1)
+out = wsaios.map(rows, model="gpt-6-luna", prompt="{text}", running=1)
 assert [row["result"] for row in out] == ["FIRST", "HELD"], out
 """
 
