@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
+from wsaios.bootstrap.certificates import Certificates
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.message import option
 from wsaios.sdk.embedded.scheduler import view_of
@@ -65,6 +66,20 @@ class GrpcListener:
 
 
 def _credentials(tls: Tls) -> Any:
+    """Return credentials that grpcio asks for the current certificates before each handshake."""
+    certificates = Certificates(tls, lambda: _configuration(tls))
+    in_use = certificates.current()
+
+    def renewed() -> Any:
+        nonlocal in_use
+        previous, in_use = in_use, certificates.current()
+        return None if in_use is previous else in_use
+
+    return grpc.dynamic_ssl_server_credentials(in_use, renewed, require_client_authentication=tls.client_ca is not None)
+
+
+def _configuration(tls: Tls) -> Any:
+    tls.load()  # checks the files, which grpcio takes as they are
     key, chain = Path(tls.key or tls.cert).read_bytes(), Path(tls.cert).read_bytes()
     authority = None if tls.client_ca is None else Path(tls.client_ca).read_bytes()
-    return grpc.ssl_server_credentials([(key, chain)], authority, require_client_auth=authority is not None)
+    return grpc.ssl_server_certificate_configuration([(key, chain)], authority)

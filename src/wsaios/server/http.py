@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Any, Final, NamedTuple
 
+from wsaios.bootstrap.certificates import renewing_context
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.message import option
 from wsaios.server.app import Server
@@ -32,6 +33,16 @@ class Tls(NamedTuple):
     cert: str
     key: str | None = None
     client_ca: str | None = None
+
+    def load(self) -> ssl.SSLContext:
+        """Read the files into a server's context. Raises `OSError` if one is incomplete, or the key does not match."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        # Without a password, OpenSSL would prompt for that of an encrypted key, and block the server.
+        context.load_cert_chain(self.cert, self.key, password="")
+        if self.client_ca:
+            context.load_verify_locations(self.client_ca)
+            context.verify_mode = ssl.CERT_REQUIRED
+        return context
 
 
 class _Uvicorn(uvicorn.Server):
@@ -77,10 +88,7 @@ class HttpListener:
             backlog=_BACKLOG,
             timeout_keep_alive=_KEEP_ALIVE_S,
             timeout_graceful_shutdown=drain_s,
-            ssl_certfile=tls and tls.cert,
-            ssl_keyfile=tls and tls.key,
-            ssl_ca_certs=tls and tls.client_ca,
-            ssl_cert_reqs=ssl.CERT_REQUIRED if tls and tls.client_ca else ssl.CERT_NONE,
+            ssl_context_factory=None if tls is None else lambda *_: renewing_context(tls, tls.load),
         )
         try:
             self._config.load()

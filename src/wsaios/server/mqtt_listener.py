@@ -5,6 +5,7 @@ import ssl
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
+from wsaios.bootstrap.certificates import renewing_context
 from wsaios.config.mqtt import MqttConfig
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.monitoring.metrics.exposition import mqtt_metrics
@@ -62,6 +63,11 @@ def _secret(key: str, variable: str | None) -> str | None:
 
 
 def _tls(config: MqttConfig, folder: Path) -> ssl.SSLContext:
+    files = [str(folder / name) for name in (config.ca_file, config.cert_file, config.key_file) if name]
+    return renewing_context(files, lambda: _load_tls(config, folder))
+
+
+def _load_tls(config: MqttConfig, folder: Path) -> ssl.SSLContext:
     key = "ca_file"
     try:
         context = ssl.create_default_context(cafile=None if config.ca_file is None else folder / config.ca_file)

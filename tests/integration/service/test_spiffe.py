@@ -1,6 +1,7 @@
 """Client certificates with a SPIFFE ID, over HTTP, gRPC and the Python client."""
 
 import ssl
+from contextlib import suppress
 from datetime import UTC, datetime
 
 import httpx
@@ -160,3 +161,64 @@ def test_a_certificate_stops_counting_when_it_expires(authority):
 def test_an_invalid_entry_is_refused(name, entry, says):
     with pytest.raises(errors.InvalidInput, match=says):
         access_config("access", {"spiffe": {name: entry}})
+
+
+@pytest.mark.slow
+def test_a_long_lived_client_uses_its_renewed_certificate(server, authority, tmp_path, monkeypatch):
+    first, second = (certificate(authority, f"spiffe://example.org/{name}") for name in ("other", "acme/web"))
+    files = {"WSAIOS_CLIENT_CERT": first[0], "WSAIOS_CLIENT_KEY": first[1], "SSL_CERT_FILE": authority.cert_pem.bytes()}
+    for name, pem in files.items():
+        (tmp_path / name).write_bytes(pem)
+        monkeypatch.setenv(name, str(tmp_path / name))
+    monkeypatch.delenv("WSAIOS_API_KEY", raising=False)
+    with Client(server.url) as client:
+
+        def tenant_after_writing(name, pem):
+            (tmp_path / name).write_bytes(pem)
+            return client.status(client.submit("echo")).tenant
+
+        assert client.status(client.submit("echo")).tenant == "other"
+        assert tenant_after_writing("SSL_CERT_FILE", b"") == "other"
+        assert tenant_after_writing("SSL_CERT_FILE", files["SSL_CERT_FILE"]) == "other"
+        assert tenant_after_writing("WSAIOS_CLIENT_CERT", second[0]) == "other"
+        assert tenant_after_writing("WSAIOS_CLIENT_KEY", second[1]) == "acme"
+
+
+@pytest.mark.slow
+def test_http_and_grpc_use_renewed_files_once_they_are_whole(server, authority):
+    import grpc  # noqa: PLC0415
+    import trustme  # noqa: PLC0415
+
+    from tests.integration.rpc.helpers import Caller, channel_to  # noqa: PLC0415
+
+    def accepted(trusted, issuer):
+        """Return whether HTTP and gRPC serve a new client that trusts one authority and has the other's certificate."""
+        chain, key = certificate(issuer, "spiffe://example.org/other")
+        (server.folder / "client.pem").write_bytes(chain + key)
+        tls = ssl.create_default_context(cadata=trusted.cert_pem.bytes().decode())
+        tls.load_cert_chain(server.folder / "client.pem")
+        protocols = []
+        with suppress(httpx.TransportError):
+            ok(httpx.get(f"{server.url}/api/v1/tasks", verify=tls, trust_env=False, timeout=60))
+            protocols.append("http")
+        credentials = grpc.ssl_channel_credentials(trusted.cert_pem.bytes(), key, chain)
+        with suppress(grpc.RpcError), channel_to(server, credentials) as channel:
+            Caller(channel, None).submit("echo")
+            protocols.append("grpc")
+        return protocols
+
+    both, new = ["http", "grpc"], trustme.CA()
+    served, bundle = server.folder / "server.pem", server.folder / "ca.pem"
+    before, renewed = served.read_bytes(), new.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.bytes()
+    try:
+        served.write_bytes(renewed[:-100])
+        assert accepted(authority, authority) == both
+        served.write_bytes(renewed)
+        assert (accepted(authority, authority), accepted(new, authority)) == ([], both)
+        bundle.unlink()
+        assert accepted(new, authority) == both
+        new.cert_pem.write_to_path(bundle)
+        assert (accepted(new, authority), accepted(new, new)) == ([], both)
+    finally:
+        served.write_bytes(before)
+        authority.cert_pem.write_to_path(bundle)

@@ -5,6 +5,7 @@ import ssl
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from wsaios.bootstrap.certificates import renewing_context
 from wsaios.kernel.errors import InvalidInput
 
 _USER: Final = "WSAIOS_ETCD_USER"
@@ -28,7 +29,8 @@ def read_credentials(urls: Sequence[str]) -> Credentials:
         raise InvalidInput(_PASSWORD if user else _USER, f"set both {_USER} and {_PASSWORD}, or neither")
     # Loading the system's certificates takes tens of milliseconds.
     secure = any(url.lower().startswith("https") for url in urls)
-    tls = _tls() if secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    files = [os.environ.get(name) for name in (_AUTHORITY, _CERTIFICATE, _KEY)]
+    tls = renewing_context(files, _tls) if secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     return Credentials(tls, {"name": user, "password": password} if user else None)
 
 

@@ -15,6 +15,7 @@ from weakref import WeakSet, finalize
 import aiohttp
 import msgspec
 
+from wsaios.bootstrap.certificates import Certificates
 from wsaios.engines.request_body import http_body
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NoOwner, Unauthenticated
 from wsaios.scheduler.api import http_frames
@@ -25,6 +26,7 @@ from wsaios.system import sockets
 
 KEY_VARIABLE: Final = "WSAIOS_API_KEY"
 _CERT_VARIABLE: Final = "WSAIOS_CLIENT_CERT"
+_CERT_KEY_VARIABLE: Final = "WSAIOS_CLIENT_KEY"
 _KEY: Final = re.compile(r"[ -~]+")
 _TIMEOUT: Final = aiohttp.ClientTimeout(sock_connect=10, sock_read=120)
 _FRAME: Final = msgspec.msgpack.Decoder(FromOwner)
@@ -56,6 +58,7 @@ class Connection:
             http_frames.VERSION_HEADER: http_frames.VERSION,
         }
         self._session: aiohttp.ClientSession | None = None
+        self._certificates: Certificates[ssl.SSLContext] | None = None
         self._responses: WeakSet[aiohttp.ClientResponse] = WeakSet()
         self._closed = False
         self.answered = False
@@ -70,7 +73,8 @@ class Connection:
         """
         data = http_body(body) if isinstance(body, bytes) else body
         try:
-            async with self._open().post(self.name + http_frames.PATH, data=data, allow_redirects=False) as response:
+            url = self.name + http_frames.PATH
+            async with self._open().post(url, data=data, allow_redirects=False, ssl=self._tls()) as response:
                 self._check(response)
                 self.answered = True
                 self._responses.add(response)
@@ -91,8 +95,9 @@ class Connection:
 
     async def is_silent(self, timeout_s: float) -> bool:
         """Return whether the server hangs or its machine is gone. One that refuses may be finishing its requests."""
+        url = f"{self.name}/healthz"
         try:
-            async with asyncio.timeout(timeout_s), self._open().get(f"{self.name}/healthz", allow_redirects=False):
+            async with asyncio.timeout(timeout_s), self._open().get(url, allow_redirects=False, ssl=self._tls()):
                 return False
         except (aiohttp.ClientError, OSError) as error:
             return isinstance(error, TimeoutError) or getattr(error, "errno", None) in (EHOSTUNREACH, ENETUNREACH)
@@ -110,10 +115,17 @@ class Connection:
         if self._closed:
             raise InvalidInput("client", "it is closed; create a new one")
         if self._session is None:
-            connector = _Pool(limit=0, ssl=_tls() if self.name.startswith("https") else True)
+            if self.name.startswith("https"):
+                files = [os.environ.get(name) for name in (_CERT_VARIABLE, _CERT_KEY_VARIABLE, "SSL_CERT_FILE")]
+                self._certificates = Certificates(files, lambda: _load_tls(renewing=self._certificates is not None))
+            connector = _Pool(limit=0)
             self._session = aiohttp.ClientSession(connector=connector, headers=self._headers, timeout=_TIMEOUT)
             finalize(self, self._session.detach)
         return self._session
+
+    def _tls(self) -> ssl.SSLContext | bool:
+        """Return the context for a request. A new one gets new connections, as the old ones' certificate expires."""
+        return True if self._certificates is None else self._certificates.current()
 
     def _check(self, response: aiohttp.ClientResponse) -> None:
         if response.content_type == http_frames.MEDIA_TYPE:
@@ -147,12 +159,15 @@ def checked_key(name: str, api_key: str | None) -> str:
     return key
 
 
-def _tls() -> ssl.SSLContext:
+def _load_tls(*, renewing: bool) -> ssl.SSLContext:
     # aiohttp's own context has read SSL_CERT_FILE only when it was imported.
     context = ssl.create_default_context()
+    if (bundle := os.environ.get("SSL_CERT_FILE")) and renewing:
+        # The default context ignores a file that it cannot read, and would then trust nothing.
+        context.load_verify_locations(bundle)
     if certificate := os.environ.get(_CERT_VARIABLE):
         try:
-            context.load_cert_chain(certificate, os.environ.get("WSAIOS_CLIENT_KEY") or None, password="")
+            context.load_cert_chain(certificate, os.environ.get(_CERT_KEY_VARIABLE) or None, password="")
         except OSError as error:
             reason = f"cannot use {certificate} with its unencrypted key: {error.strerror or error}"
             raise InvalidInput(_CERT_VARIABLE, reason) from None
