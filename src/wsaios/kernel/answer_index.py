@@ -3,6 +3,20 @@
 import msgspec
 
 
+class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Where an answer came from.
+
+    Attributes:
+        endpoint: The `Endpoint.id` of the server and model that gave it; empty if the model had only one.
+        failover: Whether that endpoint had the weight 0.
+        shared: Whether it went through the cache, so that equal requests may have copies of it.
+    """
+
+    endpoint: str = ""
+    failover: bool = False
+    shared: bool = False
+
+
 class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """How an answer ended.
 
@@ -13,6 +27,7 @@ class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):
         thinking: What the model wrote before it. Empty if the answer is the row's result, whose outcome has that.
         score_only: Whether it is a cheap model's answer of which only the sum of the logprobs is left.
         cut_prompt: Whether the server may have read only a part of the prompt.
+        origin: None if there is nothing to record, and for the answers of earlier releases.
     """
 
     finish_reason: str | None = None
@@ -22,6 +37,7 @@ class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     thinking: str = ""
     score_only: bool = False
     cut_prompt: bool = False
+    origin: Origin | None = None
 
 
 class IndexEntry(msgspec.Struct, array_like=True, gc=False):

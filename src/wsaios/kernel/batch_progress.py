@@ -49,6 +49,7 @@ class HandlerInfo(msgspec.Struct, frozen=True):
         choices: For an argument that is an enum or a literal, its values by name.
         fields: For a batched handler, the required fields of its row type; None if it is not batched.
         known: False if only workers have the handler, and none of them has described it yet.
+        revisions: For a model, the revisions of its choice of endpoints and of its use of the cache.
     """
 
     required: tuple[str, ...]
@@ -60,3 +61,4 @@ class HandlerInfo(msgspec.Struct, frozen=True):
     choices: dict[str, dict[str, Any]] = {}
     fields: tuple[str, ...] | None = None
     known: bool = True
+    revisions: dict[str, str] = {}

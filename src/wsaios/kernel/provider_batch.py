@@ -4,6 +4,8 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.answer_index import Origin
+
 PROVIDER_LANE: Final = "(provider batch)"
 """The lane of the work that goes to a batch API. It has no slots and no limits."""
 AT_PROVIDER: Final = "runs in a provider's batch"
@@ -44,6 +46,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
         done: How many rows the provider says it has finished.
         files: Our files at the provider. The first is the input.
         settled: How many outcomes are committed. They are committed in a fixed order.
+        origin: Which of the model's endpoints has it; None if the model had only one.
     """
 
     token: str
@@ -66,6 +69,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     done: int = 0
     files: tuple[str, ...] = ()
     settled: int = 0
+    origin: Origin | None = None
 
 
 class ProviderBatchView(msgspec.Struct, frozen=True):

@@ -1,10 +1,11 @@
 """The values with which a batch takes over the answers that other batches have paid for."""
 
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
 
-from wsaios.kernel.answer_index import IndexEntry
+from wsaios.kernel.answer_index import IndexEntry, Origin
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.cascade import TrainingRole
 from wsaios.kernel.task import HandlerSpec, Shard
@@ -18,6 +19,52 @@ PAYS_AGAIN: Final = "pays_again_for"
 """The key, in a batch's metadata, of another batch that had requests at a provider when this one made them too."""
 DEFAULTS_SEPARATOR: Final = "@"
 """In a model's fingerprint, it stands before the digests of the settings that a row could also give."""
+ENDPOINT_SETS: Final = "answers.endpoints"
+"""The fact component that has, for each model with several endpoints, its fingerprint and their ids."""
+FRESH: Final = "fresh"
+"""Is set in the metadata of a batch whose rows must not be answered from a model's cache."""
+_SERVING: Final = "serving:"
+
+
+class Endpoint(msgspec.Struct, frozen=True, array_like=True):
+    """One server of a model, with the name that it knows the model by.
+
+    Attributes:
+        id: A digest of the address and the name.
+        name: A digest of the name.
+        weighted: Whether its weight is above 0.
+        alone: The fingerprint that the model would have with only this endpoint; empty if there is none.
+    """
+
+    id: str
+    name: str
+    weighted: bool
+    alone: str = ""
+
+
+class Serving(msgspec.Struct, frozen=True):
+    """The settings of a model that leave its requests alone, but decide which earlier answers it may take."""
+
+    endpoints: tuple[Endpoint, ...] = ()
+    cache: bool = False
+
+    def fingerprints(self) -> tuple[str, ...]:
+        """Return what to append to the model's `HandlerSpec.fingerprints`."""
+        return (_SERVING + msgspec.json.encode(self).decode(),) if self.endpoints or self.cache else ()
+
+
+def split_serving(fingerprints: Sequence[str]) -> tuple[Sequence[str], Serving]:
+    """Return a model's fingerprints without its `Serving`, and that."""
+    if fingerprints and fingerprints[-1].startswith(_SERVING):
+        return fingerprints[:-1], msgspec.json.decode(fingerprints[-1].removeprefix(_SERVING), type=Serving)
+    return fingerprints, Serving()
+
+
+def model_in(fingerprints: Sequence[str]) -> tuple[str, str]:
+    """Return the fingerprint of a model without the settings that a row could also give, and the digests of those."""
+    own = next((each for each in fingerprints if DEFAULTS_SEPARATOR in each), fingerprints[0])
+    model, _, defaults = own.partition(DEFAULTS_SEPARATOR)
+    return model, defaults
 
 
 class LookUp(msgspec.Struct, frozen=True):
@@ -26,7 +73,7 @@ class LookUp(msgspec.Struct, frozen=True):
     Attributes:
         round: The result is void if the core has begun another round meanwhile.
         expensive: With a cheap model, the spec of the other one.
-        jobs: The tokens of the tenant's open jobs at providers.
+        jobs: The tenant's open jobs at providers, by token, each with the endpoint that has it.
     """
 
     shard: Shard
@@ -35,7 +82,7 @@ class LookUp(msgspec.Struct, frozen=True):
     definition: BatchDefinition
     spec: HandlerSpec
     expensive: HandlerSpec | None
-    jobs: frozenset[str]
+    jobs: dict[str, Origin | None]
 
 
 class FoundRow(msgspec.Struct, gc=False):

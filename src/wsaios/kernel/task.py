@@ -160,7 +160,8 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         model: Set if it is known to be a model.
         fingerprints: For a model whose answers can be reused, the digest of its server and settings. It may be followed
             by the one that can be derived from the metadata of a ``batch run`` of release 0.2.0. If the settings have a
-            system text, parameters or a schema, the last one has those apart, after `DEFAULTS_SEPARATOR`.
+            system text, parameters or a schema, the next one has those apart, after `DEFAULTS_SEPARATOR`. The last
+            one may be its `Serving`.
     """
 
     name: str

@@ -13,9 +13,10 @@ from wsaios.engines.invoke.annotations import arguments_taken
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.handlers import Handler
-from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision
+from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, serving_revisions
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import UnknownHandler
+from wsaios.kernel.reuse import split_serving
 from wsaios.kernel.task import MODEL
 from wsaios.sdk.argument_types import annotation_of, named_types, types_in_schema
 from wsaios.sdk.registry import Registry
@@ -55,6 +56,7 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
         revision = next(iter(spec.fingerprints), "")
     else:
         revision = fingerprint([model_identity(served), model_revision(served)])
+    info = replace(info, revisions=serving_revisions(name, split_serving(spec.fingerprints)[1]))
     return replace(info, revision=revision, model=settings, known=handler is not None or offer is not None)
 
 

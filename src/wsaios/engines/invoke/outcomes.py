@@ -41,7 +41,7 @@ def returned(attempt: Attempt, value: object, writer: JsonWriter) -> Ended:
         if isinstance(value, WithThinking):
             end.thinking = value.thinking
         else:
-            end.spend = value.spend
+            end.spend, end.origin = value.spend, value.origin
         return end
     data = writer.write(value)
     if isinstance(data, Failure):

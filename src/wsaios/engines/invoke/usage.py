@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.usage import NOTHING, Charge, Spend, shares
 
@@ -10,13 +11,14 @@ UsedByRows = dict[tuple[int, ...], Mapping[str, float]]
 
 
 class Metered:
-    """A handler's result or exception for one row, together with how its answer ended."""
+    """A handler's result or exception for one row, together with how its answer ended and where it came from."""
 
-    __slots__ = ("spend", "value")
+    __slots__ = ("origin", "spend", "value")
 
-    def __init__(self, value: object, spend: Spend) -> None:
+    def __init__(self, value: object, spend: Spend | None, origin: Origin | None = None) -> None:
         self.value = value
         self.spend = spend
+        self.origin = origin
 
 
 def add_used(ended: Sequence[Ended], used: UsedByRows) -> None:

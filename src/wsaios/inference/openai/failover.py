@@ -1,19 +1,24 @@
 """Send a request to the endpoints of a model in turn, until one answers."""
 
+import hashlib
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Final, TypeVar
 
+from msgspec.structs import replace
+
 from wsaios.config.health import HealthConfig
+from wsaios.config.models import EndpointConfig
 from wsaios.engines.health.checker import Checker
 from wsaios.engines.health.probe import Target
 from wsaios.inference.openai.balancer import Balancer
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.openai.server import Server
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.ports.engine import Cause
-from wsaios.kernel.ports.model import ModelInput
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 T = TypeVar("T")
 Warn = Callable[..., None]
@@ -25,6 +30,21 @@ on_unanswered: Final[ContextVar[Callable[[Sequence[ModelInput], Exception], None
 )
 """Receives each error that a failover hides from its caller, with the inputs of the request, which may be billed."""
 _TRY_LATER: Final = frozenset({408, 429, 503, 529})
+
+
+def endpoint_id(endpoint: EndpointConfig) -> str:
+    """Return a digest of an endpoint's address and model. The ledger stores it with each answer."""
+    return hashlib.sha256(f"{endpoint.base_url.rstrip('/')}\0{endpoint.model}".encode()).hexdigest()[:16]
+
+
+def origin_of(endpoint: EndpointConfig, endpoints: Sequence[EndpointConfig]) -> Origin | None:
+    """Return the origin of the answers of one of a model's `endpoints`; None if it is the only one."""
+    return Origin(endpoint_id(endpoint), failover=not endpoint.weight) if len(endpoints) > 1 else None
+
+
+def answered_by(output: ModelOutput, server: Server) -> ModelOutput:
+    """Return an output with the origin of the server that gave it."""
+    return output if server.origin is None else replace(output, origin=server.origin)
 
 
 class Failover:

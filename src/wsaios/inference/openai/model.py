@@ -15,7 +15,7 @@ from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
 from wsaios.inference.openai.answers import piece_of, vectors_of
 from wsaios.inference.openai.cut_prompts import CutPrompts
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
-from wsaios.inference.openai.failover import CauseOf, Failover, Warn
+from wsaios.inference.openai.failover import CauseOf, Failover, Warn, answered_by, origin_of
 from wsaios.inference.openai.forwarding import Forwarder
 from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.openai.responses import ResponsesApi
@@ -81,8 +81,13 @@ class OpenAiModel(Backend):
 
     def servers(self) -> list[Server]:
         """Read keys, proxies and certificates from the environment. Raises `ModelUnavailable` if one is invalid."""
-        endpoints = map(for_online_calls, self.endpoints)
-        return [server_of(self._name, each, self._provider, self.key_function) for each in endpoints]
+        return [
+            msgspec.structs.replace(
+                server_of(self._name, for_online_calls(each), self._provider, self.key_function),
+                origin=origin_of(each, self.endpoints),
+            )
+            for each in self.endpoints
+        ]
 
     def health(self) -> list[str]:
         """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""
@@ -154,15 +159,21 @@ class OpenAiModel(Backend):
     async def _embed_alone(self, given: ModelInput) -> ModelOutput:
         if given.request is None:
             return (await self._embed([given]))[0]
-        return await self._failover.call(
-            partial(self._forwarder.forward, given), [given], at_most_once=given.at_most_once
-        )
+
+        async def send(server: Server) -> ModelOutput:
+            return answered_by(await self._forwarder.forward(given, server), server)
+
+        return await self._failover.call(send, [given], at_most_once=given.at_most_once)
 
     async def _embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput]:
         texts = [given.text for given in inputs]
-        send = partial(self._client.post, path="/embeddings", body={**inputs[0].params, "input": texts})
-        document = await self._failover.call(send, inputs, at_most_once=inputs[0].at_most_once)
-        return vectors_of(document, texts, packed=inputs[0].params.get("encoding_format") == "base64")
+
+        async def send(server: Server) -> tuple[Any, Server]:
+            return await self._client.post(server, "/embeddings", {**inputs[0].params, "input": texts}), server
+
+        document, server = await self._failover.call(send, inputs, at_most_once=inputs[0].at_most_once)
+        vectors = vectors_of(document, texts, packed=inputs[0].params.get("encoding_format") == "base64")
+        return [answered_by(each, server) for each in vectors]
 
     async def _generate(self, given: ModelInput, server: Server) -> ModelOutput:
         if given.request is not None:
@@ -175,7 +186,7 @@ class OpenAiModel(Backend):
         else:
             document = await self._client.post(server, *self._request(given))
             output = delivered(_piece_of(document, server), given, server)
-        return self._cut_prompts.check(given, output)
+        return self._cut_prompts.check(given, answered_by(output, server))
 
     async def _pieces(
         self, given: ModelInput, server: Server, answer: StreamedAnswer

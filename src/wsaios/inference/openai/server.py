@@ -15,6 +15,7 @@ from wsaios.inference.backend import KeyFunction
 from wsaios.inference.openai.api_key import ApiKey, credentials_of, public_url, read_variable
 from wsaios.inference.openai.providers import PROVIDERS, Provider
 from wsaios.inference.openai.renewed_key import RenewedKey
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 
 DEPLOYMENT: Final = re.compile(r"/openai/deployments/[^/?]+")
@@ -23,13 +24,17 @@ _THIS_MACHINE: Final = re.compile(r"(localhost|127(\.\d+){3}|\[::1\])(:\d+)?", r
 
 
 class Server(msgspec.Struct, frozen=True):
-    """Everything needed to send a request to one endpoint. `tls` is None for plain HTTP."""
+    """Everything needed to send a request to one endpoint. `tls` is None for plain HTTP.
+
+    `origin` marks its answers, if its model has several endpoints.
+    """
 
     base_url: str
     model: str
     key: ApiKey
     proxy: str | None
     tls: ssl.SSLContext | None
+    origin: Origin | None = None
 
     @property
     def label(self) -> str:

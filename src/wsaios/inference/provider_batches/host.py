@@ -12,6 +12,7 @@ import msgspec
 from wsaios.config.models import ANTHROPIC, EndpointConfig
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.api_key import public_url
+from wsaios.inference.openai.failover import origin_of
 from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.openai.server import server_of
 from wsaios.inference.provider_batches.anthropic_api import AnthropicBatches
@@ -20,6 +21,7 @@ from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.inference.provider_batches.openai_api import OpenAiBatches
 from wsaios.inference.provider_batches.queue_quota import QueueQuotas
 from wsaios.inference.serving.handler import ServedModel
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import ModelUnavailable, NotRunning, Unacknowledged
@@ -48,6 +50,7 @@ class Account(NamedTuple):
     api: BatchApi
     digest: str
     endpoint: dict[str, Any] | None
+    origin: Origin | None
 
 
 class Host:
@@ -88,7 +91,8 @@ class Host:
         api = (AnthropicBatches if backend == ANTHROPIC else OpenAiBatches)(self.http, server)
         digest = hashlib.sha256(msgspec.json.encode([server.base_url, server.key.account], order="sorted"))
         is_public = public_url(endpoint.base_url) == endpoint.base_url.rstrip("/") and "@" not in endpoint.base_url
-        return Account(api, digest.hexdigest()[:8], msgspec.to_builtins(endpoint) if is_public else None)
+        stored = msgspec.to_builtins(endpoint) if is_public else None
+        return Account(api, digest.hexdigest()[:8], stored, origin_of(endpoint, self.endpoints(handler)))
 
     def account_of(self, job: Job) -> Account:
         """Return the account that has a job or, if the settings have changed, the likeliest one."""

@@ -16,6 +16,7 @@ from wsaios.inference.openai.answers import piece_of, vectors_of, whole_response
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.model import delivered
 from wsaios.inference.provider_batches.api import BatchApi
+from wsaios.inference.serving.cache import shared
 from wsaios.inference.serving.calls import Answer
 from wsaios.inference.serving.estimates import estimate_input
 from wsaios.inference.serving.meter import Meter
@@ -26,7 +27,7 @@ from wsaios.kernel.ports.engine import Attempt, Cause, Ended, ProgressReport, Re
 from wsaios.kernel.ports.job_actions import RowSize
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
 from wsaios.kernel.prices import BATCH_TIER
-from wsaios.kernel.provider_batch import Ref
+from wsaios.kernel.provider_batch import Job, Ref
 from wsaios.kernel.usage import Charge
 from wsaios.scheduler.planning.model_inputs import estimate_text_tokens
 from wsaios.scheduler.planning.provider_batch_options import ANSWER_LIMITS
@@ -135,9 +136,9 @@ class Outcome(msgspec.Struct):
 class AnswerReader:
     """Reads the result lines of one job. Those with an answer must come first."""
 
-    def __init__(self, api: BatchApi, handler: str, writer: JsonWriter, *, holds: bool) -> None:
+    def __init__(self, api: BatchApi, job: Job, writer: JsonWriter, *, holds: bool) -> None:
         self._api = api
-        self._handler = handler
+        self._handler, self._origin = job.handler, job.origin
         self._writer = writer
         self._holds = holds
         self._charges: list[Charge] = []
@@ -186,6 +187,8 @@ class AnswerReader:
                 output = delivered(piece_of(response), given, server)
         except UnusableAnswer as error:
             return UnusableAnswer(server.key.redact(str(error)), error.paid)
+        output = replace(output, origin=self._origin)
+        output = shared(output) if row.cache_key else output
         return output if output.input_tokens else replace(output, input_tokens=row.input_tokens, estimated=True)
 
     def _failed(self, row: SentRow, reading: Reading, error: ApiError) -> Outcome:

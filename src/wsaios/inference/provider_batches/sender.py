@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from wsaios.engines.invoke.arguments import Unfit, arguments_of
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import raised, returned
+from wsaios.engines.invoke.usage import Metered
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.errors import InvalidRequest
@@ -56,7 +57,7 @@ class Sender:
 
     def __init__(self, host: Host, first: Attempt, handler: Handler, failures: Failures, start: Start) -> None:
         self._host = host
-        self._batch, self._tenant = first.batch, first.tenant
+        self._batch, self._tenant, self._fresh = first.batch, first.tenant, first.fresh
         self._handler = handler
         self._failures = failures
         self._start = start
@@ -144,11 +145,12 @@ class Sender:
                 reports += raised([attempt], error if isinstance(error, GiveUp) else Unfit(str(error)))
         keys, cached = [""] * len(inputs), dict[str, ModelOutput]()
         if model.cache is not None:
-            keys, cached = await model.cache.look_up([given for _, given in inputs], self._tenant)
+            keys, cached = await model.cache.look_up([given for _, given in inputs], self._tenant, fresh=self._fresh)
         for (attempt, given), key in zip(inputs, keys, strict=True):
             if (answer := cached.get(key)) is not None:
-                reports.append(returned(attempt, with_thinking(result_of(answer), answer), self._host.writer))
-            elif key in self._cache_keys and not attempt.saved:
+                result = Metered(with_thinking(result_of(answer), answer), None, answer.origin)
+                reports.append(returned(attempt, result, self._host.writer))
+            elif key in self._cache_keys and not (attempt.saved or self._fresh):
                 self._repeats.append((attempt.task, attempt.fence))
             else:
                 reports += self._add_line(attempt, given, key, model, account)
@@ -183,6 +185,7 @@ class Sender:
             backend=model.config.backend,
             endpoint=account.endpoint,
             account=account.digest,
+            origin=account.origin,
         )
         admission: Admission = await host.act(OpenJob(job, [each.size for each in lines])) if lines else _NO_ROOM
         gone = {each.size.ref for each in lines} - {lines[at].size.ref for at in admission.waiting}

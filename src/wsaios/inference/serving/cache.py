@@ -8,12 +8,15 @@ from contextlib import suppress
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from wsaios.inference.formats.endings import is_reusable
 from wsaios.inference.serving.answer_checks import still_fits
 from wsaios.inference.serving.calls import Answer, Call
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
 from wsaios.scheduler.api.call_rules import MODEL_CACHE
@@ -45,14 +48,25 @@ class AnswerCache:
         self._in_flight: dict[str, asyncio.Future[Answer | None]] = {}
         self.hits = 0
 
-    async def answer(self, call: Call, inputs: Sequence[ModelInput], tenants: Sequence[str]) -> list[Answer]:
-        """Answer inputs, using `call` only for new ones. `tenants` is indexed by `ModelInput.row`.
+    async def answer(self, call: Call, inputs: Sequence[ModelInput], attempts: Sequence[Attempt]) -> list[Answer]:
+        """Answer inputs, using `call` only for new ones. `attempts` is indexed by `ModelInput.row`.
 
-        A request that is already in flight is awaited rather than sent again, unless it fails.
+        A request that is already in flight is awaited rather than sent again, unless it fails. The input of a `fresh`
+        attempt is always sent, and its answer replaces the stored one.
         """
         if self._model is None:
             self._model = await asyncio.to_thread(self._find_model)
-        keys = [_key(self._model, tenants[given.row], given) for given in inputs]
+        keys = {given.row: _key(self._model, attempts[given.row].tenant, given) for given in inputs}
+        answers: dict[int, Answer] = {}
+        if fresh := [given for given in inputs if attempts[given.row].fresh]:
+            answers |= zip((given.row for given in fresh), await call(fresh), strict=True)
+            await self.keep({keys[row]: each for row, each in answers.items() if isinstance(each, ModelOutput)})
+        if others := [given for given in inputs if given.row not in answers]:
+            found = await self._answer(call, others, [keys[given.row] for given in others])
+            answers |= zip((given.row for given in others), found, strict=True)
+        return [answers[given.row] for given in inputs]
+
+    async def _answer(self, call: Call, inputs: Sequence[ModelInput], keys: Sequence[str]) -> list[Answer]:
         distinct = dict(zip(keys, inputs, strict=True))
         awaited = {key: self._in_flight[key] for key in distinct if key in self._in_flight}
         own = {key: given for key, given in distinct.items() if key not in awaited}
@@ -69,16 +83,18 @@ class AnswerCache:
                 answers[key] = answer
         answers |= await self._find_or_ask(call, {key: distinct[key] for key in awaited if key not in answers}, asked)
         self.hits += sum(isinstance(answers[key], ModelOutput) for key in keys) - len(asked)
-        return [answers[key] for key in keys]
+        return [shared(each) if isinstance(each := answers[key], ModelOutput) else each for key in keys]
 
-    async def look_up(self, inputs: Sequence[ModelInput], tenant: str) -> tuple[list[str], dict[str, ModelOutput]]:
-        """Return the key of each input, and the stored answers by key. They count as hits."""
+    async def look_up(
+        self, inputs: Sequence[ModelInput], tenant: str, *, fresh: bool
+    ) -> tuple[list[str], dict[str, ModelOutput]]:
+        """Return the key of each input, and unless they are `fresh` the stored answers by key. They count as hits."""
         if self._model is None:
             self._model = await asyncio.to_thread(self._find_model)
         keys = [_key(self._model, tenant, given) for given in inputs]
-        found = await self._find(dict(zip(keys, inputs, strict=True)))
+        found = {} if fresh else await self._find(dict(zip(keys, inputs, strict=True)))
         self.hits += sum(key in found for key in keys)
-        return keys, found
+        return keys, {key: shared(each) for key, each in found.items()}
 
     async def keep(self, outputs: Mapping[str, ModelOutput]) -> None:
         """Store answers under their keys."""
@@ -112,15 +128,22 @@ class AnswerCache:
         if not is_reusable(output):
             return
         more = {name: value for name in _ALSO_STORED if (value := getattr(output, name))}
-        data = self._writer.write([output.value, output.finish_reason, *([more] if more else ())])
+        # Earlier releases ignore a fourth item, but not an unknown name in the third.
+        rest = [more, msgspec.to_builtins(output.origin)] if output.origin else [more] if more else []
+        data = self._writer.write([output.value, output.finish_reason, *rest])
         if isinstance(data, bytes):  # otherwise the task fails too
             with suppress(WsaiosError):
                 await records.put(key, data, round((time.time() + self._ttl_s) * 1e6))
 
 
+def shared(output: ModelOutput) -> ModelOutput:
+    """Return an answer marked as one that equal requests may have copies of."""
+    return replace(output, origin=replace(output.origin or Origin(), shared=True))
+
+
 def _decode(stored: bytes) -> ModelOutput:
-    value, finish_reason, *more = msgspec.json.decode(stored)
-    return ModelOutput(value, finish_reason, **(more[0] if more else {}))
+    value, finish_reason, more, origin, *_ = *msgspec.json.decode(stored), None, None
+    return ModelOutput(value, finish_reason, **(more or {}), origin=origin and Origin(*origin))
 
 
 def _key(model: str, tenant: str, given: ModelInput) -> str:

@@ -4,22 +4,41 @@ They are computed when a model is registered, so nothing here imports a model or
 """
 
 from pathlib import Path
+from typing import Final
 
 from msgspec.structs import replace
 
 from wsaios.config.models import ModelConfig
+from wsaios.inference.openai.failover import endpoint_id
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision
+from wsaios.kernel.reuse import Endpoint, Serving
 from wsaios.scheduler.service.reuse.digests import fingerprint_with
+
+_ROW_SETTINGS: Final = ("system", "params", "schema")
 
 
 def fingerprints_of(model: ServedModel, folder: Path) -> tuple[str, ...]:
     """Return the `HandlerSpec.fingerprints` of a model. `folder` is the one in which its files are looked for."""
+    return (*_of_requests(model, folder), *serving_of(model).fingerprints())
+
+
+def serving_of(model: ServedModel) -> Serving:
+    """Return the endpoints and the cache of a model, or of the fallback that answers in its place."""
+    answering, endpoints = model.fallback or model, []
+    identity = {name: value for name, value in model_identity(model).items() if name not in _ROW_SETTINGS}
+    for each in answering.backend.endpoints:
+        address = f"address:{fingerprint([each.base_url.rstrip('/')])}"
+        alone = "" if model.fallback else fingerprint([identity | {"names": [str(each.model)]}, address])
+        endpoints.append(Endpoint(endpoint_id(each), fingerprint(each.model), each.weight > 0, alone))
+    return Serving(tuple(endpoints), answering.cache is not None)
+
+
+def _of_requests(model: ServedModel, folder: Path) -> tuple[str, ...]:
     config = model.config
     if model.fallback is not None:
-        return (fingerprint([_settings(config), fingerprints_of(model.fallback, folder)]),)
-    given = {"system": config.system, "params": config.params, "schema": config.schema}
-    defaults = {name: value for name, value in given.items() if value}
+        return (fingerprint([_settings(config), _of_requests(model.fallback, folder)]),)
+    defaults = {name: value for name in _ROW_SETTINGS if (value := getattr(config, name))}
     if (local := model.backend.local_identity(folder)) is not None:
         found = [fingerprint([_settings(config), *local])]
         plain = fingerprint([_settings(replace(config, system=None, params={}, schema=None)), *local])

@@ -140,7 +140,7 @@ class ServedModel:
         if with_responses and self.backend.remote:
             ask = partial(self.stored.answer, ask, context.tenants, has_api=self.backend.stores_responses())
         cache = None if online.streamed else self.cache
-        outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context.tenants))
+        outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context._attempts))  # noqa: SLF001
         for given, answer in zip(inputs, outputs, strict=True):
             self._unknown_reasons.check(answer)
             row = online.rows[given.row]

@@ -7,11 +7,15 @@ resume after a bug fix or a move; they are stored as revisions, and compared whe
 import hashlib
 import json
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.code_digest import source_digests
 from wsaios.inference.serving.handler import ServedModel
+from wsaios.kernel.reuse import Serving
+
+CACHE_ON: Final = "use:on"
+_CHOICE: Final = "choice:"
 
 
 def fingerprint(value: object) -> str:
@@ -58,6 +62,26 @@ def model_revision(model: ServedModel) -> str | None:
         return None
     kind, values = revision
     return f"{kind}:{fingerprint(values)}"
+
+
+def serving_revisions(handler: str, serving: Serving) -> dict[str, str]:
+    """Return the revisions of a model's use of the cache and, if it has several endpoints, of those that get calls."""
+    found = {cache_of(handler): CACHE_ON if serving.cache else "use:off"}
+    if len(serving.endpoints) > 1:
+        weighted = [each for each in serving.endpoints if each.weighted]
+        names, ids = sorted({each.name for each in weighted}), sorted({each.id for each in weighted})
+        found[f"endpoints of {handler}"] = f"{_CHOICE}{fingerprint(names)}/{fingerprint(ids)}"
+    return found
+
+
+def cache_of(handler: str) -> str:
+    """Return the name of the revision that says whether a model uses the cache."""
+    return f"the cache of {handler}"
+
+
+def rules_out_results(before: str, now: str) -> bool:
+    """Return whether a changed revision means that other models answer, or that equal rows no longer share answers."""
+    return before == CACHE_ON or (now.startswith(_CHOICE) and before.partition("/")[0] != now.partition("/")[0])
 
 
 def cache_scope(model: ServedModel) -> str:

@@ -62,15 +62,16 @@ class Meter:
         self._pieces.setdefault(row, []).append(piece)
 
     def metered(self, row: int, output: object, result: object) -> object:
-        """Return a row's `result` with the finish reason of `output`, its final answer, which may come from a cache."""
+        """Return a row's `result` with the finish reason and the origin of `output`, its final answer."""
         reason, cut_off = self._reasons.get(row), False
         if isinstance(output, ModelOutput) and output.finish_reason is not None:
             reason, cut_off = output.finish_reason, may_be_incomplete(output)
         prompt_cut = isinstance(output, ModelOutput) and output.prompt_cut
+        origin = output.origin if isinstance(output, ModelOutput) else None
         if reason is None and not prompt_cut:
-            return result
+            return result if origin is None else Metered(result, None, origin)
         ending = None if reason is None else safe_name(reason)
-        return Metered(result, Spend(truncated=int(cut_off), finish_reason=ending, cut_prompts=int(prompt_cut)))
+        return Metered(result, Spend(truncated=int(cut_off), finish_reason=ending, cut_prompts=int(prompt_cut)), origin)
 
     def _count_unanswered(self, inputs: Sequence[ModelInput], error: Exception) -> None:
         self._count(inputs, [error] * len(inputs))

@@ -6,6 +6,7 @@ from typing import Literal, NamedTuple, Protocol
 
 import msgspec
 
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.limit import Amounts
 from wsaios.kernel.task import Failure
 from wsaios.kernel.task_log import AttemptLog
@@ -24,7 +25,7 @@ class Attempt(msgspec.Struct, gc=False):
 
     `number` counts attempts from 1. `saved` is the task's last checkpoint, if any. `gpus` are the indices of the
     GPUs that a worker of a remote lane has reserved for it. `cleans` is the id of the cancelled durable function
-    whose clean-up this task runs, or 0.
+    whose clean-up this task runs, or 0. If it is `fresh`, a model's cache must not answer it.
     """
 
     task: int
@@ -38,6 +39,7 @@ class Attempt(msgspec.Struct, gc=False):
     traceparent: str | None = None
     gpus: tuple[int, ...] = ()
     cleans: int = 0
+    fresh: bool = False
 
 
 class Work(msgspec.Struct, gc=False):
@@ -142,6 +144,7 @@ class Ended(msgspec.Struct, gc=False):
         charges: For a model, the requests that `spend` sums up.
         thinking: What a model wrote before its answer.
         failed_steps: The steps of a durable function whose exceptions ended the attempt.
+        origin: Where a model's answer came from.
     """
 
     task: int
@@ -158,6 +161,7 @@ class Ended(msgspec.Struct, gc=False):
     charges: tuple[Charge, ...] = ()
     thinking: str = ""
     failed_steps: tuple[str, ...] = ()
+    origin: Origin | None = None
 
 
 class Freed(msgspec.Struct):

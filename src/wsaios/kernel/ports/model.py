@@ -5,6 +5,8 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from wsaios.kernel.answer_index import Origin
+
 RESPONSE_LABEL: Final = "Response: "
 """Starts the stored traceback of an `ErrorResponse`, which is ``[status, body]`` as JSON. Do not reword."""
 
@@ -67,6 +69,7 @@ class ModelOutput(msgspec.Struct, frozen=True):
         service_tier: The tier that served the request, if the provider says.
         long_cache_write_tokens: How many of the cache writes are kept for an hour, which costs more.
         prompt_cut: Whether the server seems to have read only a part of the prompt.
+        origin: Which of several endpoints answered, and whether a cache has the answer. WSAIOS sets it.
     """
 
     value: Any
@@ -84,6 +87,7 @@ class ModelOutput(msgspec.Struct, frozen=True):
     service_tier: str = ""
     long_cache_write_tokens: int = 0
     prompt_cut: bool = False
+    origin: Origin | None = None
 
 
 class UnusableAnswer(Exception):

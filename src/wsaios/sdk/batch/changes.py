@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from wsaios.inference.serving.identity import changes, has_moved
+from wsaios.inference.serving.identity import CACHE_ON, cache_of, changes, has_moved, rules_out_results
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import joined, option
@@ -78,6 +78,10 @@ def describe_cost(plan: BatchPlan, reused: int, asked: int) -> str:
         # Which of the cheap model's earlier answers are kept is decided only during the run.
         return f"reusing at least {amount(reused, 'row')}, paying for at most {amount(asked, 'row')}"
     cost = f"reusing {amount(reused, 'row')}, paying for {amount(asked, 'row')}"
+    if request.fresh and request.cache:
+        return f"{cost}, unless the cache has their answers; to ask again, leave out " + option("cache", value=True)
+    if asked and not request.fresh and plan.revisions.get(cache_of(request.callee)) == CACHE_ON:
+        cost = f"reusing {amount(reused, 'row')}, paying for at most {amount(asked, 'row')}"
     if plan.reuses and any(name.startswith(MODEL) for name in request.then):
         return f"{cost} of {request.model}; later models are paid only for requests that have no answer"
     return cost
@@ -122,6 +126,7 @@ def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool
     # The revision of a running scheduler's model also covers its settings, which are otherwise part of the key.
     of_models = (revision for each in changed if each.startswith(MODEL) for revision in (before[each], changed[each]))
     is_other_model = any(revision.startswith("definition:") for revision in of_models)
+    is_other_model |= any(rules_out_results(before[each], now) for each, now in changed.items())
     if not own_file or is_other_model or (is_code and plan.request.overwrite):
         return False, f"{what}, so it is not continued"
     again = option("overwrite", value=True) + " runs them again" if is_code else PAYS_AGAIN

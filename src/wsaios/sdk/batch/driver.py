@@ -17,7 +17,7 @@ from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.kernel.ports.ledger import Ledger
-from wsaios.kernel.reuse import PAYS_AGAIN, REUSED, pays_again_note
+from wsaios.kernel.reuse import FRESH, PAYS_AGAIN, REUSED, pays_again_note
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.kernel.usage import NOTHING, Usage, format_cost
@@ -237,9 +237,10 @@ class BatchDriver:
         rows = self._counted(checked.rows())
         options = {"then": plan.request.way, **checked.definition(), **plan.request.changeable()}
         options |= {"reuse": True} if plan.reuses or plan.reuses_after_function else {}
+        meta = plan.meta() | ({FRESH: True} if plan.request.fresh and not plan.request.cache else {})
         try:
             await self._store_attachments()
-            accepted = await self._host.submit(plan.request.callee, rows, options, plan.key, plan.meta())
+            accepted = await self._host.submit(plan.request.callee, rows, options, plan.key, meta)
         except (Unacknowledged, Interrupted) as error:
             # Whether or not the batch was accepted, the next run finds out by its key.
             again = "this" if plan.files is None else "the same command"

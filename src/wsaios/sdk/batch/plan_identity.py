@@ -6,8 +6,16 @@ from typing import Final
 import msgspec
 
 from wsaios.engines.invoke.handlers import Handlers
+from wsaios.inference.serving.fingerprints import serving_of
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.inference.serving.identity import field_order, fingerprint, model_identity, model_revision, source_revision
+from wsaios.inference.serving.identity import (
+    field_order,
+    fingerprint,
+    model_identity,
+    model_revision,
+    serving_revisions,
+    source_revision,
+)
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.task import MODEL
 from wsaios.sdk.batch.request import BatchRequest
@@ -25,6 +33,7 @@ def revisions_of(handlers: Handlers) -> dict[str, str]:
     for handler in handlers:
         if isinstance(handler.function, ServedModel):
             found[handler.name] = model_revision(handler.function)
+            found |= serving_revisions(handler.name, serving_of(handler.function))
         elif not handler.name.startswith(MODEL):
             found[handler.name] = source_revision(handler.name, handler.function)
     return {name: revision for name, revision in found.items() if revision is not None}

@@ -140,7 +140,8 @@ class SharedScheduler(Host):
         return replace(request, lane=None), Supplied(
             config=replace(self._config(), models=models, lanes={}, limits={}),
             functions={name: function_stand_in(each) for name, each in offered.items() if not each.model},
-            revisions={name: f"definition:{each.revision}" for name, each in offered.items()},
+            revisions={name: f"definition:{each.revision}" for name, each in offered.items()}
+            | {name: revision for each in offered.values() for name, revision in each.revisions.items()},
         )
 
     async def _described(self, name: str) -> HandlerInfo:

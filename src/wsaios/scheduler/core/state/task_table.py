@@ -16,6 +16,7 @@ from wsaios.kernel.ports.ledger import Payload, RecoveryState, StageAdvance
 from wsaios.kernel.ports.quotas import TenantQuotas
 from wsaios.kernel.provider_batch import AT_PROVIDER
 from wsaios.kernel.record import TRANSIENT_RESULT_US, TRANSIENT_RESULTS, RecordChange
+from wsaios.kernel.reuse import FRESH
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import ALLOWED, State
 from wsaios.kernel.task import (
@@ -156,6 +157,8 @@ class TaskTable(WorkingSet):
             attempts.append(Attempt(number, fence, body.attempts, codec, data, tenant, batch, None, body.traceparent))
         if batch:
             self.stage_counts.add_incoming(shard, len(tasks))
+            for attempt in attempts if FRESH in self.batches[batch].meta else ():
+                attempt.fresh = True
             if (
                 batch not in self.effects.definitions
                 and (definition := definition_of(self.batches[batch].meta)).renders

@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.ledger import Answer, RecordsByKey
 from wsaios.kernel.record import RecordChange
@@ -27,6 +28,7 @@ class KeptAnswer(msgspec.Struct, frozen=True):
     result: bytes
     thinking: str
     spend: Spend | None
+    origin: Origin | None = None
 
 
 class KeptAnswers:
@@ -39,7 +41,7 @@ class KeptAnswers:
 
     def keep(self, handler: str, report: Ended, spend: Spend | None) -> None:
         """Store the result of an obsolete attempt that has succeeded."""
-        value = msgspec.msgpack.encode(KeptAnswer(handler, report.result, report.thinking, spend))
+        value = msgspec.msgpack.encode(KeptAnswer(handler, report.result, report.thinking, spend, report.origin))
         expires_us = self._table.now_us + _KEPT_US
         self._table.commit.records.append(RecordChange(_COLLECTION, str(report.task), value, expires_us))
 
@@ -71,4 +73,5 @@ class KeptAnswers:
             task.body.spend = (task.body.spend or NOTHING) + kept.spend
         table.move(task, State.RUNNING, "the provider's batch had already answered it", fence=True)
         table.stage_counts.add_incoming(shard, 1)
-        self._reports.take([Ended(task.id, task.fence, Verdict.SUCCEEDED, kept.result, thinking=kept.thinking)])
+        end = Ended(task.id, task.fence, Verdict.SUCCEEDED, kept.result, thinking=kept.thinking, origin=kept.origin)
+        self._reports.take([end])

@@ -14,7 +14,7 @@ from wsaios.kernel.limit import MANY
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.ports.events import Act, IndexEarlier, LookedUp
 from wsaios.kernel.provider_batch import SHOWN
-from wsaios.kernel.reuse import REUSED, FoundRow, LookUp
+from wsaios.kernel.reuse import ENDPOINT_SETS, REUSED, FoundRow, LookUp, model_in, split_serving
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, HandlerSpec, Shard, Task
 from wsaios.kernel.usage import NOTHING, Spend
@@ -57,6 +57,7 @@ class Reuse:
         self._asked: dict[int, LookUp] = {}
         self._waiting: dict[int, set[int]] = {}
         self._full: set[int] = set()
+        self._recorded: set[tuple[str, ...]] = set()
         self.awaited = AwaitedJobs(table, cycle)
 
     def recover(self) -> None:
@@ -70,7 +71,9 @@ class Reuse:
         """Note a handler's next spec. If it has another model, the calls in progress may get an answer of either."""
         before = self._table.executor.handlers.get(spec.name)
         if before is not None and before.fingerprints != spec.fingerprints:
-            self._round = self._model_rounds[spec.name] = self._round + 1
+            self._round += 1
+            if split_serving(before.fingerprints)[0] != split_serving(spec.fingerprints)[0]:
+                self._model_rounds[spec.name] = self._round
 
     def acted(self, event: Act) -> None:
         """Begin a new round if work is resumed or replayed."""
@@ -156,9 +159,18 @@ class Reuse:
         front = window.front(max(spec.batch_size, LOOK_UP_ROWS))
         tasks, definition = [task.id for task in front if self._needs_look_up(batch, task)], definition_of(batch.meta)
         expensive = table.executor.handlers.get(definition.expensive_handler)
-        look_up = LookUp(shard, tasks, self._round, definition, spec, expensive, self.awaited.open_jobs(batch))
-        self._asked[batch.id] = look_up
+        jobs = {token: self._cycle.provider_rows.jobs[token].origin for token in self.awaited.open_jobs(batch)}
+        self._asked[batch.id] = look_up = LookUp(shard, tasks, self._round, definition, spec, expensive, jobs)
         table.effects.look_ups.append(look_up)
+        self._record_endpoints(spec.fingerprints)
+
+    def _record_endpoints(self, fingerprints: tuple[str, ...]) -> None:
+        """Store which endpoints a model has, so that its entries are still found when it has others."""
+        if fingerprints not in self._recorded:
+            self._recorded.add(fingerprints)
+            model, ids = model_in(fingerprints)[0], [each.id for each in split_serving(fingerprints)[1].endpoints]
+            if len(ids) > 1:
+                self._table.commit.facts.append((ENDPOINT_SETS, f"{model}/{'/'.join(ids):.400}", [model, ids]))
 
     def _wake(self, shard: int) -> None:
         executor = self._table.executor
@@ -226,6 +238,7 @@ def answered_entry(batch: int, handler: str, report: Ended, *, is_result: bool) 
         spend.tokens,
         thinking,
         cut_prompt=spend.cut_prompts > 0,
+        origin=report.origin,
     )
     return IndexEntry(batch, report.task, handler, completion=ended, data=b"" if is_result else report.result)
 

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.answer_index import IndexEntry
-from wsaios.kernel.reuse import DEFAULTS_SEPARATOR
+from wsaios.kernel.reuse import DEFAULTS_SEPARATOR, model_in, split_serving
 from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS
 
 _LIMITS: Final = {"params": frozenset(TOKEN_LIMITS), "body": frozenset({*TOKEN_LIMITS, "max_output_tokens"})}
@@ -83,11 +83,9 @@ class ModelScope:
     """One tenant's requests to one model. `fingerprints` are those of the model's `HandlerSpec`."""
 
     def __init__(self, tenant: str, fingerprints: Sequence[str]) -> None:
-        own = next((each for each in fingerprints if DEFAULTS_SEPARATOR in each), fingerprints[0])
-        model, _, defaults = own.partition(DEFAULTS_SEPARATOR)
         self.tenant = tenant
-        self.fingerprints = fingerprints
-        self._prefix = f"{tenant}\0{model}\0"
+        self.fingerprints, self.serving = split_serving(fingerprints)
+        self.model, defaults = model_in(fingerprints)
         self._defaults = msgspec.json.decode(defaults, type=Request) if defaults else None
 
     def completed(self, request: Request) -> Request:
@@ -101,9 +99,12 @@ class ModelScope:
 
     def entry(self, batch: int, task: int, handler: str, request: Request) -> IndexEntry:
         """Return the entry of a row's request, with the occurrence number 0."""
-        request = self.completed(request)
-        digest = sha256((self._prefix + request.key()).encode()).hexdigest()[:_DIGITS]
-        return IndexEntry(batch, task, handler, digest, 0, request.token_limit)
+        limit = self.completed(request).token_limit
+        return IndexEntry(batch, task, handler, self.digest(request, self.model), 0, limit)
+
+    def digest(self, request: Request, model: str) -> str:
+        """Return the digest of a row's request, with this model's settings, to the model with this fingerprint."""
+        return sha256(f"{self.tenant}\0{model}\0{self.completed(request).key()}".encode()).hexdigest()[:_DIGITS]
 
 
 def is_valid_under(entry: IndexEntry, token_limit: int) -> bool:

@@ -7,13 +7,14 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.answer_index import IndexEntry
+from wsaios.kernel.answer_index import IndexEntry, Origin
 from wsaios.kernel.ports.ledger import FactsOf, Reads
 from wsaios.kernel.provider_batch import JOBS, Job
 from wsaios.kernel.reuse import waits_for_jobs
 from wsaios.scheduler.service.reuse.digests import ModelScope, Request, request_of
 from wsaios.scheduler.service.reuse.earlier_releases import EarlierAnswers
 from wsaios.scheduler.service.reuse.index import offers_for
+from wsaios.scheduler.service.reuse.origins import Origins
 
 PART_ROWS: Final = 5000
 NumberedRequest = tuple[tuple[str, int, dict[str, str]], int]
@@ -38,11 +39,11 @@ class Forecast:
     def __init__(self, reads: Reads, scope: ModelScope, *, provider_batch: bool, out: str) -> None:
         self._reads = reads
         self._scope = scope
-        self._jobs = set[str]()
+        self._jobs: dict[str, Origin | None] = {}
         for job in msgspec.convert(reads.asked(FactsOf(JOBS)).facts, list[Job]):
             other = reads.batch(job.batch) if job.tenant == scope.tenant and job.settled < job.rows else None
             if other and waits_for_jobs(provider_batch=provider_batch, out=out, other_out=other.meta.get("out")):
-                self._jobs.add(job.token)
+                self._jobs[job.token] = job.origin
         self._earlier: dict[str, list[IndexEntry]] = {}
         earlier, seen = EarlierAnswers(reads, scope, {}), Counter[tuple[int, str]]()
         for part in earlier.parts():
@@ -53,9 +54,10 @@ class Forecast:
 
     def answered(self, requests: Sequence[NumberedRequest]) -> list[int]:
         """Return the positions of the requests that would not be paid for."""
-        entries = [self._scope.entry(0, 0, "", Request(*request)) for request, _ in requests]
+        origins = Origins(self._reads, self._scope, self._jobs)
+        entries = [origins.entry(0, 0, "", Request(*request)) for request, _ in requests]
         for entry, (_, occurrence) in zip(entries, requests, strict=True):
             entry.occurrence = occurrence
         unstored = [each for digest in {entry.digest for entry in entries} for each in self._earlier.get(digest, ())]
-        offers = offers_for(self._reads, entries, self._jobs, unstored=unstored)
+        offers = offers_for(self._reads, entries, origins, unstored=unstored)
         return [at for at, offered in enumerate(offers) if offered]

@@ -1,7 +1,7 @@
 """Read the index of answers. All functions block while they read."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from hashlib import blake2b
 from typing import Any
 
@@ -25,6 +25,7 @@ from wsaios.kernel.task import Codec
 from wsaios.scheduler.planning.cascade_options import embeds
 from wsaios.scheduler.planning.rendering import render_payload
 from wsaios.scheduler.service.reuse.digests import ModelScope, Request, is_valid_under, request_of
+from wsaios.scheduler.service.reuse.origins import Origins
 
 Schema = dict[str, Any] | None
 
@@ -33,6 +34,7 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     """Return what the index has for each row of a look-up, with the schema that the row's answer has to fit."""
     shard, spec = look_up.shard, look_up.spec
     scope, payloads = ModelScope(shard.tenant, spec.fingerprints), reads.payloads(look_up.tasks)
+    origins = Origins(reads, scope, look_up.jobs)
     default = None if spec.model is None else spec.model.schema
     found: list[tuple[FoundRow, Schema]] = []
     requests: dict[int, Request] = {}
@@ -40,17 +42,17 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
         arguments = _arguments(look_up, payloads.get(task))
         if arguments is not None:
             requests[task] = request_of(arguments)
-        entry = None if arguments is None else scope.entry(shard.batch, task, shard.handler, requests[task])
+        entry = None if arguments is None else origins.entry(shard.batch, task, shard.handler, requests[task])
         own = arguments if isinstance(arguments, dict) else {}
         found.append((FoundRow(task, entry), None if "body" in own else own.get("schema", default)))
     rows = [(row, row.entry) for row, _ in found if row.entry is not None]
-    number_entries(reads, [entry for _, entry in rows])
+    number_entries(reads, [entry for _, entry in rows], origins.aliases)
     if shard.handler == look_up.definition.expensive_handler and look_up.definition.cheap_model:
         for row, entry in rows:
             row.cascade_key = _cascade_key(scope.completed(requests[row.task]), entry.occurrence)
     if look_up.definition.reuse or look_up.jobs:
         is_cheap = shard.handler == look_up.definition.cheap_handler and not embeds(spec)
-        offers = offers_for(reads, [entry for _, entry in rows], look_up.jobs, is_cheap=is_cheap)
+        offers = offers_for(reads, [entry for _, entry in rows], origins, is_cheap=is_cheap)
         for (row, _), offered in zip(rows, offers, strict=True):
             row.job = next((each.job for each in offered if each.completion is None), "")
         if look_up.definition.reuse:
@@ -65,18 +67,20 @@ def arguments_in(payload: bytes) -> object:
     return arguments[0] if isinstance(arguments, list) and len(arguments) == 1 else arguments
 
 
-def number_entries(reads: Reads, entries: Sequence[IndexEntry]) -> None:
+def number_entries(reads: Reads, entries: Sequence[IndexEntry], aliases: Mapping[str, Collection[str]]) -> None:
     """Set the occurrence numbers of new entries of one batch and handler.
 
     A row that has made the same request before keeps its number. The entries of the batch's previous call must have
-    been committed.
+    been committed. `aliases` has the other digests under which the batch may have made the same requests.
     """
     if not entries:
         return
     batch, handler = entries[0].batch, entries[0].handler
     stored = reads.asked(EntriesOfRows(batch, handler, tuple(each.task for each in entries))).entries
-    numbers = {(each.task, each.digest): each.occurrence for each in stored}
-    last = reads.asked(LastOccurrences(batch, tuple({each.digest for each in entries}))).occurrences
+    own = {digest: each.digest for each in entries for digest in (each.digest, *aliases.get(each.digest, ()))}
+    numbers = {(each.task, own.get(each.digest)): each.occurrence for each in stored}
+    found = reads.asked(LastOccurrences(batch, tuple(own))).occurrences
+    last = {own[digest]: found[digest] for digest in sorted(found, key=found.__getitem__)}
     for entry in entries:
         if (number := numbers.get((entry.task, entry.digest))) is None:
             number = last[entry.digest] = last.get(entry.digest, -1) + 1
@@ -86,27 +90,25 @@ def number_entries(reads: Reads, entries: Sequence[IndexEntry]) -> None:
 def offers_for(
     reads: Reads,
     entries: Sequence[IndexEntry],
-    jobs: Collection[str],
+    origins: Origins,
     *,
     is_cheap: bool = False,
     unstored: Iterable[IndexEntry] = (),
 ) -> list[list[IndexEntry]]:
-    """Return, for each entry, those of other batches that have a valid answer or are in one of `jobs`, newest first."""
-    stored = reads.asked(EntriesOfRequests(tuple((each.digest, each.occurrence) for each in entries))).entries
+    """Return, for each entry, those of other batches that have a valid answer or are in an open job, newest first."""
+    own_digests = {digest: own for own, aliases in origins.aliases.items() for digest in (own, *aliases)}
+    wanted = ((digest, own.occurrence) for own in entries for digest in (own.digest, *origins.aliases[own.digest]))
+    stored = reads.asked(EntriesOfRequests(tuple(wanted))).entries
     by_request = defaultdict[tuple[str, int], list[IndexEntry]](list)
     for each in sorted((*stored, *unstored), key=lambda each: -each.batch):
-        if each.completion is None:
-            is_usable = each.job in jobs
-        else:
-            # A server that gave the cheap model no logprobs stops the batch, and may have been repaired since.
-            is_usable = b'"logprobs"' in each.data if is_cheap else not each.completion.score_only
-        if is_usable:
-            by_request[each.digest, each.occurrence].append(each)
+        # A server that gave the cheap model no logprobs stops the batch, and may have been repaired since.
+        if each.completion is None or (b'"logprobs"' in each.data if is_cheap else not each.completion.score_only):
+            by_request[own_digests[each.digest], each.occurrence].append(each)
     return [
         [
-            each
+            offer
             for each in by_request.get((own.digest, own.occurrence), ())
-            if each.batch != own.batch and is_valid_under(each, own.token_limit)
+            if each.batch != own.batch and is_valid_under(each, own.token_limit) and (offer := origins.offer(own, each))
         ]
         for own in entries
     ]

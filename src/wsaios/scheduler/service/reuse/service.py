@@ -118,7 +118,7 @@ class ReuseService:
             parts = earlier.parts()
             while (part := await self._read(next, parts, None)) is not None:
                 while entries := await self._read(earlier.entries, part):
-                    await self._read(number_entries, self._reads, entries)
+                    await self._read(number_entries, self._reads, entries, {})
                     if await post(self._loop, partial(IndexEarlier, entries=entries)):
                         break
             if earlier.done is not None:

@@ -1,0 +1,60 @@
+"""Decide whether an answer came from an endpoint that a model still stands for.
+
+An entry's digest covers all endpoints that its model had at the time. So a request is also looked up under the digests
+of each present endpoint alone, and of every set of endpoints that has included one of them.
+"""
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from wsaios.kernel.answer_index import IndexEntry, Origin
+from wsaios.kernel.ports.ledger import FactsOf, Reads
+from wsaios.kernel.reuse import ENDPOINT_SETS
+from wsaios.scheduler.service.reuse.digests import ModelScope, Request
+
+
+class Origins:
+    """Makes the entries of some requests to one model, and judges the entries of other batches for them.
+
+    `jobs` has the open jobs whose answers may be waited for, by token, each with the endpoint that has it.
+
+    Attributes:
+        aliases: For the digest of each entry, its digests under other endpoints, each with their fingerprint.
+    """
+
+    def __init__(self, reads: Reads, scope: ModelScope, jobs: Mapping[str, Origin | None]) -> None:
+        self._scope = scope
+        self._jobs = jobs
+        endpoints = scope.serving.endpoints
+        self._listed = {each.id for each in endpoints}
+        self._weighted = {each.id for each in endpoints if each.weighted}
+        self._alone = {each.alone: each.id for each in endpoints if each.alone}
+        sets = reads.asked(FactsOf(ENDPOINT_SETS)).facts if self._alone else ()
+        related = {model for model, members in sets if not self._listed.isdisjoint(members)}
+        self._others = (related | self._alone.keys()) - {scope.model}
+        self.aliases: dict[str, dict[str, str]] = {}
+
+    def entry(self, batch: int, task: int, handler: str, request: Request) -> IndexEntry:
+        """Return the entry of a row's request, with the occurrence number 0."""
+        entry = self._scope.entry(batch, task, handler, request)
+        self.aliases[entry.digest] = {self._scope.digest(request, model): model for model in self._others}
+        return entry
+
+    def offer(self, own: IndexEntry, other: IndexEntry) -> IndexEntry | None:
+        """Return another entry for the same request, with its origin, if its answer may pass for the model's."""
+        ended = other.completion
+        if ended is None and other.job not in self._jobs:
+            return None
+        origin = (self._jobs[other.job] if ended is None else ended.origin) or Origin()
+        if origin.shared and own.occurrence and not self._scope.serving.cache:
+            return None  # it may be a copy of the answer to the first of the equal rows
+        if not origin.endpoint:
+            if other.digest == own.digest:
+                return other
+            if (only := self._alone.get(self.aliases[own.digest][other.digest])) is None:
+                return None  # an earlier release did not record which of several endpoints answered
+            origin = replace(origin, endpoint=only)
+        if self._listed and origin.endpoint not in (self._listed if origin.failover else self._weighted):
+            return None
+        return other if ended is None else replace(other, completion=replace(ended, origin=origin))
