@@ -23,6 +23,8 @@ ENDPOINT_SETS: Final = "answers.endpoints"
 """The fact component that has, for each model with several endpoints, its fingerprint and their ids."""
 FRESH: Final = "fresh"
 """Is set in the metadata of a batch whose rows must not be answered from a model's cache."""
+CACHED: Final = "cached"
+"""Is set in the metadata of a batch once an answer has gone through the cache, so that equal rows may share it."""
 _SERVING: Final = "serving:"
 
 

@@ -14,7 +14,6 @@ from wsaios.engines.invoke.code_digest import source_digests
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.reuse import Serving
 
-CACHE_ON: Final = "use:on"
 _CHOICE: Final = "choice:"
 
 
@@ -66,7 +65,7 @@ def model_revision(model: ServedModel) -> str | None:
 
 def serving_revisions(handler: str, serving: Serving) -> dict[str, str]:
     """Return the revisions of a model's use of the cache and, if it has several endpoints, of those that get calls."""
-    found = {cache_of(handler): CACHE_ON if serving.cache else "use:off"}
+    found = {cache_of(handler): "use:on"} if serving.cache else {}
     if len(serving.endpoints) > 1:
         weighted = [each for each in serving.endpoints if each.weighted]
         names, ids = sorted({each.name for each in weighted}), sorted({each.id for each in weighted})
@@ -75,13 +74,13 @@ def serving_revisions(handler: str, serving: Serving) -> dict[str, str]:
 
 
 def cache_of(handler: str) -> str:
-    """Return the name of the revision that says whether a model uses the cache."""
+    """Return the name of the revision that a model has only if it uses the cache."""
     return f"the cache of {handler}"
 
 
-def rules_out_results(before: str, now: str) -> bool:
-    """Return whether a changed revision means that other models answer, or that equal rows no longer share answers."""
-    return before == CACHE_ON or (now.startswith(_CHOICE) and before.partition("/")[0] != now.partition("/")[0])
+def chooses_other_models(before: str, now: str) -> bool:
+    """Return whether a changed revision means that models with other names get the calls."""
+    return now.startswith(_CHOICE) and before.partition("/")[0] != now.partition("/")[0]
 
 
 def cache_scope(model: ServedModel) -> str:

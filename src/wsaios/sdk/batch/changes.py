@@ -3,10 +3,11 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from wsaios.inference.serving.identity import CACHE_ON, cache_of, changes, has_moved, rules_out_results
+from wsaios.inference.serving.identity import cache_of, changes, chooses_other_models, has_moved
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import joined, option
+from wsaios.kernel.reuse import CACHED
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.kernel.usage import Usage, format_usage
 from wsaios.kernel.views import BatchView, amount
@@ -80,11 +81,15 @@ def describe_cost(plan: BatchPlan, reused: int, asked: int) -> str:
     cost = f"reusing {amount(reused, 'row')}, paying for {amount(asked, 'row')}"
     if request.fresh and request.cache:
         return f"{cost}, unless the cache has their answers; to ask again, leave out " + option("cache", value=True)
-    if asked and not request.fresh and plan.revisions.get(cache_of(request.callee)) == CACHE_ON:
+    if asked and not request.fresh and _uses_cache(plan):
         cost = f"reusing {amount(reused, 'row')}, paying for at most {amount(asked, 'row')}"
     if plan.reuses and any(name.startswith(MODEL) for name in request.then):
         return f"{cost} of {request.model}; later models are paid only for requests that have no answer"
     return cost
+
+
+def _uses_cache(plan: BatchPlan) -> bool:
+    return any(cache_of(name) in plan.revisions for name in (*plan.request.stages, *plan.request.cheap_handlers))
 
 
 def describe_usage(usage: Usage, rows: int, before: int) -> str:
@@ -118,6 +123,8 @@ def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool
         if not own_file:
             return False, f"{what}, so its results are not reused"
         plan.warn(f"{what}, and it stays that way for all its rows; " + PAYS_AGAIN)
+    if CACHED in found.meta and not _uses_cache(plan):
+        return False, f"{name} used the cache and this run does not, so it is not continued"
     changed = {each: now for each, now in plan.revisions.items() if before.get(each, now) != now}
     if not changed:
         return True, None
@@ -126,7 +133,7 @@ def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool
     # The revision of a running scheduler's model also covers its settings, which are otherwise part of the key.
     of_models = (revision for each in changed if each.startswith(MODEL) for revision in (before[each], changed[each]))
     is_other_model = any(revision.startswith("definition:") for revision in of_models)
-    is_other_model |= any(rules_out_results(before[each], now) for each, now in changed.items())
+    is_other_model |= any(chooses_other_models(before[each], now) for each, now in changed.items())
     if not own_file or is_other_model or (is_code and plan.request.overwrite):
         return False, f"{what}, so it is not continued"
     again = option("overwrite", value=True) + " runs them again" if is_code else PAYS_AGAIN

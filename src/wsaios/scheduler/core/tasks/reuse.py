@@ -5,7 +5,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.kernel.answer_index import Completion, IndexEntry
+from wsaios.kernel.answer_index import Completion, IndexEntry, Origin
 from wsaios.kernel.batch_definition import DEFINITION, Stop, definition_of
 from wsaios.kernel.cascade import Place
 from wsaios.kernel.codec.text import storable
@@ -14,7 +14,7 @@ from wsaios.kernel.limit import MANY
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.ports.events import Act, IndexEarlier, LookedUp
 from wsaios.kernel.provider_batch import SHOWN
-from wsaios.kernel.reuse import ENDPOINT_SETS, REUSED, FoundRow, LookUp, model_in, split_serving
+from wsaios.kernel.reuse import CACHED, ENDPOINT_SETS, REUSED, FoundRow, LookUp, model_in, split_serving
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, HandlerSpec, Shard, Task
 from wsaios.kernel.usage import NOTHING, Spend
@@ -144,6 +144,12 @@ class Reuse:
         if task.looked_up >= self._model_rounds.get(shard.handler, 0) or at_provider(task):
             entry = answered_entry(shard.batch, shard.handler, report, is_result=_gives_result(task))
             self._table.commit.entries.append(entry)
+        self._note_origin(self._table.batches.get(shard.batch), report.origin)
+
+    def _note_origin(self, batch: Batch | None, origin: Origin | None) -> None:
+        if batch is not None and origin is not None and origin.shared and CACHED not in batch.meta:
+            batch.meta[CACHED] = True
+            self._table.touch_batch(batch)
 
     def _needs_look_up(self, batch: Batch, task: Task) -> bool:
         # A row that was taken out of a provider's batch keeps its entry, until its own answer has been looked for.
@@ -205,6 +211,8 @@ class Reuse:
         is_result, cascade = _gives_result(task), body.cascade
         entry.token_limit, entry.data = source.token_limit, b"" if is_result else row.result
         entry.completion = replace(ended, thinking="" if is_result else row.thinking)
+        if entry.occurrence:
+            self._note_origin(batch, ended.origin)
         table.move(task, State.RUNNING, reason, fence=True)
         body.thinking = row.thinking or body.thinking
         body.spend = (body.spend or NOTHING) + Spend(
