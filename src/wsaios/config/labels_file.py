@@ -2,12 +2,13 @@
 
 import csv
 import re
+from functools import cache
 from pathlib import Path
 from typing import Final
 
 from wsaios.config.documents import read_document
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.scheduler.planning.labels import check_labels
+from wsaios.scheduler.planning.labels import check_labels, within_size
 
 # A colon needs a space after it, since labels such as ``DESC:manner`` and ``16:9`` have one inside.
 _SEPARATOR: Final = re.compile(r"\t|:(?:\s|$)|\uff1a")
@@ -31,6 +32,7 @@ def read_labels(name: str, folder: Path) -> dict[str, str]:
         raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
     lines = [line.strip() for line in lines if line.strip(" \t,;\xa0") and not line.startswith(("# ", "```"))]
     try:
+        within_size(name, (("", None) for _ in lines))
         pairs = _pairs(_csv_rows(lines) if name.lower().endswith(".csv") else _text_rows(lines))
         check_labels(name, [label for label, _ in pairs])  # a dict would hide a label that is given twice
         return check_labels(name, dict(pairs))
@@ -57,22 +59,19 @@ def _text_rows(lines: list[str]) -> list[list[str]]:
     if lines and (lines[0] in {"[", "{"} or lines[0].startswith(('["', '{"'))):
         raise InvalidInput("", "this looks like JSON; write one label on each line")
     rows = []
+    lines_with = cache(lambda separator: sum(separator in each for each in lines))
     for line in lines:
         if quoted := _QUOTED.fullmatch(line):
             label, description = quoted[1].replace('""', '"'), quoted[2] or ""
         else:
             label, description, *_ = *_SEPARATOR.split(line, 1), ""
-            if len(lines) == 1 or line.startswith('"') or (not description and _has_other_separator(line, lines)):
+            # A comma or a dash that most lines have may start a description.
+            other = None if description else _OTHER_SEPARATORS.search(line)
+            if len(lines) == 1 or line.startswith('"') or (other and 2 * lines_with(other[0]) > len(lines)):
                 how = "write one label on each line, with a colon before its description"
                 raise InvalidInput("", f"{line!r:.80} may be more than a label; {how}, or put the label in quotes")
         rows.append([label.strip(), description.strip()])
     return rows
-
-
-def _has_other_separator(line: str, lines: list[str]) -> bool:
-    """Return whether most lines have the same comma or dash as this one, which then may start a description."""
-    found = _OTHER_SEPARATORS.search(line)
-    return found is not None and 2 * sum(found[0] in each for each in lines) > len(lines)
 
 
 def _csv_rows(lines: list[str]) -> list[list[str]]:

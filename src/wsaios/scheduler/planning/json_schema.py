@@ -106,10 +106,11 @@ def check_schema(field: str, schema: object) -> dict[str, Any]:
         raise InvalidInput(field, f"must be a JSON Schema object, not {json_type_name(schema)}")
     if ("type" not in schema and "schema" in schema) or schema.get("type") == "json_schema":
         raise InvalidInput(field, "looks like a response_format; give only the JSON Schema inside it")
-    if labels_in(schema) is not None:
-        return schema  # labels need no validator, so they work without the extra
     try:
-        _validator(msgspec.json.encode(schema))
+        if len(encoded := msgspec.json.encode(schema)) > MAX_SCHEMA_BYTES:
+            raise ValueError(f"it has {len(encoded):,} bytes, and the limit is {MAX_SCHEMA_BYTES:,}")  # noqa: TRY301
+        if labels_in(schema) is None:  # labels need no validator, so they work without the extra
+            _validator(encoded)
     except (TypeError, ValueError) as error:
         raise InvalidInput(field, f"is not a valid JSON Schema: {_first_line(error)}") from None
     return schema
@@ -217,8 +218,6 @@ def schema_cost(schema: bytes) -> SchemaCost:
 @lru_cache(maxsize=64)
 def _validator(schema: bytes) -> Any:
     """Compile a schema that may come from a tenant. Raise `ValueError` if that could take long."""
-    if len(schema) > MAX_SCHEMA_BYTES:
-        raise ValueError(f"it has {len(schema):,} bytes, and the limit is {MAX_SCHEMA_BYTES:,}")
     cost = schema_cost(schema)
     if cost.unevaluated * cost.parts > MAX_PARTS:
         raise ValueError("it is too complex for unevaluatedProperties and unevaluatedItems; use additionalProperties")

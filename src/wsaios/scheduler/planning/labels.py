@@ -22,6 +22,9 @@ LABEL_KEY: Final = "label"
 """The key of the object in which a server is asked to return the label."""
 _MIN_LABELS: Final = 2
 _MAX_BYTES: Final = 1 << 18
+_JSON_BYTES: Final = len('"":"",')
+"""What each label adds to its own text and its description, in JSON."""
+_TOO_LARGE: Final = f"the labels and their descriptions may have at most {_MAX_BYTES >> 10} KiB"
 _QUOTES: Final = " \"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb\u300c\u300d"
 _FULL_STOPS: Final = ".\u3002\uff0e"
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
@@ -33,7 +36,7 @@ def check_labels(field: str, value: object) -> dict[str, str]:
     """Return the description of each label, in order. It is empty for a label that has none.
 
     Raises:
-        InvalidInput: the value is no set of labels, or an answer could not tell two of them apart.
+        InvalidInput: the value is too large or no set of labels, or an answer could not tell two of them apart.
     """
     labels: dict[str, str] = {}
     seen: dict[str, str] = {}
@@ -55,8 +58,19 @@ def check_labels(field: str, value: object) -> dict[str, str]:
     if len(labels) < _MIN_LABELS:
         raise InvalidInput(field, f"needs at least two labels to choose from, but has {list(labels)!r:.80}")
     if len(msgspec.json.encode(labels)) > _MAX_BYTES:
-        raise InvalidInput(field, f"the labels and their descriptions may have at most {_MAX_BYTES >> 10} KiB")
+        raise InvalidInput(field, _TOO_LARGE)
     return labels
+
+
+def within_size(field: str, pairs: Iterable[tuple[object, object]]) -> list[tuple[object, object]]:
+    """Return labels with their descriptions. Raise `InvalidInput` as soon as they are too many or too long."""
+    found, size = [], 0
+    for pair in pairs:
+        size += _JSON_BYTES + sum(len(each.strip()) for each in pair if isinstance(each, str))
+        if size > _MAX_BYTES:
+            raise InvalidInput(field, _TOO_LARGE)
+        found.append(pair)
+    return found
 
 
 def _pairs(field: str, value: Any) -> Iterable[tuple[object, object]]:
@@ -64,12 +78,13 @@ def _pairs(field: str, value: Any) -> Iterable[tuple[object, object]]:
     if get_origin(value) is Literal:
         value = get_args(value)
     elif isinstance(value, set | frozenset):
+        within_size(field, ((label, None) for label in value))
         value = sorted(value, key=str)  # its order differs between runs, which would change the prompt
     if isinstance(value, Mapping):
-        return [(_spelling(label), description) for label, description in value.items()]
+        return within_size(field, ((_spelling(label), description) for label, description in value.items()))
     if isinstance(value, str | bytes) or not isinstance(value, Iterable):
         raise InvalidInput(field, f"must be a list, a dict of descriptions, a Literal or an Enum, not {value!r:.80}")
-    return [(_spelling(label), None) for label in value]
+    return within_size(field, ((_spelling(label), None) for label in value))
 
 
 def _spelling(label: object) -> object:

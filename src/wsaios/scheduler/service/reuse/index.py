@@ -38,13 +38,17 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     default = None if spec.model is None else spec.model.schema
     found: list[tuple[FoundRow, Schema]] = []
     requests: dict[int, Request] = {}
+    schemas: dict[str | None, Schema] = {}  # by digest, since each row's arguments have a copy of their own
     for task in look_up.tasks:
         arguments = _arguments(look_up, payloads.get(task))
-        if arguments is not None:
-            requests[task] = request_of(arguments)
-        entry = None if arguments is None else origins.entry(shard.batch, task, shard.handler, requests[task])
+        if arguments is None:
+            found.append((FoundRow(task, None), None))
+            continue
+        requests[task] = request = request_of(arguments)
         own = arguments if isinstance(arguments, dict) else {}
-        found.append((FoundRow(task, entry), None if "body" in own else own.get("schema", default)))
+        schema = schemas.setdefault(request.settings.get("schema"), own.get("schema", default))
+        entry = origins.entry(shard.batch, task, shard.handler, request)
+        found.append((FoundRow(task, entry), None if "body" in own else schema))
     rows = [(row, row.entry) for row, _ in found if row.entry is not None]
     number_entries(reads, [entry for _, entry in rows], origins.aliases)
     if shard.handler == look_up.definition.expensive_handler and look_up.definition.cheap_model:
