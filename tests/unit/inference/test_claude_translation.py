@@ -264,3 +264,20 @@ def test_only_the_latest_markers_in_messages_are_sent_beyond_anthropics_limit():
     PromptCache().mark(request, may_divide=False)
     blocks = [*request["tools"], *request["system"], *(b for each in request["messages"] for b in each["content"])]
     assert ["cache_control" in each for each in blocks] == [True, True, False, False, False, True, True]
+
+
+@pytest.mark.parametrize(
+    "field, expected",
+    [
+        (
+            {"type": ["string", "null"], "enum": ["a", None]},
+            {"anyOf": [{"type": "string", "enum": ["a"]}, {"type": "null"}]},
+        ),
+        ({"type": ["number", "null"], "enum": [1, 2.5]}, {"type": "number", "enum": [1, 2.5]}),
+        ({"type": "string", "enum": ["a", None], "title": "T"}, {"type": "string", "enum": ["a"], "title": "T"}),
+    ],
+)
+def test_an_enum_has_one_type_and_allows_the_same_values(field, expected):
+    schema = {"type": "object", "properties": {"a": field}, "required": ["a"]}
+    request = sent("haiku-4-5", response_format={"type": "json_schema", "json_schema": {"schema": schema}})
+    assert request["output_config"]["format"]["schema"]["properties"]["a"] == expected

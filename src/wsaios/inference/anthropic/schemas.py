@@ -11,6 +11,7 @@ _KEPT: Final = frozenset({"type", "title", "description", "required", "$ref"})
 _WITH_SCHEMAS: Final = frozenset({"properties", "$defs", "definitions"})
 _FORMATS: Final = ("date-time", "time", "date", "duration", "email", "hostname", "uri", "ipv4", "ipv6", "uuid")
 _IGNORED: Final = frozenset({"$schema", "$id", "$comment", "additionalProperties"})
+_TYPES: Final = {str: "string", bool: "boolean", int: "integer", float: "number", type(None): "null"}
 _SHAPES: Final = frozenset({"type", "anyOf", "allOf", "enum", "const", "$ref"})
 
 
@@ -101,7 +102,25 @@ def _reduced(node: object) -> dict[str, Any]:
         raise _Unenforceable
     if described:
         reduced["description"] = f"{node.get('description', '')} {json.dumps(described, ensure_ascii=False)}".lstrip()
-    return _closed(node, reduced)
+    return _closed(node, _with_one_type_per_enum(reduced))
+
+
+def _with_one_type_per_enum(node: dict[str, Any]) -> dict[str, Any]:
+    """Split an ``enum`` with several types into alternatives. The API compares each value with one type only."""
+    kinds, values = node.get("type"), node.get("enum", [node["const"]] if "const" in node else [])
+    if not (values and kinds and (isinstance(kinds, list) or None in values)) or "anyOf" in node:
+        return node
+    kinds = kinds if isinstance(kinds, list) else [kinds]
+    by_kind: dict[str, list[object]] = {}
+    for value in values:
+        kind = "number" if type(value) is int and "number" in kinds else _TYPES.get(type(value), "")
+        if kind in kinds:
+            by_kind.setdefault(kind, []).append(value)
+    if not by_kind or "object" in kinds:
+        raise _Unenforceable
+    choices = [{"type": kind} if kind == "null" else {"type": kind, "enum": own} for kind, own in by_kind.items()]
+    others = {key: value for key, value in node.items() if key not in {"type", "enum", "const", "format"}}
+    return others | ({"anyOf": choices} if len(choices) > 1 else choices[0])
 
 
 def _closed(node: dict[str, Any], reduced: dict[str, Any]) -> dict[str, Any]:

@@ -64,6 +64,9 @@ class ChunkWriter:
         if any("message" in choice and "delta" not in choice for choice in choices):
             self._complete(choices)
         elif choices:
+            for at, choice in enumerate(choices):
+                # A last chunk may have the whole message again.
+                self._written[choice.get("index", at)] += len((choice.get("delta") or {}).get("content") or "")
             self._write({name: value for name, value in chunk.items() if name != "usage"})
 
     def finish(self, response: dict[str, Any]) -> None:

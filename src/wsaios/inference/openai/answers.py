@@ -10,11 +10,14 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.inference.formats.endings import Ending, ending_of_reason, worst_reason
+from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.token_counts import counted
-from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 
 T = TypeVar("T")
 _FLOAT32_BYTES: Final = 4
+_LABELS: Final = frozenset({"role", "type", "index"})
+"""The fields of a message or a tool call that have a value even if nothing was generated."""
 
 
 class _Message(msgspec.Struct):
@@ -70,14 +73,33 @@ def piece_of(document: object) -> ModelOutput:
     thinking = _text(message.reasoning_content) or _text(message.reasoning)
     if isinstance(message.content, list):
         thinking += "".join(_text(part.get("thinking")) for part in message.content)
-    older = [{"type": "function", "function": message.function_call}] if message.function_call else []
+    calls = message.tool_calls or (
+        [{"type": "function", "function": message.function_call}] if message.function_call else []
+    )
     return replace(
         counted(_text(message.content), choice.reason, completion.usage or choice.usage, completion.service_tier),
         thinking=thinking,
-        tool_calls=message.tool_calls or older,
+        # Snowflake fills the fields that it does not use with empty values.
+        tool_calls=calls and list(filter(has_content, calls)),
         logprobs=choice.logprobs,
         refusal=message.refusal or "",
     )
+
+
+def has_content(value: object) -> bool:
+    """Return whether a message, a delta or a tool call holds anything that the model has generated."""
+    if isinstance(value, dict):
+        return any(has_content(each) for name, each in value.items() if name not in _LABELS)
+    return any(map(has_content, value)) if isinstance(value, list) else bool(value)
+
+
+def rejected_answer(error: ApiError, given: ModelInput) -> ModelOutput | None:
+    """Return the answer in Groq's error for invalid JSON, if we check it against a schema ourselves; else None."""
+    if given.schema is None or not (isinstance(error.body, dict) and error.body.get("code") == "json_validate_failed"):
+        return None
+    text = _text(error.body.get("failed_generation")).strip()
+    # An empty text would not be asked again.
+    return ModelOutput(text or "(nothing)", "length" if text.startswith("max completion tokens reached") else "stop")
 
 
 def whole_response(document: dict[str, Any]) -> ModelOutput:

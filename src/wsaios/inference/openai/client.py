@@ -23,6 +23,7 @@ from wsaios.inference.openai.errors import (
     ConnectTimeout,
     ResponseTimeout,
 )
+from wsaios.inference.openai.pdf_parts import FILE_PART_REFUSED, is_gemini, with_pdfs_as_images
 from wsaios.inference.openai.server import Server
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.trace_context import current_trace
@@ -47,6 +48,7 @@ class HttpClient:
     def __init__(self, timeout_s: float, on_allowance: OnAllowance) -> None:
         self._on_allowance = on_allowance
         self._timeout_s = timeout_s
+        self._refuse_file_parts: set[str] = set()
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=_KEEP_ALIVE_S),
             timeout=aiohttp.ClientTimeout(sock_connect=_CONNECT_S),
@@ -88,11 +90,15 @@ class HttpClient:
 
     async def _send(self, server: Server, path: str, body: Mapping[str, Any]) -> aiohttp.ClientResponse:
         span = current_trace()
-        data = msgspec.json.encode({"model": server.model, **body})
+        as_images = is_gemini(server.base_url) or server.base_url in self._refuse_file_parts
+        data = msgspec.json.encode({"model": server.model, **(with_pdfs_as_images(body) if as_images else body)})
         response = await self._open(
             server, "POST", path, data, {} if span is None else {"traceparent": span.traceparent}
         )
         self._read_limits(response)
+        if response.status == HTTPStatus.BAD_REQUEST and not as_images and FILE_PART_REFUSED in await response.read():
+            self._refuse_file_parts.add(server.base_url)
+            return await self._send(server, path, body)
         return response
 
     async def _open(

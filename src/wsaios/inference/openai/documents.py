@@ -40,6 +40,8 @@ def document_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -
         raise ApiError(message, HTTPStatus.SERVICE_UNAVAILABLE.value, {}, {"message": message})
     if isinstance(document, str) and document.lstrip().startswith('{"') and response.content_length is None:
         raise ConnectionDropped(f"the response from {server.label} ended in the middle of a JSON object")
+    if isinstance(document, list) and len(document) == 1 and _error_in(document[0]):
+        document = document[0]
     if not isinstance(document, dict):
         start = server.key.redact_error(data.decode(errors="replace"))[:200]
         raise UnusableAnswer(f"{server.label} did not answer with a JSON object; check the base URL: {start!r}")
@@ -77,6 +79,8 @@ def _status_of(error: object, default: int) -> int:
 
 def _api_error(server: Server, response: aiohttp.ClientResponse, document: object) -> ApiError:
     body = server.key.redact_error(document)
+    if isinstance(body, list) and len(body) == 1:  # Gemini
+        body = body[0]
     if isinstance(body, dict):
         body = body.get("error") or body
     headers = {name.lower(): server.key.redact(value) for name, value in response.headers.items()}

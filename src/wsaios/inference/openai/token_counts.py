@@ -35,6 +35,9 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
     if read is None and total is not None:
         read = max(total - (written or 0), 0)
     unlisted = max((total or 0) - (read or 0) - (written or 0), 0)
+    if total and not unlisted and max(cached, stored) <= (read or 0) < cached + stored:
+        # OpenRouter also lists as read the tokens that it has just written to Gemini's cache. Writing costs more.
+        cached = max(cached - stored, 0)
     if read is not None and (cached + stored > read or 0 < unlisted == cached + stored != reasoning):
         # Gateways to Anthropic keep its habit of leaving the cache out of the input count.
         read, unlisted = read + cached + stored, max(unlisted - cached - stored, 0)

@@ -65,7 +65,8 @@ class Output:
         self.add_content(content, (choice.get("logprobs") or {}).get("content") or ())
         self.add_text("refusal", message.get("refusal"))
         for at, call in enumerate(message.get("tool_calls") or ()):
-            self._add_call(call.get("index", at), call.get("id"), call.get("function") or {})
+            if call.get("id") or any((call.get("function") or {}).values()):
+                self._add_call(call.get("index", at), call.get("id"), call.get("function") or {})
 
     def add_content(self, text: object, logprobs: Any = ()) -> None:
         """Append a piece of the model's text, in which thinking between tags becomes a reasoning item."""
