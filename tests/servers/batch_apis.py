@@ -52,7 +52,7 @@ class Job:
 
 
 class BatchApi(ModelService):
-    """What both APIs share. `script` also decides the reply to each row of a batch.
+    """What all the APIs share. `script` also decides the reply to each row of a batch.
 
     Attributes:
         online, batched: The requests that were answered and billed.
@@ -173,7 +173,7 @@ class BatchApi(ModelService):
         return job
 
 
-def _in_any_order(lines: list[dict[str, Any]]) -> bytes:
+def in_any_order(lines: list[dict[str, Any]]) -> bytes:
     return "".join(json.dumps(each) + "\n" for each in random.sample(lines, len(lines))).encode()
 
 
@@ -281,9 +281,7 @@ class OpenAiBatchService(BatchApi):
                 lines["error"].append(line | {"error": {"code": "batch_expired", "message": "The window has expired."}})
         for kind, own in lines.items():
             exists = own or (self.azure and kind == "error")
-            job.fields[f"{kind}_file_id"] = (
-                self._store(f"{job.id}_{kind}.jsonl", _in_any_order(own)) if exists else None
-            )
+            job.fields[f"{kind}_file_id"] = self._store(f"{job.id}_{kind}.jsonl", in_any_order(own)) if exists else None
 
 
 class AnthropicBatchService(BatchApi, AnthropicService):
@@ -333,7 +331,7 @@ class AnthropicBatchService(BatchApi, AnthropicService):
         if not job.ended:
             return anthropic_service.error(400, "invalid_request_error", "the batch has not ended")
         lines = [{"custom_id": each, "result": result} for each, result in self._results(job).items()]
-        return Reply(200, _in_any_order(lines), {"content-type": "application/binary"})
+        return Reply(200, in_any_order(lines), {"content-type": "application/binary"})
 
     def _delete(self, _call: Request, _data: bytes, name: str) -> Reply:
         if not self._existing(name).ended:

@@ -26,7 +26,9 @@ UNCONFIRMED: Final = "unconfirmed"
 """The state of a job whose creation may have been requested, and whose id is not known."""
 ABANDONED: Final = "abandoned"
 """The state that is shown for a job that had not ended when its batch did. The scheduler cancels such a job."""
-_OPEN: Final = frozenset({PREPARING, UNCONFIRMED, "validating", "in_progress", "finalizing", "cancelling", "canceling"})
+_OPEN: Final = frozenset(
+    {PREPARING, UNCONFIRMED, "validating", "in_progress", "pending", "running", "finalizing", "cancelling", "canceling"}
+)
 Ref = tuple[int, int]
 
 

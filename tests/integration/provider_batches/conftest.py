@@ -1,9 +1,11 @@
-"""Both fake providers, shared by the folder's tests, and a scheduler's waits shortened to match."""
+"""The fake providers, shared by the folder's tests, and a scheduler's waits shortened to match."""
 
 import pytest
 
 from tests.integration.provider_batches.helpers import CONFIG
+from tests.selection import sampled
 from tests.servers.batch_apis import AnthropicBatchService, OpenAiBatchService, batch_service
+from tests.servers.gemini_service import GeminiBatchService
 from wsaios.inference.provider_batches import host, job, queue_quota, sender
 
 
@@ -16,6 +18,12 @@ def shared_openai():
 @pytest.fixture(scope="session")
 def shared_anthropic():
     with batch_service(AnthropicBatchService) as running:
+        yield running
+
+
+@pytest.fixture(scope="session")
+def shared_gemini():
+    with batch_service(GeminiBatchService) as running:
         yield running
 
 
@@ -50,6 +58,11 @@ def anthropic(shared_anthropic, monkeypatch, tmp_path):
     return _in_use(shared_anthropic, "anthropic", monkeypatch, tmp_path)
 
 
-@pytest.fixture(params=["openai", "anthropic"])
+@pytest.fixture
+def gemini(shared_gemini, monkeypatch, tmp_path):
+    return _in_use(shared_gemini, "openai", monkeypatch, tmp_path)
+
+
+@pytest.fixture(params=["openai", "anthropic", sampled("gemini")])
 def provider(request):
     return request.getfixturevalue(request.param)

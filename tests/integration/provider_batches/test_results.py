@@ -18,7 +18,7 @@ from tests.integration.provider_batches.helpers import (
     view_with,
 )
 from wsaios import Scheduler
-from wsaios.inference.provider_batches import anthropic_api, openai_api
+from wsaios.inference.provider_batches import anthropic_api, gemini_api, openai_api
 from wsaios.inference.provider_batches.api import Limits
 from wsaios.kernel.errors import InvalidInput
 
@@ -43,6 +43,7 @@ async def test_bill_is_at_most_051_of_the_online_bill(provider):
 @pytest.mark.parametrize("limits", [Limits(3, 10**9), Limits(1000, 700)])
 async def test_rows_are_split_by_lines_and_bytes(provider, monkeypatch, limits):
     monkeypatch.setattr(anthropic_api, "LIMITS", limits)
+    monkeypatch.setattr(gemini_api, "LIMITS", limits)
     monkeypatch.setattr(openai_api, "DIALECTS", (openai_api.Dialect("", limits),))
     _, usage, results = await run(10)
     assert_paid_once(provider, results, usage)
@@ -144,19 +145,21 @@ async def test_tenants_do_not_share_a_batch(openai):
     assert sorted(map(sorted, prompts)) == [["a"], ["b"]]
 
 
-async def test_cap_reserves_the_longest_answer_for_each_row_sent(openai):
-    openai.outcomes = ["stall"]
+@pytest.mark.parametrize("name", ["openai", "gemini"])
+async def test_cap_reserves_the_longest_answer_for_each_row_sent(request, name):
+    provider = request.getfixturevalue(name)
+    provider.outcomes = ["stall"]
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler, 15, params={"max_tokens": 20}, token_budget=60)
-        await until(lambda: openai.steps.count("poll") > 3)
-        assert [len(each.requests) for each in openai.jobs.values()] == [3]
-        openai.finish()
+        await until(lambda: provider.steps.count("poll") > 3)
+        assert [len(each.requests) for each in provider.jobs.values()] == [3]
+        provider.finish()
         view = await view_with(scheduler, batch, lambda view: view.stopped)
-        assert (view.stopped.reason, len(openai.batched)) == ("cap", 7), "each answer has 9 tokens"
+        assert (view.stopped.reason, len(provider.batched)) == ("cap", 7), "each answer has 9 tokens"
         await scheduler.update_batch(batch, token_budget=10_000)
         await scheduler.resume(batch)
         _, usage, results = await outcome(scheduler, batch)
-    assert_paid_once(openai, results, usage)
+    assert_paid_once(provider, results, usage)
 
 
 async def test_cap_sends_one_row_with_an_image_to_measure_it(openai):

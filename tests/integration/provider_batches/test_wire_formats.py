@@ -1,5 +1,6 @@
 """The official clients accept what the fake providers' batch APIs answer, and the lines that we send."""
 
+import io
 import json
 
 import pytest
@@ -58,6 +59,30 @@ def test_anthropic_client_runs_a_batch(anthropic):
         assert kinds == {"a": "succeeded", "bad": "errored", "c": "expired", "d": "expired"}
         assert {each.result.type for each in batches.results(stalled.id)} == {"canceled"}
         assert batches.delete(expired.id).type == "message_batch_deleted"
+
+
+def test_google_client_runs_a_batch(gemini):
+    from google.genai import Client, errors  # noqa: PLC0415  # slow to import
+
+    body = {"model": "m", "messages": [{"role": "user", "content": "hi"}]}
+    lines = [{"custom_id": name, "method": "POST", "url": "/v1/chat/completions", "body": body} for name in "ab"]
+    gemini.outcomes = ["complete", "stall", "expire"]
+    options = {"base_url": gemini.root, "api_version": "v1beta", "client_args": {"trust_env": False}}
+    with Client(api_key=KEY, vertexai=False, http_options=options) as client:
+        data = io.BytesIO("\n".join(map(json.dumps, lines)).encode())
+        file = client.files.upload(file=data, config={"display_name": "in", "mime_type": "application/jsonl"})
+        done, stalled, _ = (client.batches.create(model="m", src=file.name, config={"display_name": n}) for n in "abc")
+        assert done.state.name == "JOB_STATE_PENDING"
+        client.batches.cancel(name=stalled.name)
+        states = {each.display_name: each.state.name for each in client.batches.list()}
+        assert states == {"a": "JOB_STATE_SUCCEEDED", "b": "JOB_STATE_CANCELLED", "c": "JOB_STATE_EXPIRED"}
+        results = client.files.download(file=client.batches.get(name=done.name).dest.file_name)
+        assert sorted(json.loads(each)["custom_id"] for each in results.splitlines()) == ["a", "b"]
+        assert [each.display_name for each in client.files.list()] == ["in"]
+        client.files.delete(name=file.name)
+        client.batches.delete(name=done.name)
+        with pytest.raises(errors.ClientError, match="404"):
+            client.batches.get(name=done.name)
 
 
 async def test_creation_has_only_fields_of_the_official_client(openai):

@@ -37,6 +37,8 @@ _STATUS_BY_TYPE: Final = {
 class AnthropicBatches:
     """Implements `BatchApi`. A batch has no metadata, so only the ids in its results prove whose it is."""
 
+    only_chat = True
+
     def __init__(self, http: BatchHttp, server: Server) -> None:
         self._http = http
         self._prompt_cache = PromptCache()

@@ -54,6 +54,7 @@ class BatchApi(Protocol):
 
     server: Server
     limits: Limits
+    only_chat: bool
 
     def request(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """Return a request to an OpenAI path in the provider's form, without an id. Raises `InvalidRequest`."""

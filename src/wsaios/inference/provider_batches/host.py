@@ -13,10 +13,12 @@ from wsaios.config.models import ANTHROPIC, EndpointConfig
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.api_key import public_url
 from wsaios.inference.openai.failover import origin_of
+from wsaios.inference.openai.pdf_parts import is_gemini
 from wsaios.inference.openai.providers import PROVIDERS
-from wsaios.inference.openai.server import server_of
+from wsaios.inference.openai.server import Server, server_of
 from wsaios.inference.provider_batches.anthropic_api import AnthropicBatches
 from wsaios.inference.provider_batches.api import BatchApi
+from wsaios.inference.provider_batches.gemini_api import KEY_HEADER, GeminiBatches
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.inference.provider_batches.openai_api import OpenAiBatches
 from wsaios.inference.provider_batches.queue_quota import QueueQuotas
@@ -87,8 +89,12 @@ class Host:
         """Return an endpoint's batch API. Raises `ModelUnavailable` if its key is missing."""
         model = self.model(handler)
         key_function = None if model is None else model.backend.key_function
-        server = server_of(handler.removeprefix(MODEL), endpoint, PROVIDERS[backend], key_function)
-        api = (AnthropicBatches if backend == ANTHROPIC else OpenAiBatches)(self.http, server)
+        provider = PROVIDERS[backend]
+        batches: Callable[[BatchHttp, Server], BatchApi] = AnthropicBatches if backend == ANTHROPIC else OpenAiBatches
+        if backend != ANTHROPIC and is_gemini(endpoint.base_url):
+            provider, batches = provider._replace(key_header=KEY_HEADER), GeminiBatches
+        server = server_of(handler.removeprefix(MODEL), endpoint, provider, key_function)
+        api = batches(self.http, server)
         digest = hashlib.sha256(msgspec.json.encode([server.base_url, server.key.account], order="sorted"))
         is_public = public_url(endpoint.base_url) == endpoint.base_url.rstrip("/") and "@" not in endpoint.base_url
         stored = msgspec.to_builtins(endpoint) if is_public else None

@@ -2,11 +2,12 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from http import HTTPStatus
 from typing import IO, Any, Final
 
 import aiohttp
+import msgspec
 
 from wsaios.inference.openai.client import HttpClient
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
@@ -16,6 +17,7 @@ from wsaios.inference.openai.server import Server
 SILENCE_S: Final = 120.0
 """How long a request may take, or a download may stall. Each megabyte that is sent adds `_S_PER_MEGABYTE`."""
 _S_PER_MEGABYTE: Final = 10.0
+_NONE: Final[Mapping[str, str]] = {}
 
 
 class BatchHttp(HttpClient):
@@ -27,12 +29,30 @@ class BatchHttp(HttpClient):
     async def get(self, server: Server, path: str, **query: str) -> dict[str, Any]:
         """Return the JSON object at a path."""
         async with self._request(server, "GET", path, query=query) as response:
-            return document_of(server, response, await response.read())
+            return _object_in(server, response, await response.read())
 
-    async def send(self, server: Server, path: str, data: bytes, kind: str = "application/json") -> dict[str, Any]:
+    async def send(
+        self,
+        server: Server,
+        path: str,
+        data: bytes,
+        kind: str = "application/json",
+        *,
+        headers: Mapping[str, str] = _NONE,
+        query: Mapping[str, str] = _NONE,
+    ) -> dict[str, Any]:
         """Post a body of the media type `kind`, and return the JSON object in the response."""
-        async with self._request(server, "POST", path, data, kind) as response:
-            return document_of(server, response, await response.read())
+        async with self._request(
+            server, "POST", path, data, {"content-type": kind, **headers}, query=query
+        ) as response:
+            return _object_in(server, response, await response.read())
+
+    async def post_for_headers(
+        self, server: Server, path: str, data: bytes, headers: Mapping[str, str]
+    ) -> Mapping[str, str]:
+        """Post JSON, and return the headers of the response, whose body may be empty."""
+        async with self._request(server, "POST", path, data, headers) as response:
+            return response.headers
 
     async def delete(self, server: Server, path: str) -> None:
         """Delete what is at a path, unless it is gone already."""
@@ -43,9 +63,9 @@ class BatchHttp(HttpClient):
             if error.status_code != HTTPStatus.NOT_FOUND:
                 raise
 
-    async def download(self, server: Server, path: str, file: IO[bytes]) -> None:
+    async def download(self, server: Server, path: str, file: IO[bytes], **query: str) -> None:
         """Append the lines at a path to a file."""
-        async with self._request(server, "GET", path, long=True) as response:
+        async with self._request(server, "GET", path, query=query, long=True) as response:
             while True:
                 async with asyncio.timeout(SILENCE_S):
                     chunk = await response.content.readany()
@@ -61,15 +81,15 @@ class BatchHttp(HttpClient):
         method: str,
         path: str,
         data: bytes = b"",
-        kind: str = "application/json",
+        headers: Mapping[str, str] = _NONE,
         *,
-        query: Mapping[str, str] | None = None,
+        query: Mapping[str, str] = _NONE,
         long: bool = False,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         try:
             async with (
                 asyncio.timeout(SILENCE_S + _S_PER_MEGABYTE * len(data) / 1e6) as limit,
-                await self._open(server, method, path, data, {"content-type": kind}, query=query) as response,
+                await self._open(server, method, path, data, headers, query=query) as response,
             ):
                 if response.status >= NOT_SUCCESSFUL:
                     document_of(server, response, await response.read())
@@ -78,3 +98,12 @@ class BatchHttp(HttpClient):
                 yield response
         except (aiohttp.ClientError, TimeoutError) as error:
             raise self._translated(server, error) from None
+
+
+def _object_in(server: Server, response: aiohttp.ClientResponse, data: bytes) -> dict[str, Any]:
+    """Return the JSON object in a response. The ``error`` of one of Google's operations is not the request's."""
+    with suppress(msgspec.DecodeError):
+        match msgspec.json.decode(data):
+            case {"name": str(), "metadata": dict()} as operation:
+                return dict(operation)
+    return document_of(server, response, data)

@@ -49,6 +49,8 @@ DIALECTS: Final = (
 class OpenAiBatches:
     """Implements `BatchApi`. A batch is recognized by the token in its metadata, or by its input file."""
 
+    only_chat = False
+
     def __init__(self, http: BatchHttp, server: Server) -> None:
         self._http = http
         self._dialect = next(each for each in DIALECTS if re.search(each.url, server.base_url))
@@ -129,14 +131,7 @@ class OpenAiBatches:
 
     def response(self, line: dict[str, Any]) -> dict[str, Any] | None:
         """Return a line's response, or None if its row has not run."""
-        response = line.get("response") or {}
-        body, status = response.get("body"), response.get("status_code") or 0
-        error = line.get("error") or (body.get("error") if isinstance(body, dict) else None)
-        if isinstance(error, dict) and error.get("code") in _NOT_RUN:
-            return None
-        if error or status >= NOT_SUCCESSFUL or not isinstance(body, dict):
-            raise error_of(self.server, status if status >= NOT_SUCCESSFUL else 500, error or body)
-        return body
+        return response_in(self.server, line)
 
     async def delete(self, job: Job) -> None:
         """Delete the job's files. An input whose upload was not confirmed is found by its name."""
@@ -165,6 +160,18 @@ class OpenAiBatches:
             ),
             lacks_output=state in _ENDED and has_answers and not batch.get("output_file_id"),
         )
+
+
+def response_in(server: Server, line: dict[str, Any]) -> dict[str, Any] | None:
+    """Return the response in a result line of OpenAI's form, or None if its row has not run. Raises its `ApiError`."""
+    response = line.get("response") or {}
+    body, status = response.get("body"), response.get("status_code") or 0
+    error = line.get("error") or (body.get("error") if isinstance(body, dict) else None)
+    if isinstance(error, dict) and error.get("code") in _NOT_RUN:
+        return None
+    if error or status >= NOT_SUCCESSFUL or not isinstance(body, dict):
+        raise error_of(server, status if status >= NOT_SUCCESSFUL else 500, error or body)
+    return body
 
 
 def _file_name(job: Job) -> str:

@@ -90,7 +90,7 @@ class JobResults:
         for text in file:
             # A line that is cut off raises: its row may have been paid for, so the download is repeated.
             line = _decode(text.removeprefix(b"\xef\xbb\xbf")) if text.strip() else {}
-            if (row := row_of(self._job.token, line.get("custom_id"))) is not None:
+            if (row := row_of(self._job.token, line.get("custom_id") or line.get("key"))) is not None:
                 place = not self._api.succeeded(line), offset + 3 * text.startswith(b"\xef\xbb\xbf")
                 places[row] = min(place, places.get(row, place))
             offset += len(text)

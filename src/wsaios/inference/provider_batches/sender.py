@@ -97,6 +97,10 @@ class Sender:
         if model is None:
             raise ModelUnavailable(name, "it is no longer a model on a server")
         account = host.account(name, model.config.backend, host.endpoints(name)[0])
+        if account.api.only_chat and model.backend.api != "chat":
+            stop = Stop("provider_batch", "only chat requests are sent in it, so send these rows online instead")
+            await host.act(StopSending(self._batch, name, stop, no_api=True))
+            return
         may_go_online = host.definition(self._batch).finish_within_s is not None and not self._own_jobs()
         if may_go_online and (refusal := await online_refusal(host, name, always_ask=False)):
             await host.act(StopSending(self._batch, name, Stop("not_online", refusal)))
