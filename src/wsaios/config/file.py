@@ -16,7 +16,7 @@ from wsaios.config.convert import Parser, check_table, convert, key_path
 from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.ledger import LedgerConfig
-from wsaios.config.models import ModelConfig, PoolConfig, model_config
+from wsaios.config.models import ModelConfig, PoolConfig, model_config, with_backend
 from wsaios.config.mqtt import MqttConfig, mqtt_config
 from wsaios.config.payloads import PayloadsConfig
 from wsaios.config.plugins import PluginsConfig
@@ -114,10 +114,11 @@ def parse_config(document: dict[str, Any], source: str, folder: Path, file_name:
 
 
 def _models(path: str, section: object) -> dict[str, ModelConfig]:
-    return {
-        check_name(key_path(path, name), name): model_config(key_path(path, name), table)
-        for name, table in check_table(path, section).items()
-    }
+    models = {}
+    for name, table in check_table(path, section).items():
+        key = key_path(path, name)
+        models[check_name(key, name)] = model_config(key, with_backend(name, check_table(key, table)))
+    return models
 
 
 def _prices(path: str, section: object) -> dict[str, Price]:

@@ -32,7 +32,7 @@ _OWN_CLASS: Final = "MODULE:CLASS"
 _ONLY_FOR: Final = {
     **dict.fromkeys(("base_url", "api_key_env", "endpoints", "timeout_s", "health"), ON_SERVER),
     **dict.fromkeys(("api_key_file", "api_key_header", "headers_env"), ON_SERVER),
-    **dict.fromkeys(("responses_api", "online_model"), (OPENAI,)),
+    **dict.fromkeys(("responses_api", "online_model", "family"), (OPENAI,)),
     "model": (*ON_SERVER, TRANSFORMERS),
     "batch_tokens": (OPENAI, TRANSFORMERS),
     **dict.fromkeys(("pool_size", "memory_mib"), (TRANSFORMERS, _OWN_CLASS)),
@@ -111,6 +111,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
             that clients can continue a conversation. With 0, nothing is kept.
         online_model: The deployment that takes the online calls, if `model` takes only the provider's batches, as on
             Azure. It must run the same model, because the answers of both are reused alike.
+        family: The model whose request rules apply, such as ``gpt-6-luna``, if `model` is a deployment's name or
+            otherwise does not say.
     """
 
     backend: str = OPENAI
@@ -147,6 +149,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     api_key_file: _Name | None = None
     conversation_memory_s: Annotated[float, msgspec.Meta(ge=0, le=30 * 86_400)] = 3600.0
     online_model: _Name | None = None
+    family: _Name | None = None
 
 
 class PoolConfig(msgspec.Struct, frozen=True):
@@ -186,6 +189,28 @@ def model_config(path: str, table: object) -> ModelConfig:
     except (TypeError, ValueError) as error:
         raise InvalidInput(key_path(path, "params"), f"must hold only JSON values: {error}") from None
     return config
+
+
+def with_backend(name: str, table: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a model's settings with the backend that a name such as ``anthropic:NAME`` implies, unless they have one.
+
+    The prefix is then no part of the name that a server is asked for.
+    """
+    if "backend" in table:
+        return table
+    endpoints = table.get("endpoints")
+    endpoints = endpoints if isinstance(endpoints, list | tuple) else ()
+    names = [table.get("model"), *(each.get("model") for each in endpoints if isinstance(each, Mapping)), name]
+    backend = next((kind for each in names for kind in ON_SERVER if str(each).startswith(f"{kind}:")), None)
+    if backend is None:
+        return table
+
+    def without_prefix(settings: Any) -> Any:
+        model = settings.get("model") if isinstance(settings, Mapping) else None
+        return {**settings, "model": name_on_server(model, backend)} if isinstance(model, str) else settings
+
+    plain = {**without_prefix(table), "backend": backend}
+    return plain | {"endpoints": [without_prefix(each) for each in endpoints]} if endpoints else plain
 
 
 def check_key_files(models: Mapping[str, ModelConfig], own: Mapping[str, Any]) -> None:

@@ -19,7 +19,8 @@ class Price(msgspec.Struct, frozen=True):
         input: For the tokens of the prompt.
         output: For the tokens of the answer.
         cached_input: For input that is read from the provider's prompt cache. By default `input`.
-        cache_write: For input that is written to that cache. By default `input`.
+        cache_write: For input that is written to that cache. By default `input`, or a quarter more for GPT-5.6 and
+            later, which always charge that.
         reasoning: For the model's thinking. By default `output`.
         currency: A code such as ``USD``. All prices must be in one currency.
     """

@@ -107,6 +107,10 @@ class Backend(ABC):
         """Return whether a server of the model is known to have the Responses API."""
         return False
 
+    def reasons(self, _params: Mapping[str, Any], /) -> bool | None:
+        """Return whether the model reasons before it answers a request with these parameters; None if unknown."""
+        return None
+
     def unsupported_params(self) -> dict[str, Any]:
         """Return the parameters that the model's API lacks, each with the value that asks for nothing."""
         return {}

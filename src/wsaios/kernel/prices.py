@@ -9,6 +9,8 @@ from msgspec.structs import replace
 from wsaios.kernel.usage import DAY_US, USD, Charge, Spend
 
 _NANO_PER_MILLION: Final = 1000
+_UNCACHED_TOKENS: Final = 512
+"""No provider charges for caching a prompt whose estimated length is below this."""
 BATCH_TIER: Final = "batch"
 """The service tier of batch APIs. Unless it has prices of its own, it costs half of the standard ones."""
 
@@ -95,6 +97,13 @@ class PriceList(msgspec.Struct, frozen=True):
         """Return the cost of a request in billionths."""
         cost = self.rates(now_us, charge.input_tokens, charge.service_tier).nanocost(charge)
         return round(cost / 2) if self.is_halved(charge.service_tier) else cost
+
+    def most_nanocost(self, charge: Charge, now_us: int) -> int:
+        """Return what to reserve for a request that has not run: a long prompt may be written to the prompt cache."""
+        cost = self.nanocost(charge, now_us)
+        if charge.input_tokens < _UNCACHED_TOKENS:
+            return cost
+        return max(cost, self.nanocost(replace(charge, cache_write_tokens=charge.input_tokens), now_us))
 
     def is_halved(self, service_tier: str) -> bool:
         """Return whether a service tier costs half of what `rates` returns for it."""

@@ -5,6 +5,8 @@ import os
 import pytest
 
 from tests.acceptance.model_service import KEY, model_service
+from tests.servers.batch_apis import batch_service
+from tests.servers.gpt_service import GptService
 
 
 @pytest.fixture(autouse=True)
@@ -26,3 +28,16 @@ def service():
 def spare():
     with model_service() as running:
         yield running
+
+
+@pytest.fixture(scope="session")
+def shared_gpt():
+    with batch_service(GptService) as running:
+        yield running
+
+
+@pytest.fixture
+def gpt(shared_gpt, environment, monkeypatch):
+    monkeypatch.setenv("OPENAI_BASE_URL", shared_gpt.url)
+    shared_gpt.reset()
+    return shared_gpt

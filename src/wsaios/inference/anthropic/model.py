@@ -1,11 +1,13 @@
 """A model behind Anthropic's Messages API."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from wsaios.config.convert import key_path
 from wsaios.config.models import Api, ModelConfig
+from wsaios.inference.anthropic.parameters import thinks
 from wsaios.inference.anthropic.requests import translate, unsupported_params
+from wsaios.inference.anthropic.rules import rules_of
 from wsaios.inference.backend import KeyFunction
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.failover import CauseOf, Warn
@@ -16,6 +18,8 @@ from wsaios.scheduler.planning.model_inputs import merge_params
 
 if TYPE_CHECKING:
     from wsaios.inference.openai.client import HttpClient
+
+_HELLO: Final = [{"role": "user", "content": "Hello"}]
 
 
 class AnthropicModel(OpenAiModel):
@@ -36,13 +40,21 @@ class AnthropicModel(OpenAiModel):
         """Always ``chat``."""
         return "chat"
 
+    def reasons(self, params: Mapping[str, Any]) -> bool | None:
+        """Return whether the model thinks about a request with these parameters; None if it is not Claude."""
+        body, known = {**params, "messages": _HELLO}, {name: rules for name in self.names if (rules := rules_of(name))}
+        try:
+            return any(thinks(translate(body, name).request, rules) for name, rules in known.items()) if known else None
+        except InvalidRequest:
+            return None
+
     def unsupported_params(self) -> dict[str, Any]:
         """Return the parameters that the Messages API or the model lacks."""
         return {name: neutral for model in self.names for name, neutral in unsupported_params(model).items()}
 
     def check_params(self, field: str, params: Mapping[str, Any]) -> None:
         """Raise `InvalidInput` for parameters with which every request would be refused."""
-        body = merge_params(self._params, params) | {"messages": [{"role": "user", "content": "Hello"}]}
+        body = merge_params(self._params, params) | {"messages": _HELLO}
         if "tools" not in body:
             body.pop("tool_choice", None)  # each row may bring its own tools
         try:

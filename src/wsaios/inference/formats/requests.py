@@ -5,6 +5,7 @@ from typing import Any, Final, TypeGuard
 
 from msgspec.structs import replace
 
+from wsaios.inference.formats.instruction import instruction_first
 from wsaios.inference.formats.responses_api.messages import approximate_messages, plain_messages
 from wsaios.inference.formats.responses_api.requests import chat_defaults, check_body, with_defaults
 from wsaios.inference.formats.responses_api.to_chat import chat_body
@@ -87,6 +88,17 @@ def request_input(row: Mapping[str, Any], *, system: str | None, params: Mapping
         messages = [{"role": "user", "content": each} for each in _items(body[field])]
     own = {name: value for name, value in body.items() if name != field}
     return ModelInput(messages, own, request=ApiRequest(request.url, body))
+
+
+def plain_request(given: ModelInput, api: str) -> tuple[str, dict[str, Any]]:
+    """Return the path and the body that ask a server for the answer to an input that is not a whole request."""
+    if api == "embeddings":
+        return "/embeddings", {**given.params, "input": [given.text]}
+    if given.schema is not None:
+        given = replace(given, messages=instruction_first(given.messages, given.schema))
+    if api == "completions":
+        return "/completions", {**given.params, "prompt": given.text}
+    return "/chat/completions", {**given.params, "messages": given.messages}
 
 
 def is_responses(given: ModelInput) -> bool:

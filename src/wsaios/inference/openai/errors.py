@@ -25,6 +25,13 @@ class ApiError(ErrorResponse):
         return str(self.args[0])
 
 
+class Unsupported(ApiError):
+    """The model lacks something that the request asks for. A batch that has no answer yet stops at once.
+
+    The scheduler recognizes it by its name, which is `kernel.ports.model.UNSUPPORTED`.
+    """
+
+
 class ConnectionFailed(ConnectionError):
     """No connection could be made, so the request was not sent."""
 

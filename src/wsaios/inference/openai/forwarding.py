@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from wsaios.inference.backend import OnChunk
 from wsaios.inference.formats.requests import RESPONSES
+from wsaios.inference.openai.adapter import Adapters
 from wsaios.inference.openai.answers import whole_response
 from wsaios.inference.openai.relay import relay
 from wsaios.inference.openai.response_events import output_of, relay_events
@@ -18,9 +19,15 @@ if TYPE_CHECKING:
 
 
 class Forwarder:
-    """Passes requests on as they are, except that Responses requests are translated where `responses` says so."""
+    """Passes a waiting client's requests on as they are. Responses requests are translated where `responses` says so.
 
-    def __init__(self, client: "HttpClient", streams: CountedStreams, responses: ResponsesApi) -> None:
+    The parameters of any other request follow the model's rules.
+    """
+
+    def __init__(
+        self, client: "HttpClient", streams: CountedStreams, responses: ResponsesApi, adapters: Adapters
+    ) -> None:
+        self._adapters = adapters
         self._client = client
         self._streams = streams
         self._responses = responses
@@ -32,7 +39,10 @@ class Forwarder:
         send = self._post if on_chunk is None else partial(self._stream, on_chunk)
         if given.request.url == RESPONSES:
             return await self._responses.answer(send, given.request, given.params, server)
-        return await send(given.request, server)
+        url, body, adapter = given.request.url, given.request.body, self._adapters.of(server)
+        if given.at_most_once:
+            return await send(ApiRequest(url, adapter.with_fitting_defaults(body)), server)
+        return await adapter.send(lambda sent: send(ApiRequest(url, sent), server), body, whole=True)
 
     async def _post(self, request: ApiRequest, server: Server) -> ModelOutput:
         document = await self._client.post(server, request.url.removeprefix("/v1"), request.body)

@@ -1,7 +1,7 @@
 """A model behind an OpenAI-compatible API."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -12,6 +12,9 @@ from wsaios.config.health import HealthConfig
 from wsaios.config.models import Api, ModelConfig
 from wsaios.inference.backend import BATCH_SIZE, Backend, Instance, KeyFunction, OnChunk, Revision
 from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
+from wsaios.inference.formats.model_rules import EFFORT, UNKNOWN, apply_rules, will_reason
+from wsaios.inference.formats.requests import plain_request
+from wsaios.inference.openai.adapter import Adapters, Body
 from wsaios.inference.openai.answers import piece_of, vectors_of
 from wsaios.inference.openai.cut_prompts import CutPrompts
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
@@ -57,6 +60,7 @@ class OpenAiModel(Backend):
         self._timeout_s = config.timeout_s or TIMEOUT_S
         self._warn = warn
         self._cause_of = cause_of
+        self.adapters = Adapters(name, config, self.endpoints, warn)
         self._cut_prompts = CutPrompts(name, warn)
         self._responses = ResponsesApi(configured=config.responses_api)
         self._client: HttpClient
@@ -95,6 +99,11 @@ class OpenAiModel(Backend):
         problems = [verdicts.get(index) for index in range(len(self.endpoints))]
         return ["unchecked" if each is None else "unhealthy" if each else "healthy" for each in problems]
 
+    def reasons(self, params: Mapping[str, Any]) -> bool | None:
+        """Return whether the model reasons about a request with these parameters, on any of its servers."""
+        known = [each.rules for each in self.adapters.all if each.rules != UNKNOWN or params.get(EFFORT)]
+        return any(will_reason(apply_rules(params, rules), rules) for rules in known) if known else None
+
     def stores_responses(self) -> bool:
         """Return whether a server is known to have the Responses API."""
         return self._responses.found
@@ -109,7 +118,7 @@ class OpenAiModel(Backend):
         self._checking = asyncio.create_task(self._failover.checker.run(), name="wsaios-model-health")
         self._client = self._new_client()
         self._streams = CountedStreams(self._client.events)
-        self._forwarder = Forwarder(self._client, self._streams, self._responses)
+        self._forwarder = Forwarder(self._client, self._streams, self._responses, self.adapters)
 
     async def unload(self) -> None:
         """End the health checks, and close the connections."""
@@ -128,10 +137,14 @@ class OpenAiModel(Backend):
 
     async def stream(self, given: ModelInput) -> AsyncGenerator[ModelOutput, None]:
         """Yield a text as it is generated. Failover is possible only before the first piece."""
+        path, body = plain_request(given, self.api)
+
+        async def open_stream(server: Server, sent: Body) -> tuple[ModelOutput, AsyncGenerator[ModelOutput, None]]:
+            pieces = self._pieces(given, server, path, sent, StreamedAnswer())
+            return await anext(pieces), pieces
 
         async def begin(server: Server) -> tuple[ModelOutput, AsyncGenerator[ModelOutput, None]]:
-            pieces = self._pieces(given, server, StreamedAnswer())
-            return await anext(pieces), pieces
+            return await self.adapters.of(server).send(partial(open_stream, server), body)
 
         first, rest = await self._failover.call(begin, [given], at_most_once=given.at_most_once)
         async with aclosing(rest):
@@ -178,23 +191,26 @@ class OpenAiModel(Backend):
     async def _generate(self, given: ModelInput, server: Server) -> ModelOutput:
         if given.request is not None:
             output = await self._forwarder.forward(given, server)
-        elif given.params.get("stream"):
-            answer = StreamedAnswer()
-            async for _ in self._pieces(given, server, answer):
-                pass
-            output = delivered(answer.output(), given, server)
         else:
-            document = await self._client.post(server, *self._request(given))
-            output = delivered(_piece_of(document, server), given, server)
+            path, body = plain_request(given, self.api)
+            output = await self.adapters.of(server).send(partial(self._ask, given, server, path), body)
         return self._cut_prompts.check(given, answered_by(output, server))
 
+    async def _ask(self, given: ModelInput, server: Server, path: str, body: Body) -> ModelOutput:
+        if not given.params.get("stream"):
+            return delivered(_piece_of(await self._client.post(server, path, body), server), given, server)
+        answer = StreamedAnswer()
+        async for _ in self._pieces(given, server, path, body, answer):
+            pass
+        return delivered(answer.output(), given, server)
+
     async def _pieces(
-        self, given: ModelInput, server: Server, answer: StreamedAnswer
+        self, given: ModelInput, server: Server, path: str, body: Body, answer: StreamedAnswer
     ) -> AsyncGenerator[ModelOutput, None]:
         """Yield the text piece by piece, and collect everything in `answer`."""
         held, complete = "", False
         try:
-            async with aclosing(self._streams.events(server, *self._request(given))) as events:
+            async with aclosing(self._streams.events(server, path, body)) as events:
                 async for event in events:
                     complete = event is None
                     answer.add(piece := _piece_of(event or {}, server))
@@ -212,11 +228,6 @@ class OpenAiModel(Backend):
                 kind = UnusableAnswer if self._cause_of(error) == Cause.REQUEST else BrokenOffAnswer
                 raise kind(f"the answer was broken off: {error}", delivered(answer.output(), given, server)) from None
         yield msgspec.structs.replace(delivered(answer.output(), given, server), value=held)
-
-    def _request(self, given: ModelInput) -> tuple[str, dict[str, Any]]:
-        if self.api == "completions":
-            return "/completions", {**given.params, "prompt": given.text}
-        return "/chat/completions", {**given.params, "messages": given.messages}
 
 
 def _check_complete(server: Server, *, complete: bool) -> None:

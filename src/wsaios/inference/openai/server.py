@@ -20,6 +20,7 @@ from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 
 DEPLOYMENT: Final = re.compile(r"/openai/deployments/[^/?]+")
 """The part of an Azure URL that names the deployment."""
+AZURE_URL: Final = r"\.azure\.(com|us|cn)[:/]|/openai/deployments/|api-version="
 _THIS_MACHINE: Final = re.compile(r"(localhost|127(\.\d+){3}|\[::1\])(:\d+)?", re.IGNORECASE)
 
 

@@ -1,19 +1,32 @@
 """Find the price of a model: the user's own, or the one that its provider has published."""
 
 from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
 
 from wsaios.config.file import Config
 from wsaios.config.models import EndpointConfig, ModelConfig, name_on_server
 from wsaios.config.prices import Price
+from wsaios.inference.formats.model_rules import rules_of
 from wsaios.inference.published_prices import installed, is_public, published_price
 from wsaios.kernel.extras import install_command
 from wsaios.kernel.prices import PriceList
 
+_CACHE_WRITE_FACTOR: Final = 1.25
+
 
 def own_price(name: str, model: ModelConfig, config: Config) -> Price | None:
-    """Return the model's `price`, or else the entry of ``[prices]`` for its name or for its name at the provider."""
+    """Return the model's `price`, or else the entry of ``[prices]`` for its name or for its name at the provider.
+
+    If it has no rate for cache writes, and the model charges more for them, it gets the provider's surcharge.
+    """
     known_as = model.model or name_on_server(name, model.backend)
-    return model.price or config.prices.get(name) or config.prices.get(known_as)
+    price = model.price or config.prices.get(name) or config.prices.get(known_as)
+    names = [model.family] if model.family else [each.model or known_as for each in model.endpoints] or [known_as]
+    if price is None or price.cache_write is not None or not any(rules_of(each).breakpoints for each in names):
+        return price
+    return replace(price, cache_write=price.input * _CACHE_WRITE_FACTOR)
 
 
 def provider_price(endpoints: Sequence[EndpointConfig]) -> PriceList | None:

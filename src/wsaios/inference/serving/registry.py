@@ -23,6 +23,7 @@ from wsaios.config.models import (
     ModelConfig,
     model_config,
     name_on_server,
+    with_backend,
 )
 from wsaios.config.prices import Price, all_in_dollars, check_one_currency
 from wsaios.config.schema_file import read_schema
@@ -80,11 +81,13 @@ def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple
     Raises:
         InvalidInput: names the argument.
     """
-    if backend == OPENAI and name.startswith(LOCAL_FORM):
+    if backend in (None, OPENAI) and name.startswith(LOCAL_FORM):
         backend, options = TRANSFORMERS, {"model": _local_name(name), **options}
     if backend == OPENAI and name.startswith(_ANTHROPIC_FORM):
         backend = ANTHROPIC
-    options = dict(options)
+    options = dict(with_backend(name, options) if backend is None else options)
+    if backend is None:
+        backend = options.pop("backend", OPENAI)
     key_function = _take_key_function(backend, options)
     if isinstance(backend, str):
         return model_config("", {"backend": backend, **options}), key_function

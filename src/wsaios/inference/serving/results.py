@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from wsaios.engines.invoke.outcomes import WithThinking
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.formats.endings import Ending, ending_of
+from wsaios.inference.formats.refusals import LESS_REASONING
 from wsaios.inference.formats.thinking import split_thinking
 from wsaios.inference.serving.calls import Answer
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
@@ -65,9 +66,16 @@ def _problem(answer: ModelOutput, ending: Ending, reason: str, *, needs_text: bo
     if ending == Ending.REFUSED:
         return f"the provider's content filter stopped the answer ({reason}){_quoted(answer)}"
     if needs_text and _is_blank(answer.value) and not (answer.tool_calls or answer.logprobs):
-        hint = "; raise the token limit" if ending == Ending.CUT_OFF else ""
+        hint = f"; raise the token limit{reasoning_hint(answer)}" if ending == Ending.CUT_OFF else ""
         return f"the answer contains no text ({reason}){hint}"
     return None
+
+
+def reasoning_hint(answer: ModelOutput) -> str:
+    """Return the other remedy for an answer that was cut off, if reasoning may have used up its token limit."""
+    # Some servers do not count reasoning apart, but only reasoning leaves a cut-off answer without any text.
+    reasoned = answer.reasoning_tokens or answer.thinking or _is_blank(answer.value)
+    return f", or {LESS_REASONING}" if reasoned else ""
 
 
 def result_of(answer: Answer) -> Any:

@@ -10,9 +10,11 @@ from msgspec.structs import replace
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.formats.endings import Ending, ending_of
 from wsaios.inference.formats.label_logprobs import label_logprobs
+from wsaios.inference.formats.refusals import is_vague, refused_field
 from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.serving.answer_checks import TooCostly, checked_answer
 from wsaios.inference.serving.calls import Answer, Call
+from wsaios.inference.serving.results import reasoning_hint
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput
 from wsaios.scheduler.planning.json_schema import Mismatch, with_correction
 from wsaios.scheduler.planning.labels import labels_in
@@ -74,7 +76,8 @@ async def judged(given: ModelInput, answer: Answer, asked: int, retries: int) ->
         if cut_off:
             # Another answer would meet the same limit.
             wanted = "valid JSON" if labels is None else "a label"
-            return SchemaMismatch(f"the token limit cut the answer off before it was {wanted}; raise max_tokens")
+            remedy = f"raise max_tokens{reasoning_hint(answer)}"
+            return SchemaMismatch(f"the token limit cut the answer off before it was {wanted}; {remedy}")
         if asked > retries or given.at_most_once:
             tries = f" after {asked} tries" if asked > 1 else ""
             reason = (
@@ -122,4 +125,6 @@ def may_refuse_format(answer: Answer, *, proven: bool) -> bool:
         return False
     # With several endpoints, one may refuse a format that another has accepted.
     named = any(word in str(answer.body) for word in ("response_format", "json_schema"))
-    return named or (not proven and answer.status_code in _BAD_PARAMETER)
+    field = "" if is_vague(answer) else refused_field(answer)
+    is_about_another = bool(field) and not any(word in str(field) for word in ("format", "schema", "grammar"))
+    return named or (not proven and answer.status_code in _BAD_PARAMETER and not is_about_another)

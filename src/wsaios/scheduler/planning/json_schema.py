@@ -116,12 +116,16 @@ def check_schema(field: str, schema: object) -> dict[str, Any]:
     return schema
 
 
+def instruction_for(schema: dict[str, Any]) -> str:
+    """Return the text that asks for a label, or for JSON that fits the schema."""
+    if (labels := labels_in(schema)) is not None:
+        return label_instruction(labels)
+    return f"Reply with only JSON that is valid against this JSON Schema:\n{msgspec.json.encode(schema).decode()}"
+
+
 def with_instruction(messages: list[dict[str, Any]], schema: dict[str, Any]) -> list[dict[str, Any]]:
     """Add the schema or its labels to the last user message, since many servers ignore ``response_format``."""
-    if (labels := labels_in(schema)) is not None:
-        text = label_instruction(labels)
-    else:
-        text = f"Reply with only JSON that is valid against this JSON Schema:\n{msgspec.json.encode(schema).decode()}"
+    text = instruction_for(schema)
     *earlier, last = messages
     content = last.get("content")
     if last["role"] != "user" or not isinstance(content, str | list):

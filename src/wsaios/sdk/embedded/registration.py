@@ -80,7 +80,7 @@ class Registration:
         """Register a function as a handler without using a decorator; the arguments are those of `handler`."""
         self._registry.add_handler(name, function, options, lane=lane, batch_size=batch_size, max_wait_s=max_wait_s)
 
-    def add_model(self, name: str, backend: object = "openai", **options: Any) -> None:
+    def add_model(self, name: str, backend: object = None, **options: Any) -> None:
         """Register a model as the handler ``model/NAME``. It is loaded for its first task, and unloaded by `stop`.
 
         The arguments of a task are `prompt` or `messages`, and optionally `system`, `params` and `schema`. Its result
@@ -97,7 +97,8 @@ class Registration:
             backend: ``"openai"`` for any OpenAI-compatible server, ``"transformers"`` for a model on this machine, or
                 your own model as a class, an instance or ``"MODULE:CLASS"``. Your model needs a method `generate` or
                 `embed`, which takes a list of `ModelInput` and returns a text, a vector or a `ModelOutput` for each.
-                `load` and `unload` are optional.
+                `load` and `unload` are optional. The default is ``"openai"``, unless `name` or `model` has the form
+                ``anthropic:NAME``.
             **options: the keys of a ``[models.NAME]`` table, such as `model`, `base_url`, `system`, `params`,
                 `running`, `price`, `batch_size`, `pool_size`, `preload`, and `options` for a class's constructor.
                 `schema` may also be a pydantic class or a dataclass; the result is still plain JSON.

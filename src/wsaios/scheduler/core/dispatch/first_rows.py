@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.kernel.batch_definition import Stop, definition_of
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
-from wsaios.kernel.ports.model import UnusableAnswer
+from wsaios.kernel.ports.model import UNSUPPORTED, UnusableAnswer
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Failure, Shard, Task
 from wsaios.scheduler.core.dispatch.stops import Stops
@@ -33,8 +33,8 @@ class FirstRows:
     """Counts the failed rows of each model of a batch, until a row succeeds or fails in another way.
 
     A failure usually arrives sooner than an answer, so the first results can be misleading. After `FIRST_ROWS` failures
-    no more rows start, but the batch stops only if the calls that are still running fail too. The counts are not
-    stored, and start from zero after a stop.
+    no more rows start, but the batch stops only if the calls that are still running fail too. One failure is enough
+    if it says that the model lacks what was asked for. The counts are not stored, and start from zero after a stop.
 
     Attributes:
         series: By batch and handler, the failures so far.
@@ -65,7 +65,7 @@ class FirstRows:
             return
         if definition_of(batch.meta).holds(shard.handler) and not self._stops.stopped(batch):
             series = self.series.setdefault(key, new)
-            series.rows += 1
+            series.rows += FIRST_ROWS if failure.kind == UNSUPPORTED else 1
             if series.likeness != new.likeness:
                 self.clear(shard)
 

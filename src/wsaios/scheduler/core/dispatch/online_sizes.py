@@ -71,7 +71,7 @@ class OnlineSizes:
         if not size.output_tokens and not account.has_average(size.handler):
             size = msgspec.structs.replace(size, output_tokens=ASSUMED_OUTPUT_TOKENS)
         average, spec = account.reserved_by({size.handler: 1}), self._table.executor.handlers.get(size.handler)
-        nanocost = 0 if spec is None or spec.price is None else spec.price.nanocost(size, self._table.now_us)
+        nanocost = 0 if spec is None or spec.price is None else spec.price.most_nanocost(size, self._table.now_us)
         tokens = size.input_tokens + size.output_tokens
         return Spend(tokens=max(0, tokens - average.tokens), nanocost=max(0, nanocost - average.nanocost))
 

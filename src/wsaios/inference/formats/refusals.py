@@ -1,0 +1,86 @@
+"""Read a server's refusal of a chat request: the rules that it shows, or what the user can do about it."""
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Any, Final
+
+from wsaios.inference.formats.model_rules import EFFORT, OTHER_LIMIT, SAMPLING, Rules, will_reason
+from wsaios.kernel.ports.model import ErrorResponse
+
+CACHE_OPTIONS: Final = "prompt_cache_options"
+BREAKPOINT: Final = "prompt_cache_breakpoint"
+LESS_REASONING: Final = f"set the parameter {EFFORT} to none or low, because reasoning counts against the limit"
+_BAD_PARAMETER: Final = (400, 422)
+_UNSUPPORTED: Final = re.compile(r"unsupported|not support|unknown|unrecognized|not permitted", re.IGNORECASE)
+_NAMED: Final = re.compile(rf"\b({'|'.join((*OTHER_LIMIT, EFFORT, *sorted(SAMPLING)))})\b")
+_NO_ROOM: Final = "could not finish the message"
+_NOT_PARAMETERS: Final = ("model", "messages", "response_format", "stream_options")
+
+
+def refused_field(error: ErrorResponse) -> str | None:
+    """Return the field that a refusal is about; empty if it names none, and None for any other error."""
+    if error.status_code not in _BAD_PARAMETER:
+        return None
+    text, param = str(error.body), error.body.get("param") if isinstance(error.body, dict) else None
+    if CACHE_OPTIONS in text or BREAKPOINT in text:
+        return BREAKPOINT
+    if param and isinstance(param, str):
+        return param
+    return found[0] if (found := _NAMED.search(text)) else ""
+
+
+def is_vague(error: ErrorResponse) -> bool:
+    """Return whether a refusal blames a message or nothing at all, as a server may that does not know a field."""
+    field = refused_field(error)
+    return field is not None and (not field or field.startswith("messages"))
+
+
+def rules_after(error: ErrorResponse, rules: Rules, asked: Collection[str], untried: Collection[str]) -> Rules:
+    """Return the rules with which to send a refused request again; the same rules if no other form can help.
+
+    `asked` are the fields that the user gave, and `untried` those that we added and that have not yet been accepted.
+    """
+    field = refused_field(error)
+    if field in OTHER_LIMIT and is_unsupported(error):
+        return rules._replace(token_limit=OTHER_LIMIT[field])
+    suspects = untried if is_vague(error) else [field]
+    if BREAKPOINT in suspects or CACHE_OPTIONS in suspects:
+        return rules._replace(breakpoints=False)
+    if EFFORT in suspects and EFFORT not in asked and rules.optional_reasoning:
+        return rules._replace(optional_reasoning=False)
+    if any(name in suspects and name in untried for name in OTHER_LIMIT):
+        return rules._replace(token_limit="")
+    # OpenAI blames the effort for tools that cannot be used while the model reasons.
+    field = "tools" if field == EFFORT and "tools" in asked else field
+    if (
+        field
+        and field in (SAMPLING | {"tools"}) - rules.without_reasoning
+        and not rules.provider
+        and is_unsupported(error)
+    ):
+        needs = rules.without_reasoning | {field}
+        return rules._replace(reasons=True, optional_reasoning=True, without_reasoning=needs)
+    return rules
+
+
+def way_out(error: ErrorResponse, rules: Rules, sent: Mapping[str, Any]) -> str | None:
+    """Return what to do about a parameter that the model lacks, or a limit that reasoning used up; else None."""
+    field = refused_field(error)
+    if field is not None and _NO_ROOM in str(error.body).lower():
+        return f"raise the token limit, or {LESS_REASONING}"
+    if field == EFFORT and "tools" in sent and "tool" in str(error.body).lower():
+        field = "tools"
+    if field is None or field not in sent or field in _NOT_PARAMETERS or not is_unsupported(error):
+        return None
+    if field == EFFORT:
+        return f"choose another {EFFORT}, such as low, or leave it out"
+    if field not in rules.without_reasoning or not will_reason(sent, rules):
+        return f"leave out {field}, or use another model"
+    if rules.optional_reasoning:
+        return f"{field} needs reasoning to be off, so set the parameter {EFFORT}=none, or leave out {field}"
+    return f"{field} needs {EFFORT}=none, which this model lacks, so leave out {field}, or use a model that has it"
+
+
+def is_unsupported(error: ErrorResponse) -> bool:
+    """Return whether a refusal says that the model lacks something, and not that a value is out of range."""
+    return _UNSUPPORTED.search(str(error.body)) is not None

@@ -1,0 +1,179 @@
+"""Give a model's chat requests the form that each of its servers takes, and learn from what a server refuses.
+
+This is the last step before a request is sent, online or in a provider's batch. Digests and the cache never see it.
+"""
+
+import re
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from datetime import UTC, datetime
+from typing import Any, NamedTuple, TypeVar
+
+from wsaios.config.convert import key_path
+from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig
+from wsaios.inference.formats.model_rules import EFFORT, UNKNOWN, Rules, apply_rules, needing_no_reasoning, rules_of
+from wsaios.inference.formats.refusals import (
+    BREAKPOINT,
+    CACHE_OPTIONS,
+    is_unsupported,
+    is_vague,
+    refused_field,
+    rules_after,
+    way_out,
+)
+from wsaios.inference.formats.shutdowns import shutdown_warning
+from wsaios.inference.openai.breakpoints import with_breakpoints
+from wsaios.inference.openai.errors import ApiError, Unsupported
+from wsaios.inference.openai.failover import Warn
+from wsaios.inference.openai.server import AZURE_URL, Server, for_online_calls
+from wsaios.inference.shared_starts import Marker, SharedStarts, awaited_prefix
+from wsaios.kernel.errors import InvalidInput
+
+T = TypeVar("T")
+Body = dict[str, Any]
+
+
+class Prepared(NamedTuple):
+    """A request as it is sent. `added` are the fields that the user did not give, and `prefix` is its marked start."""
+
+    body: Body
+    added: frozenset[str] = frozenset()
+    prefix: int | None = None
+
+
+class Adapter:
+    """Prepares the requests to one server. Only chat requests are changed.
+
+    Attributes:
+        rules: Those of the model's family, as corrected by the server's refusals.
+    """
+
+    def __init__(self, config: ModelConfig, endpoint: EndpointConfig, say: Callable[[str], None]) -> None:
+        self._model = config.family or endpoint.model or ""
+        self._translated = config.backend != OPENAI
+        self._defaults = config.params
+        self._say = say
+        self._starts = SharedStarts(expects_system=False)
+        self._accepted: frozenset[str] = frozenset()
+        on_azure = re.search(AZURE_URL, endpoint.base_url) is not None
+        self._shutdown = shutdown_warning(self._model, datetime.now(UTC).date(), on_azure=on_azure)
+        self.rules = UNKNOWN if self._translated else rules_of(self._model)
+
+    def prepare(self, body: Body, rules: Rules, *, whole: bool = False) -> Prepared:
+        """Return a request in the form that `rules` demand. The messages of a `whole` request stay as they are."""
+        if self._shutdown is not None:
+            self._say(self._shutdown)
+        if rules is UNKNOWN or "messages" not in body:
+            return Prepared(body)
+        sent, markers = apply_rules(body, rules), list[Marker]()
+        if rules.breakpoints and not whole:
+            sent, markers = with_breakpoints(sent, self._starts)
+        added = _added(body, sent)
+        return Prepared(sent, added | {BREAKPOINT} if markers else added, awaited_prefix(markers))
+
+    def report(self, prepared: Prepared) -> None:
+        """Tell the user, once, where a request does not do quite what its parameters say."""
+        if EFFORT in prepared.added:
+            names = " and ".join(needing_no_reasoning(prepared.body, self.rules))
+            self._say(f"{self._model} is called with {EFFORT}=none, because it does not take {names} while it reasons")
+        for name in self.rules.ignores:
+            if name in prepared.body:
+                self._say(f"{self._model} ignores the parameter {name}")
+
+    async def send(self, send: Callable[[Body], Awaitable[T]], body: Body, *, whole: bool = False) -> T:
+        """Return what `send` returns for the first form of a request that the server accepts. A refusal is not billed.
+
+        A refusal may be about the row, so what it shows is kept only once another form has worked.
+
+        Raises:
+            Unsupported: the model lacks a parameter. A `whole` request has its own, so it raises the plain error.
+        """
+        rules = first = self.rules
+        refusals: dict[Rules, tuple[ApiError, Body]] = {}
+        while rules not in refusals:
+            prepared = self.prepare(body, rules, whole=whole)
+            try:
+                if prepared.prefix is None:
+                    result = await send(prepared.body)
+                else:
+                    async with self._starts.written(prepared.prefix):
+                        result = await send(prepared.body)
+            except ApiError as error:
+                refusals[rules] = error, prepared.body
+                rules = self._rules_after(error, rules, body, prepared.added)
+                if repeated := next((old for old in refusals if _same_form(body, old, rules)), None):
+                    refusals[rules] = refusals[repeated]
+            else:
+                if rules is not first:
+                    self.rules = rules
+                self._accepted |= prepared.added
+                self.report(prepared)
+                return result
+        # If no other form helped, a vague refusal was about the row, and those that followed were about our guesses.
+        refusal, sent = next((each for each in refusals.values() if is_vague(each[0])), refusals[rules])
+        raise refusal if whole else explained(refusal, rules, sent)
+
+    def learn(self, error: ApiError, asked: Body, added: Collection[str]) -> bool:
+        """Take note of a refused line of a provider's batch. Return whether it would now be sent in another form.
+
+        `asked` has the line's parameters to which rules apply, and `added` is as in `Prepared`.
+        """
+        if not is_unsupported(error) and refused_field(error) != BREAKPOINT:
+            return False
+        self.rules = self._rules_after(error, self.rules, asked, frozenset(added))
+        markers = {BREAKPOINT, CACHE_OPTIONS}.intersection(added) if self.rules.breakpoints else set()
+        return _added(asked, apply_rules(asked, self.rules)) | markers != set(added)
+
+    def _rules_after(self, error: ApiError, rules: Rules, asked: Body, added: frozenset[str]) -> Rules:
+        if self._translated or "messages" not in asked:
+            return rules
+        return rules_after(error, rules, [name for name in asked if asked[name] is not None], added - self._accepted)
+
+    def with_fitting_defaults(self, body: Body) -> Body:
+        """Return a client's own request, in which only the model's default parameters follow the rules."""
+        ours = {name: value for name, value in self._defaults.items() if name in body and body[name] == value}
+        if not ours or "messages" not in body:
+            return body
+        effort = {EFFORT: body[EFFORT]} if EFFORT in body else {}
+        return {name: body[name] for name in body if name not in ours} | apply_rules(ours | effort, self.rules)
+
+
+def explained(error: ApiError, rules: Rules, sent: Body) -> ApiError:
+    """Return a refusal with what the user can do about it, if that is known."""
+    if isinstance(error, Unsupported) or (advice := way_out(error, rules, sent)) is None:
+        return error
+    kind = Unsupported if is_unsupported(error) else ApiError
+    return kind(f"{error}; {advice}", error.status_code, error.headers, error.body)
+
+
+def _added(asked: Body, sent: Body) -> frozenset[str]:
+    return frozenset(name for name in sent if asked.get(name) is None and sent[name] is not None)
+
+
+def _same_form(body: Body, old: Rules, new: Rules) -> bool:
+    return old.breakpoints == new.breakpoints and apply_rules(body, old) == apply_rules(body, new)
+
+
+class Adapters:
+    """The `Adapter` of each of a model's endpoints. Raises `InvalidInput` if its `family` is not known."""
+
+    def __init__(self, name: str, config: ModelConfig, endpoints: Sequence[EndpointConfig], warn: Warn) -> None:
+        if config.family is not None and rules_of(config.family) is UNKNOWN:
+            reason = f"must be the name of a GPT or Gemini model, such as gpt-6-luna, not {config.family!r:.80}"
+            raise InvalidInput(key_path(key_path("models", name), "family"), reason)
+        self._warn = warn
+        self._said: set[str] = set()
+        self.all = [Adapter(config, each, self._say) for each in endpoints]
+        self._by_server = {
+            (each.base_url, each.model): adapter
+            for endpoint, adapter in zip(endpoints, self.all, strict=True)
+            for each in (endpoint, for_online_calls(endpoint))
+        }
+
+    def of(self, server: Server | EndpointConfig) -> Adapter:
+        """Return the adapter of one of the model's endpoints."""
+        return self._by_server[server.base_url, server.model]
+
+    def _say(self, message: str) -> None:
+        if message not in self._said:
+            self._said.add(message)
+            self._warn(message)
