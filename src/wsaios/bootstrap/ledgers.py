@@ -19,6 +19,12 @@ class TemporaryLedger(SqliteLedger):
         return self.open_as_client(now_us, who)
 
 
+class RunLedger(SqliteLedger):
+    """A SQLite ledger whose lock file tells other runs that they can join its owner."""
+
+    for_run = True
+
+
 class LazyReads:
     """A proxy for a ledger's `Reads` that opens it on the first query, in the calling thread."""
 
@@ -39,7 +45,7 @@ class LazyReads:
         self._reads = None
 
 
-def ledger_of(url: str, settings: Settings, failpoint: Failpoint = nothing) -> Ledger:
+def ledger_of(url: str, settings: Settings, failpoint: Failpoint = nothing, *, for_run: bool = False) -> Ledger:
     """Return the adapter for the ledger at a URL, without opening it.
 
     Raises:
@@ -47,7 +53,8 @@ def ledger_of(url: str, settings: Settings, failpoint: Failpoint = nothing) -> L
         MissingExtra: the database driver is not installed.
     """
     if not locate(url).remote:
-        return (TemporaryLedger if settings.only_client else SqliteLedger)(url, failpoint=failpoint)
+        owned = RunLedger if for_run else SqliteLedger
+        return (TemporaryLedger if settings.only_client else owned)(url, failpoint=failpoint)
     try:
         # Imported late: the driver is optional and takes 0.1 s to import.
         from wsaios.ledger.postgres.ledger import PostgresLedger, TemporaryPostgresLedger  # noqa: PLC0415  # see above

@@ -93,8 +93,13 @@ class Wiring:
         specs: dict[str, HandlerSpec],
         remote: Mapping[str, RemoteLane] | None = None,
         importers: Importers = NO_IMPORTS,
+        *,
+        for_run: bool = False,
     ) -> None:
-        """Build the parts without starting them. `specs` may grow until `start`; after that, use `register_handler`."""
+        """Build the parts without starting them. `specs` may grow until `start`; after that, use `register_handler`.
+
+        `for_run` says that the scheduler belongs to a ``batch run`` or a `map`.
+        """
         check_settings(settings)
         add_settings({"ledger": url, "secret": settings.callback_secret})
         self.settings = self.core_settings = settings
@@ -108,7 +113,7 @@ class Wiring:
         lanes = lanes_of(settings)
         self.lanes: dict[str, LaneSpec] = {} if settings.only_client else lanes
         self.failpoint = failpoint = from_environment(os.environ.get("WSAIOS_FAILPOINT"))
-        self.ledger = ledger_of(url, settings, failpoint)
+        self.ledger = ledger_of(url, settings, failpoint, for_run=for_run)
         self.engine = LocalEngine(
             handlers,
             self.lanes,

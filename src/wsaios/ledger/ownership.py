@@ -34,7 +34,8 @@ STANDBY_ADVICE: Final = (
 class Holder(msgspec.Struct, frozen=True):
     """The identity of the process that holds a ledger, as recorded in the lock file.
 
-    `started` is the start time of the process, in the operating system's own unit.
+    `started` is the start time of the process, in the operating system's own unit. `is_run` marks a ``batch run``
+    or a `map` on a SQLite ledger, which other runs can join.
     """
 
     kind: Kind
@@ -44,6 +45,7 @@ class Holder(msgspec.Struct, frozen=True):
     boot_id: str
     started: str
     since_us: int
+    is_run: bool = False
 
     def described(self) -> str:
         """Describe the holder for use in messages."""
@@ -125,6 +127,11 @@ class OwnerLock:
         if self._file is not None and self._made:
             files.remove(self._path)
         self.release()
+
+    def remove(self) -> None:
+        """Release the lock, and delete the lock file, even if a dead process has left it."""
+        self._made = True
+        self.undo()
 
     def drop(self) -> None:
         """Close this process's file descriptor. After a fork, the parent keeps its lock."""

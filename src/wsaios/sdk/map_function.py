@@ -6,21 +6,25 @@ import os
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from pathlib import Path
 from typing import Any, Literal, Unpack, overload
 
-from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.ledger.location import is_service
 from wsaios.ledger.ownership import Holder
-from wsaios.sdk.batch.own_scheduler import OwnScheduler
+from wsaios.sdk.batch.driver import CommandHost
 from wsaios.sdk.batch.prompts import Preview
 from wsaios.sdk.batch.reusable_rows import answered_rows
+from wsaios.sdk.batch.run_scheduler import RunScheduler
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
+from wsaios.sdk.map.options import parse
+from wsaios.sdk.open_host import open_host
+from wsaios.sdk.remote.batch_run import RunningScheduler
 from wsaios.sdk.remote.client import Client
-from wsaios.sdk.remote.owner_lookup import live_owner, owned, using_owner
+from wsaios.sdk.remote.owner_lookup import owned
 from wsaios.sdk.working_dir import ledger_from
 
 
@@ -64,18 +68,24 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
         BatchStopped: the batch reached a cap, or the provider is down or refuses the calls. The error's `rows` has the
             results so far.
         InvalidInput, UnknownHandler, UnknownModel: nothing has run.
-        LedgerOwned: another scheduler is running on the ledger, and cannot run the call. If it can, it is used.
+        LedgerOwned: a scheduler is running on the ledger, and cannot run the call. If it can, it is used. Another
+            ``batch run`` or `map` on a SQLite ledger is joined, or else waited for.
     """
     given: dict[str, Any] = {**options, "dry_run": dry_run}
-    ledger = os.fspath(named) if isinstance(named := given.get("ledger"), os.PathLike) else named
-    if isinstance(ledger, str | None):
-        if is_service(url := ledger_url(ledger)):
-            return _on_scheduler(url, data, given)
-        if not dry_run and (holder := live_owner(url)) is not None:
-            _check_usable(url, holder, given)
-            with using_owner(url, holder):
-                return _on_scheduler(url, data, given)
-    job = MapJob(data, given)
+    run = parse("", given).run
+    url = ledger_from(Path.cwd(), run.ledger)
+    if dry_run and not is_service(url):
+        return _in_this_process(MapJob(data, given), RunScheduler(url))
+    with open_host(url, run.grace_s) as host:
+        if not isinstance(host, RunningScheduler):
+            return _in_this_process(MapJob(data, given), host)
+        if (advice := None if is_service(url) else _why_unusable(host.holder, given)) is None:
+            with Client(url) as client:
+                return client.map(data, **given | {"ledger": None})
+    raise owned(url, host.holder, advice)
+
+
+def _in_this_process(job: MapJob, host: CommandHost) -> Any:
     with job.reporting():
         plan = job.prepare()
         if plan.remote and plan.request.callee in job.call.functions:
@@ -83,34 +93,29 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
         if job.call.run.dry_run:
             return job.preview(plan.models.served.get, answered_rows(plan, job.call.run.ledger))
         if plan.checked.rows:
-            in_background(_run(job), lambda: job.note(_stopping(job)))
+            in_background(_run(job, host), lambda: job.note(_stopping(job)))
         return job.rows()
 
 
-def _on_scheduler(url: str, data: Any, options: dict[str, Any]) -> Any:
-    with Client(url) as client:
-        return client.map(data, **options | {"ledger": None})
-
-
-def _check_usable(url: str, holder: Holder, options: dict[str, Any]) -> None:
-    """Raise `LedgerOwned` if the scheduler that owns the ledger cannot run a blocking call with these options."""
+def _why_unusable(holder: Holder, options: dict[str, Any]) -> str | None:
+    """Return why the scheduler that owns the ledger cannot run a blocking call with these options, if it cannot."""
     then = options.get("then")
     if any(callable(each) for each in (options.get("handler"), *(then if isinstance(then, list | tuple) else [then]))):
-        raise owned(url, holder, "a function cannot be sent to it, so use `await scheduler.map(…)` where it runs")
+        return "a function cannot be sent to it, so use `await scheduler.map(…)` where it runs"
     with suppress(RuntimeError):  # no event loop runs in this thread
         asyncio.get_running_loop()
         if holder.pid == os.getpid():
-            raise owned(url, holder, "this call would block its event loop, so use `await scheduler.map(…)`")
+            return "this call would block its event loop, so use `await scheduler.map(…)`"
+    return None
 
 
-async def _run(job: MapJob) -> None:
-    plan, options = job.plan, job.call.run
-    scheduler = OwnScheduler(plan, ledger_from(plan.folder, options.ledger), options.grace_s)
-    await scheduler.start("wsaios.map")
+async def _run(job: MapJob, host: CommandHost) -> None:
+    await host.start(job.plan, "wsaios.map", job.listener)
     try:
-        await job.run(scheduler)
+        await job.run(host)
+        await host.finish()
     finally:
-        await scheduler.stop()
+        await host.stop()
 
 
 def _stopping(job: MapJob) -> str:

@@ -241,9 +241,8 @@ def test_commands_work_through_the_service(command, tmp_path):
     assert [each.name for each in tmp_path.iterdir()] == ["loud.json"]
 
 
-@pytest.mark.parametrize("words", ["batch run a.csv --handler a:b --out b.csv", "ledger check", "key list", "work"])
-def test_commands_that_need_the_ledger_say_so(command, tmp_path, words):
-    (tmp_path / "a.csv").write_text("a\n1\n")
+@pytest.mark.parametrize("words", ["ledger check", "key list", "work"])
+def test_commands_that_need_the_ledger_say_so(command, words):
     done = command(*words.split())
     assert (done.exit_code, "needs the ledger itself" in done.output) == (2, True), done.output
 

@@ -11,10 +11,9 @@ from tests.unit.sdk.batches import Listener, request_with
 from wsaios import AsyncClient
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.record import RecordChange
-from wsaios.scheduler.api.requests import PutRecords, ScanRecords
+from wsaios.scheduler.api.requests import WRITTEN_FILES, PutRecords, ScanRecords
 from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.run import BatchRun
-from wsaios.sdk.batch.written_files import WRITTEN
 
 LEDGER = "sqlite:///work.db"
 OUT = Path("out.jsonl")
@@ -50,8 +49,8 @@ def write_job(answer):
 async def as_an_earlier_release(recorded):
     """Leave the records that 0.3.0 has for a model's files, or none, as for a function's files or from 0.2.0."""
     async with AsyncClient(LEDGER) as client:
-        keys = [each.key for each in await client.asked(ScanRecords(WRITTEN, "", "", 100, descending=False))]
-        changes = [RecordChange(WRITTEN, key, b"1" if recorded and "/" not in key else None) for key in keys]
+        keys = [each.key for each in await client.asked(ScanRecords(WRITTEN_FILES, "", "", 100, descending=False))]
+        changes = [RecordChange(WRITTEN_FILES, key, b"1" if recorded and "/" not in key else None) for key in keys]
         await client.asked(PutRecords(changes))
 
 

@@ -13,7 +13,6 @@ from typing import Final
 import typer
 from msgspec.structs import asdict, replace
 
-from wsaios.bootstrap.settings import GRACE_S
 from wsaios.cli.batch.flags import RunFlags
 from wsaios.cli.errors import reporting_errors, status_of_stop
 from wsaios.cli.exit_codes import INTERRUPTED, OK, SOME_FAILED, TRY_AGAIN
@@ -23,10 +22,8 @@ from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.cascade import describe_cascade
-from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import Spelling, option, spell
 from wsaios.kernel.views import amount
-from wsaios.ledger.location import is_service
 from wsaios.sdk.batch.changes import PAYS_AGAIN, describe_no_work, describe_usage
 from wsaios.sdk.batch.plan import prepare
 from wsaios.sdk.batch.provider_progress import WAITING
@@ -36,9 +33,9 @@ from wsaios.sdk.batch.summary import Summary
 from wsaios.sdk.batch.tally import label_lines, warning_lines
 from wsaios.sdk.batch.text_forms import parse_params, parse_price
 from wsaios.sdk.event_loop import loop_factory
+from wsaios.sdk.open_host import open_host
 from wsaios.sdk.progress.displays import progress_for
 from wsaios.sdk.progress.eta import speed
-from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
 from wsaios.sdk.trial.report import trial_lines
 from wsaios.sdk.working_dir import ledger_from
 from wsaios.system import signals
@@ -154,19 +151,10 @@ def _run(
     note = print_stderr if quiet else progress.note
     with ExitStack() as stack:
         stack.callback(progress.close)
-        folder, host, supplied = Path.cwd(), None, None
-        if is_service(url := ledger_from(folder, ledger)):
-            reason = "this needs the ledger itself; to use a service, upload the file with POST /api/v1/batches/upload"
-            raise InvalidInput(option("ledger"), reason)
-        if (holder := live_owner(url)) is not None:
-            from wsaios.sdk.remote.batch_run import OwningScheduler
-
-            stack.enter_context(using_owner(url, holder))
-            host = OwningScheduler(url)
-            stack.callback(host.ledger.close)
-            stack.callback(lambda: runner.run(host.stop()))
-            request, supplied = runner.run(host.for_command(request, has_grace=grace_s != GRACE_S))
-            progress.note(f"using the scheduler {holder.described()}")
+        folder = Path.cwd()
+        host = stack.enter_context(open_host(ledger_from(folder, ledger), grace_s))
+        stack.callback(lambda: runner.run(host.stop()))
+        request, supplied = runner.run(host.planning(request))
         plan = prepare(request, folder, lambda size: progress.phase("check", size), progress.advance, note, supplied)
         run = BatchRun(plan, progress, ledger=ledger, grace_s=grace_s, host=host)
         interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet)

@@ -65,6 +65,8 @@ class SqliteLedger:
     """
 
     lease_s = 0.0
+    for_run = False
+    """Whether the owner is a run that others can join."""
 
     def __init__(
         self,
@@ -101,7 +103,7 @@ class SqliteLedger:
 
         `who` identifies this owner to others that find the ledger locked.
         """
-        return self._open(current_holder("owner", who, now_us))
+        return self._open(msgspec.structs.replace(current_holder("owner", who, now_us), is_run=self.for_run))
 
     def open_as_client(self, now_us: int, who: str) -> RecoveryState:
         """Open the ledger like `open`, but only for one commit while no scheduler is running. New ids use slot 0."""

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from itertools import count
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NoReturn, TypeVar
 
 import msgspec
 
@@ -13,12 +13,14 @@ from wsaios.kernel.durable import SignalReceipt
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.filters import BatchFilter, TaskFilter
+from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.rollout import Rollout
 from wsaios.kernel.task import DEFAULT_TENANT, Batch, BatchState
 from wsaios.kernel.value_type import ValueType
 from wsaios.kernel.views import BatchView, RowResult, RunView, Status
 from wsaios.scheduler.api.requests import (
     MAX_NUMBER,
+    WRITTEN_FILES,
     A,
     ActOn,
     AddGoal,
@@ -49,6 +51,7 @@ from wsaios.scheduler.api.requests import (
     DrainWorker,
     EmitEvent,
     Flush,
+    FollowBatch,
     FollowEnd,
     FollowNext,
     FollowOpen,
@@ -58,6 +61,7 @@ from wsaios.scheduler.api.requests import (
     GoalCycles,
     HandlerOf,
     HistoryOf,
+    JoinRun,
     LimitBy,
     ListAlerts,
     ListBatches,
@@ -105,6 +109,7 @@ from wsaios.scheduler.api.requests import (
     TimedWait,
     TriggerAct,
     WhyOf,
+    WrittenFilesOf,
 )
 from wsaios.scheduler.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.scheduler.planning.calls import check_integer, check_name
@@ -249,6 +254,9 @@ class Dispatcher:
             ),
             PutRecords: lambda request: service.records.write(request.edits),
             GetRecords: lambda request: service.records.get(request.collection, request.keys),
+            WrittenFilesOf: self._written_files,
+            JoinRun: _refuse_to_join,
+            FollowBatch: _refuse_to_join,
             ScanRecords: lambda request: service.records.scan(
                 request.collection, request.prefix, request.after, request.limit, descending=request.descending
             ),
@@ -374,6 +382,12 @@ class Dispatcher:
     async def _batch_result_type(self, request: BatchResultType) -> ValueType | None:
         return result_type(await self._service.batch(request.batch))
 
+    async def _written_files(self, request: WrittenFilesOf) -> list[Record]:
+        records = self._service.records
+        if request.values:
+            await records.write([RecordChange(WRITTEN_FILES, key, value) for key, value in request.values.items()])
+        return await records.get(WRITTEN_FILES, request.keys) if request.keys else []
+
     async def _arguments(self, request: ArgumentsOf) -> bytes:
         return await self._service.inspector.arguments(request.task)
 
@@ -460,6 +474,10 @@ class Dispatcher:
             reason = f"at most {OPEN_AT_ONCE} batch uploads and as many completion streams can be open at once"
             raise InvalidInput("connection", reason)
         return next(self._handles)
+
+
+async def _refuse_to_join(_: JoinRun | FollowBatch) -> NoReturn:
+    raise InvalidInput("request", "only a batch run on a SQLite ledger can be joined")
 
 
 def _open_stream(streams: dict[int, S], handle: int) -> S:

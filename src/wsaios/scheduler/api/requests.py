@@ -248,6 +248,26 @@ class HandlerOf(Request[HandlerInfo], frozen=True, tag="handler_of"):
     name: str
 
 
+class JoinRun(Request[str], frozen=True, tag="run_join"):
+    """Ask the ``batch run`` or `map` that owns the ledger to run another run's handlers, which `needs` describes.
+
+    The answer says why it cannot, or is empty. The run has joined until its connection closes.
+    """
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+    needs: bytes
+
+
+class FollowBatch(Write[list[str]], frozen=True, tag="batch_follow"):
+    """Let the rows of a joined run's batch start, and return notes on their limits.
+
+    A paused batch is refused, unless the run `continues` it after a change of the owner.
+    """
+
+    batch: Number
+    continues: bool = False
+
+
 class BatchRelease(Write[None], frozen=True, tag="batch_release"):
     """Let a batch that was opened with `keep` be pruned like any other."""
 
@@ -755,6 +775,17 @@ class GetRecords(Read[list[Record]], frozen=True, tag="records_get"):
 
     collection: str
     keys: list[str]
+
+
+WRITTEN_FILES: Final = "written_files"
+"""The collection of records that says which output files runs have written."""
+
+
+class WrittenFilesOf(Write[list[Record]], frozen=True, tag="written_files"):
+    """Store `values` among the caller's records of output files, and return those that have these `keys`."""
+
+    keys: list[Token]
+    values: dict[Token, bytes] = {}
 
 
 class ScanRecords(Read[list[Record]], frozen=True, tag="records_scan"):

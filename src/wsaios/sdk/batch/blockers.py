@@ -1,6 +1,6 @@
-"""Explain what blocks the rows of a batch run. The run must report this itself, as it accepts no clients."""
+"""Explain what blocks the rows of a batch run."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from wsaios.bootstrap.wiring import Wiring
@@ -10,22 +10,21 @@ from wsaios.kernel.limit import EACH, Limit
 from wsaios.kernel.message import joined, option
 from wsaios.kernel.ports.filters import TaskFilter
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch
+from wsaios.kernel.task import Batch, HandlerSpec
 from wsaios.kernel.views import format_rate
-from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.system import shell
 
 _MAX_LISTED: Final = 10
 
 
-async def refuse_paused(wiring: Wiring, url: str, plan: BatchPlan, batch: Batch) -> None:
-    """Refuse to run paused work, which could not be resumed because a batch run accepts no clients.
+async def refuse_paused(wiring: Wiring, url: str, specs: Sequence[HandlerSpec], batch: Batch) -> None:
+    """Refuse to start a run on paused work, for which it would only wait.
 
     Raises:
         NotPossible: the batch, a row, its lane or the whole ledger is paused; the error says how to resume.
     """
     core, name = wiring.loop.core, encode(batch.id, "batch")
-    targets = {"all:*": "all", **{f"lane:{spec.lane}": f"lane:{spec.lane}" for spec in plan.specs}}
+    targets = {"all:*": "all", **{f"lane:{spec.lane}": f"lane:{spec.lane}" for spec in specs}}
     targets[f"batch:{batch.id}"] = name
     for key in targets.keys() & (core.table.paused if core is not None else set()):
         call = f"Client({url!r}).resume({targets[key]!r})"
@@ -40,11 +39,11 @@ async def refuse_paused(wiring: Wiring, url: str, plan: BatchPlan, batch: Batch)
         raise NotPossible("run", name, "blocked by paused rows", hint)
 
 
-async def describe_limits(wiring: Wiring, plan: BatchPlan, batch: Batch) -> list[str]:
+async def describe_limits(wiring: Wiring, specs: Sequence[HandlerSpec], batch: Batch) -> list[str]:
     """Describe the stored limits that apply to the rows, and the options of this run that they override."""
     known = {view.limit.on: view.limit for view in await wiring.service.settings.limit(())}
-    own = {f"handler:{spec.name}": spec.limit for spec in plan.specs if spec.limit is not None}
-    names = [f"{kind}:{name}" for spec in plan.specs for kind, name in (("handler", spec.name), ("lane", spec.lane))]
+    own = {f"handler:{spec.name}": spec.limit for spec in specs if spec.limit is not None}
+    names = [f"{kind}:{name}" for spec in specs for kind, name in (("handler", spec.name), ("lane", spec.lane))]
     notes = []
     for on in dict.fromkeys([*names, f"tenant:{batch.tenant}"]):
         each = f"{on.partition(':')[0]}:{EACH}"

@@ -3,27 +3,39 @@
 import asyncio
 import time
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext
+from functools import partial
 from typing import Any, Final, Literal, Protocol
 
 from msgspec.structs import replace
 
-from wsaios.kernel.batch_definition import BatchDefinition, Stop, operator_caps, pauses
+from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of, operator_caps, pauses
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
 from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler, WrongVersion
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
-from wsaios.kernel.ports.failpoints import Failpoint
-from wsaios.kernel.ports.ledger import Ledger
+from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.reuse import FRESH, PAYS_AGAIN, REUSED, pays_again_note
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Batch, Outcome
+from wsaios.kernel.task import Batch
 from wsaios.kernel.usage import NOTHING, Usage, format_cost
 from wsaios.kernel.views import BatchView, amount
 from wsaios.scheduler.api.blob_upload import upload_blob
-from wsaios.scheduler.api.requests import A, ActOn, BatchLookUp, BatchProgressOf, BatchResume, Request, WhyOf
+from wsaios.scheduler.api.requests import (
+    WRITTEN_FILES,
+    A,
+    ActOn,
+    BatchLookUp,
+    BatchProgressOf,
+    BatchResume,
+    GetRecords,
+    PutRecords,
+    Request,
+    Responder,
+    WhyOf,
+)
 from wsaios.scheduler.core.dispatch.caps import UNCOUNTED
 from wsaios.sdk.batch.cascade_progress import CascadeProgress
 from wsaios.sdk.batch.changes import describe_change, describe_cost, may_continue
@@ -31,9 +43,13 @@ from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.provider_progress import ProviderProgress
 from wsaios.sdk.batch.repricing import describe_repricing
+from wsaios.sdk.batch.request import BatchRequest
 from wsaios.sdk.batch.reusable_rows import answered_rows_on
+from wsaios.sdk.batch.supplied import Supplied
 
 Phase = Literal["check", "accept", "run", "write"]
+Rows = Callable[[], Iterator[Mapping[str, object]]]
+"""Yields the rows to submit, anew for each attempt."""
 TICK_S: Final = 0.1
 _STOP_CHARS: Final = 1500
 """Enough for a provider's error and the advice that follows it."""
@@ -59,27 +75,14 @@ class BatchListener(Protocol):
 
 
 class Host(ABC):
-    """The scheduler on which a batch runs.
-
-    Attributes:
-        stall_hint: What to add to the explanation of why nothing is running.
-    """
-
-    stall_hint = ""
+    """The scheduler on which a batch runs."""
 
     @abstractmethod
     async def ask(self, request: Request[A], /) -> A:
         """Return the answer to a request."""
 
     @abstractmethod
-    async def submit(
-        self,
-        handler: str,
-        rows: Iterator[Mapping[str, object]],
-        options: dict[str, Any],
-        key: str,
-        meta: dict[str, Any],
-    ) -> Batch:
+    async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
         """Accept a batch that is never pruned, and that `BatchLookUp` finds by its key."""
 
     @abstractmethod
@@ -99,15 +102,26 @@ class Host(ABC):
         return await self.ask(BatchProgressOf(batch.id))
 
 
-class FileHost(Host):
-    """The scheduler of a run that writes files. `ledger`, at `url`, is only for reading."""
+class CommandHost(Host):
+    """The host that `open_host` yields for the ledger at `url`: call `planning`, `start` and at last `stop`."""
 
     url: str
-    ledger: Ledger
-    failpoint: Failpoint
 
-    async def start(self, who: str) -> None:
-        """Get ready to answer requests, under the name `who`."""
+    @property
+    def runs_here(self) -> bool:
+        """Whether this process calls the handlers, and so knows their prices and caches."""
+        return False
+
+    async def planning(self, request: BatchRequest) -> tuple[BatchRequest, Supplied]:
+        """Return the request to plan, with stand-ins for the handlers that only the scheduler has."""
+        return request, Supplied(writes_file=True)
+
+    @abstractmethod
+    async def start(self, plan: BatchPlan, who: str, listener: BatchListener) -> None:
+        """Get ready to run a plan, under the name `who`."""
+
+    async def finish(self) -> None:
+        """Complete what this process has begun for other runs. Call it before `stop`, unless the run is interrupted."""
 
     async def pause(self, batch: int, note: Callable[[str], None]) -> None:
         """Keep the rows of an interrupted run from starting, if they would after `stop`."""
@@ -117,12 +131,20 @@ class FileHost(Host):
         """Release what the run has used."""
 
     @abstractmethod
-    def outcomes(self, batch: Batch) -> AsyncIterator[tuple[Outcome, bytes]]:
-        """Yield the outcome and the encoded result of each finished row, in input order."""
+    def afterwards(self) -> AbstractAsyncContextManager[Responder]:
+        """Return a context in which reads are answered after `stop`."""
 
     def exclusive(self, name: str) -> AbstractAsyncContextManager[Any]:  # noqa: ARG002  # for subclasses
-        """Return a lock against other runs, if there can be any."""
+        """Return a lock against other runs, unless `start` has excluded them."""
         return nullcontext()
+
+    async def written_files(self, keys: list[str]) -> list[Record]:
+        """Return the records of output files that have these keys."""
+        return await self.ask(GetRecords(WRITTEN_FILES, keys))
+
+    async def record_written(self, values: dict[str, bytes]) -> None:
+        """Store records of output files, by key."""
+        await self.ask(PutRecords([RecordChange(WRITTEN_FILES, key, value) for key, value in values.items()]))
 
 
 class BatchDriver:
@@ -144,7 +166,7 @@ class BatchDriver:
         self._host = host
         self._listener = listener
         self._handler_wait_s = handler_wait_s
-        self._held = self._pays_again = False
+        self._held = self._paused = self._pays_again = False
         self.provider = ProviderProgress(listener.note, no_wait=plan.request.no_wait)
         self.cascade = CascadeProgress(listener.note)
         self.batch: Batch | None = None
@@ -234,7 +256,7 @@ class BatchDriver:
         plan = self._plan
         checked = await self._host.checked(plan, self._listener, self._handler_wait_s)
         self._listener.phase("accept", plan.checked.rows)
-        rows = self._counted(checked.rows())
+        rows = partial(self._counted, checked)
         options = {"then": plan.request.way, **checked.definition(), **plan.request.changeable()}
         options |= {"reuse": True} if plan.reuses or plan.reuses_after_function else {}
         meta = plan.meta() | ({FRESH: True} if plan.request.fresh and not plan.request.cache else {})
@@ -257,8 +279,8 @@ class BatchDriver:
         while (blob := await asyncio.to_thread(next, blobs, None)) is not None:
             await upload_blob(self._host.ask, "", blob)
 
-    def _counted(self, rows: Iterator[Mapping[str, object]]) -> Iterator[Mapping[str, object]]:
-        for count, row in enumerate(rows, 1):
+    def _counted(self, plan: BatchPlan) -> Iterator[Mapping[str, object]]:
+        for count, row in enumerate(plan.rows(), 1):
             yield row
             if count % CHUNK_ROWS == 0:
                 self._listener.advance(count)
@@ -275,13 +297,16 @@ class BatchDriver:
                 self._report(batch, progress)
                 if view.stopped is not None and not view.finished and not self._fails_rows(view.stopped):
                     stop = replace(view.stopped, message=one_line(view.stopped.message, _STOP_CHARS))
-                    self.stopped = self._explained(stop)
+                    is_new_cap = stop.reason == "cap" and _caps(view.definition) != _caps(definition_of(batch.meta))
+                    self.stopped = stop if is_new_cap else self._explained(stop)
                     return
                 if (waiting := self.provider.stop(progress)) is not None:
                     self.stopped = waiting
                     return
                 self._report_outage(view, progress.outage)
-                if view.done + self.cascade.asked != done or self._held or progress.waits_for_provider:
+                self._report_pause(view)
+                is_explained = self._held or self._paused or progress.waits_for_provider
+                if view.done + self.cascade.asked != done or is_explained:
                     done, moved_s, explained_s, stall_s = view.done + self.cascade.asked, now_s, now_s, STALL_S
                 elif now_s - explained_s > stall_s:
                     await self._explain_stall(batch, now_s - moved_s)
@@ -328,10 +353,15 @@ class BatchDriver:
             return stop
         return Stop(stop.reason, message)
 
+    def take_counts(self, batch: Batch, progress: BatchProgress) -> None:
+        """Bring `batch` and `spent` up to date."""
+        ended = {state: progress.view.ended.get(state.word, 0) for state in ENDED}
+        self.batch = replace(batch, ended=ended, meta=batch.meta | {REUSED: progress.view.reused})
+        self.spent = progress.spent
+
     def _report(self, batch: Batch, progress: BatchProgress) -> None:
-        view, self.spent = progress.view, progress.spent
-        ended = {state: view.ended.get(state.word, 0) for state in ENDED}
-        self.batch = replace(batch, ended=ended, meta=batch.meta | {REUSED: view.reused})
+        view = progress.view
+        self.take_counts(batch, progress)
         self.provider.report(progress)
         self.cascade.report(view)
         if PAYS_AGAIN in view.meta and not self._pays_again:
@@ -349,6 +379,13 @@ class BatchDriver:
             self._listener.note("the batch continues")
         self._held = outage is not None
 
+    def _report_pause(self, view: BatchView) -> None:
+        if view.paused and not self._paused:
+            self._listener.note(f"{view.id} was paused; `wsaios batch resume {view.id}` lets it continue")
+        elif self._paused and not view.paused:
+            self._listener.note("the batch continues")
+        self._paused = view.paused
+
     async def _explain_stall(self, batch: Batch, stalled_s: float) -> None:
         """Say why no row has finished recently, unless rows are running and merely slow."""
         progress, note = await self._host.ask(BatchProgressOf(batch.id, explain=True)), self._listener.note
@@ -363,7 +400,11 @@ class BatchDriver:
             if why.cause == "no_worker":
                 note(why.detail)
             elif why.waits_for not in _TRANSIENT:
-                note(f"nothing is running: {why.id} is {why.state}: {why.detail}{self._host.stall_hint}")
+                note(f"nothing is running: {why.id} is {why.state}: {why.detail}")
+
+
+def _caps(definition: BatchDefinition) -> tuple[float | None, int | None]:
+    return definition.max_cost, definition.token_budget
 
 
 def is_finished(batch: Batch) -> bool:

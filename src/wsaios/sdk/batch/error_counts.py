@@ -2,15 +2,19 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import AsyncIterator
 from typing import Final
 
 import msgspec
 
+from wsaios.kernel.ids import decode
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Outcome
+from wsaios.kernel.views import Status
+from wsaios.scheduler.api.requests import ListTasks, Responder
 
 TOP_ERRORS: Final = 5
+_UNSUCCESSFUL: Final = [int(state) for state in (State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)]
+_PAGE: Final = 1000
 _MAX_GROUPS: Final = 1000
 _MESSAGE_CHARS: Final = 400
 _NOISE: Final = re.compile(r"For more information check: \S+|[\x00-\x1f\x7f-\x9f]")
@@ -27,20 +31,28 @@ class ErrorCount(msgspec.Struct, frozen=True):
     rows: int
 
 
-def top_errors(outcomes: Iterable[Outcome]) -> tuple[ErrorCount, ...]:
-    """Return the most frequent errors of unsuccessful rows. Messages that differ only in numbers count as one."""
+async def top_errors(ledger: Responder, batch: int) -> tuple[ErrorCount, ...]:
+    """Return the most frequent errors of a batch's rows. Messages that differ only in numbers count as one."""
     counts = Counter[tuple[str, str]]()
     examples: dict[tuple[str, str], str] = {}
-    for outcome in outcomes:
-        failure, state = outcome.failure, State(outcome.state).word
+    async for row in _unsuccessful(ledger, batch):
+        failure, state = row.failure, row.state
         kind = state.capitalize() if failure is None else failure.kind
-        message = one_line(outcome.body.reason or state if failure is None else failure.message)
+        message = one_line(row.reason or state if failure is None else failure.message)
         group = kind, _VARIABLE.sub("", message)
         if group not in counts and len(counts) >= _MAX_GROUPS:
             group, message = (kind, "\n"), "various messages"
         counts[group] += 1
         examples.setdefault(group, message)
     return tuple(ErrorCount(group[0], examples[group], rows) for group, rows in counts.most_common(TOP_ERRORS))
+
+
+async def _unsuccessful(ledger: Responder, batch: int) -> AsyncIterator[Status]:
+    after = 0
+    while page := await ledger.ask(ListTasks(_UNSUCCESSFUL, after, _PAGE, batch=batch)):
+        for row in page:
+            yield row
+        after = decode(page[-1].id)
 
 
 def one_line(message: str, chars: int = _MESSAGE_CHARS) -> str:

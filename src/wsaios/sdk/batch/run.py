@@ -12,23 +12,23 @@ from msgspec.structs import replace
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.inference.serving.identity import changes
 from wsaios.kernel.batch_progress import FoundBatch
-from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable
+from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, UnknownBatch
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import BatchView
-from wsaios.ledger.location import locate
-from wsaios.scheduler.api.requests import BatchStatusOf, ListBatches
+from wsaios.ledger.failpoint_exit import from_environment
+from wsaios.ledger.location import is_service, locate
+from wsaios.scheduler.api.requests import BatchProgressOf, BatchStatusOf, ListBatches, Responder
 from wsaios.scheduler.service.batch_runs import MAX_BATCHES
-from wsaios.sdk.batch.committed import read_committed, read_spend
 from wsaios.sdk.batch.conflicts import OutputGuard, refuse_ledger, refuse_unknown
-from wsaios.sdk.batch.driver import BatchDriver, BatchListener, FileHost, is_finished
-from wsaios.sdk.batch.error_counts import ErrorCount
-from wsaios.sdk.batch.own_scheduler import OwnScheduler
+from wsaios.sdk.batch.driver import BatchDriver, BatchListener, CommandHost, is_finished
+from wsaios.sdk.batch.error_counts import ErrorCount, top_errors
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.projection import project
 from wsaios.sdk.batch.result_files import Paths, free_name, refuse_held, why_held
+from wsaios.sdk.batch.run_scheduler import RunScheduler
 from wsaios.sdk.batch.summary import Summary, summary_of
 from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.batch.writing import temporary_files, wrote_files
@@ -40,7 +40,7 @@ _PAGE: Final = 1000
 
 
 class BatchRun:
-    """One execution of a batch plan; call `go` only once. Without a `host`, the run owns the ledger."""
+    """One execution of a batch plan; call `go` only once. The default `host` is the one that runs share."""
 
     def __init__(
         self,
@@ -49,14 +49,14 @@ class BatchRun:
         *,
         ledger: str | None = None,
         grace_s: float = GRACE_S,
-        host: FileHost | None = None,
+        host: CommandHost | None = None,
     ) -> None:
         self._plan = plan
         self._listener = listener
         self._url = ledger_from(plan.folder, ledger)
         self._began_s = time.monotonic()
         self._work: asyncio.Task[None] | None = None
-        self._stopping = False
+        self._stopping = self._completed = False
         self._names_ledger = ledger is not None
         self._errors: tuple[ErrorCount, ...] = ()
         self._truncated: int | None = None
@@ -64,7 +64,7 @@ class BatchRun:
         self._paths = plan.paths
         self._trial: TrialResults | None = None
         self._projection: Projection | None = None
-        self._scheduler = host or OwnScheduler(plan, self._url, grace_s)
+        self._scheduler = host or RunScheduler(self._url, grace_s)
         self._driver = BatchDriver(plan, self._scheduler, listener)
         self._records = WrittenFiles(self._scheduler, plan.paths.results, plan.file.path)
 
@@ -79,31 +79,31 @@ class BatchRun:
             LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be used.
         """
         plan = self._plan
-        location = locate(self._url)
-        refuse_ledger(plan, location.path)
+        location = None if is_service(self._url) else locate(self._url)
+        refuse_ledger(plan, location and location.path)
         await refuse_held("out", *plan.paths.existing())
-        is_new = not location.remote and (location.path is None or not location.path.exists())
+        is_new = location is not None and not location.remote and not (location.path and location.path.exists())
         if is_new and not plan.request.overwrites and (existing := plan.paths.existing()):
             refuse_unknown(plan, existing[0])
-        await self._scheduler.start(f"batch run of {plan.file.path.name}")
+        await self._scheduler.start(plan, f"batch run of {plan.file.path.name}", self._listener)
         try:
             self._work = asyncio.get_running_loop().create_task(self._run_and_write())
             if self._stopping:
                 self._work.cancel()
             await asyncio.gather(self._work, return_exceptions=True)
             # Read while the ledger is still owned, if the counts are final: a later reader leaves SQLite's log files.
-            final = self._driver.batch is not None and is_finished(self._driver.batch)
+            final = self._driver.batch is not None and is_finished(self._driver.batch) and not self._work.cancelled()
             if final:
-                await self._read_committed()
+                await self._read_counts(self._scheduler)
             elif self._work.cancelled() and self._driver.batch is not None:
                 await self._scheduler.pause(self._driver.batch.id, self._listener.note)
         finally:
             await self._scheduler.stop()
         if not self._work.cancelled():
             self._work.result()
-        if not final:
-            await self._read_committed()
-            await asyncio.to_thread(self._scheduler.ledger.close)
+        if not final and self._driver.batch is not None:
+            async with self._scheduler.afterwards() as ledger:
+                await self._read_counts(ledger)
         return self._summary()
 
     @property
@@ -133,11 +133,12 @@ class BatchRun:
             if guard.earlier is not None and guard.earlier.id != encode(batch.id, "batch"):
                 await self._say_how_to_export(guard.earlier)
         await driver.follow(batch)
-        if driver.stopped is not None:
-            return
-        async with host.exclusive(lock):
-            await self._write(batch, guard)
-        self._projection = await project(plan, host.ask, batch)
+        if driver.stopped is None:
+            async with host.exclusive(lock):
+                await self._write(batch, guard)
+            self._projection = await project(plan, host.ask, batch)
+            self._completed = True
+        await host.finish()
 
     async def _batches(self) -> list[BatchView]:
         """Return the newest batches that ``batch run`` has submitted, newest first."""
@@ -167,7 +168,8 @@ class BatchRun:
 
     async def _say_how_to_export(self, earlier: BatchView) -> None:
         state = ", paused" if (await self._scheduler.ask(BatchStatusOf(decode(earlier.id, "batch")))).paused else ""
-        ledger = " " + option("ledger", locate(self._url).name) if self._names_ledger else ""
+        name = self._url if is_service(self._url) else locate(self._url).name
+        ledger = " " + option("ledger", name) if self._names_ledger else ""
         command = f"wsaios batch export {earlier.id} " + option("out", "FILE") + ledger
         self._listener.note(f"{earlier.id} stays in the ledger{state}; to write its results: " + command)
 
@@ -184,29 +186,28 @@ class BatchRun:
             else:
                 await guard.before_install(batch)
             if held or files.differ():
-                files.install(self._scheduler.failpoint, self._paths)
+                files.install(from_environment(os.environ.get("WSAIOS_FAILPOINT")), self._paths)
 
-    async def _read_committed(self) -> None:
-        driver, batch = self._driver, self._driver.batch
-        if batch is None:
+    async def _read_counts(self, ledger: Responder) -> None:
+        if (batch := self._driver.batch) is None:
             return
-        # If the ledger cannot be read now, the last counts that were read from it stand.
-        with suppress(LedgerUnavailable, LedgerBroken):
-            driver.spent = await asyncio.to_thread(read_spend, self._scheduler.ledger, batch.id)
-            if batch.ended.get(State.SUCCEEDED, 0) < batch.rows:
-                driver.batch, self._errors = await asyncio.to_thread(read_committed, self._scheduler.ledger, batch)
+        # If the ledger cannot be read now, or was in memory, the last counts that were read from it stand.
+        with suppress(LedgerUnavailable, LedgerBroken, UnknownBatch):
+            progress = await ledger.ask(BatchProgressOf(batch.id))
+            self._driver.take_counts(batch, progress)
+            if progress.view.done > progress.view.ended.get(State.SUCCEEDED.word, 0):
+                self._errors = await top_errors(ledger, batch.id)
 
     def _summary(self) -> Summary:
         driver, seconds = self._driver, time.monotonic() - self._began_s
-        completed = self._work is not None and not self._work.cancelled() and driver.stopped is None
         summary = summary_of(
-            self._plan, driver.batch, driver.before, completed=completed, seconds=seconds, ledger=self._url
+            self._plan, driver.batch, driver.before, completed=self._completed, seconds=seconds, ledger=self._url
         )
         summary = replace(
             summary, provider_batches=tuple(each.id for each in driver.provider.batches), cascade=driver.cascade.view
         )
         summary = replace(summary, out=str(self._paths.results), errors=summary.errors and str(self._paths.errors))
-        if not isinstance(self._scheduler, OwnScheduler):
+        if not self._scheduler.runs_here:
             summary = replace(summary, prices={}, cache_hits=None)  # only that scheduler knows them
         if summary.finished:
             summary = replace(summary, labels=self._tally.labels, prompt_warnings=dict(self._tally.warnings))

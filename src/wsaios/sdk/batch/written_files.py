@@ -12,13 +12,10 @@ from msgspec.structs import replace
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.record import RecordChange
-from wsaios.scheduler.api.requests import GetRecords, PutRecords
-from wsaios.sdk.batch.driver import Host
+from wsaios.sdk.batch.driver import CommandHost
 
-WRITTEN: Final = "written_files"
-"""The collection of the records. Release 0.3.0 stored `_YES` under each content's digest and each writer's id."""
 _YES: Final = b"1"
+"""What release 0.3.0 stored under each content's digest and each writer's id."""
 
 
 class Written(msgspec.Struct, frozen=True):
@@ -42,7 +39,7 @@ class LastRun(msgspec.Struct, frozen=True):
 class WrittenFiles:
     """Reads and writes the records of one results path, for a run on the input file `source`."""
 
-    def __init__(self, host: Host, results: Path, source: Path) -> None:
+    def __init__(self, host: CommandHost, results: Path, source: Path) -> None:
         self._host = host
         self._source = source
         self._results = results
@@ -75,8 +72,7 @@ class WrittenFiles:
             written = by if path == self._results else Written(by.batch)
             for key in (_key, self._relative_key):
                 values[await asyncio.to_thread(key, path, content)] = written
-        changes = [RecordChange(WRITTEN, key, msgspec.json.encode(value)) for key, value in values.items()]
-        await self._host.ask(PutRecords(changes))
+        await self._host.record_written({key: msgspec.json.encode(value) for key, value in values.items()})
 
     async def last_run(self) -> LastRun | None:
         """Return the last run. There is none before the path's first batch has written, or from an earlier release."""
@@ -89,7 +85,7 @@ class WrittenFiles:
 
     async def mark_mixed(self, batch: int) -> None:
         """Record that a batch continues with another server or other code than it started with."""
-        await self._host.ask(PutRecords([RecordChange(WRITTEN, f"mixed/{batch}", _YES)]))
+        await self._host.record_written({f"mixed/{batch}": _YES})
 
     async def is_mixed(self, batch: int) -> bool:
         """Return whether `mark_mixed` was called for a batch."""
@@ -104,7 +100,7 @@ class WrittenFiles:
         return "relative/" + _key(f"{path.name}\0{source.as_posix()}", content)
 
     async def _get(self, key: str) -> bytes | None:
-        return next((record.value for record in await self._host.ask(GetRecords(WRITTEN, [key]))), None)
+        return next((record.value for record in await self._host.written_files([key])), None)
 
 
 def _key(name: Path | str, content: Path) -> str:

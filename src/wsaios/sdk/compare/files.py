@@ -10,10 +10,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import Spelling, option
-from wsaios.kernel.record import RecordChange
-from wsaios.scheduler.api.requests import GetRecords, PutRecords
 from wsaios.sdk.batch.result_files import refuse_held, temp_path
-from wsaios.sdk.batch.written_files import WRITTEN
 from wsaios.sdk.compare.findings import side_by_side
 from wsaios.sdk.compare.report import Comparison, page
 from wsaios.sdk.compare.rounds import Rounds
@@ -29,7 +26,7 @@ async def check_files(rounds: Rounds) -> None:
         await refuse_held(name, path)
         if path.exists() and not rounds.options.overwrite:
             async with rounds.host() as host:
-                is_own = await host.ask(GetRecords(WRITTEN, [_key(path)]))
+                is_own = await host.written_files([_key(path)])
             if not is_own:
                 reason = f"{path} was edited, or no comparison with this ledger wrote it; name another file, or add "
                 raise InvalidInput(option(name), reason + option("overwrite", value=True))
@@ -49,7 +46,7 @@ async def write_files(rounds: Rounds, result: Comparison, spelling: Spelling) ->
                 table = Table(columns, io.BytesIO(msgspec.json.Encoder().encode_lines(rows)), threading.Event())
                 warnings += (writer_for(path) or write_jsonl)(table, temporary)
             async with rounds.host() as host:
-                await host.ask(PutRecords([RecordChange(WRITTEN, _key(temporary), b"1")]))
+                await host.record_written({_key(temporary): b"1"})
             files.replace(temporary, path)
         except OSError as error:
             reason = f"{path} cannot be written: {error.strerror or error}; a repeated comparison pays nothing again"

@@ -5,10 +5,10 @@ The rounds always have the same rows, so a repeated comparison finds its batches
 
 import hashlib
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from math import inf
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -16,24 +16,23 @@ from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.usage import BILLION, NOTHING
-from wsaios.ledger.location import is_service
-from wsaios.sdk.batch.driver import BatchDriver, Host
-from wsaios.sdk.batch.own_scheduler import OwnScheduler
+from wsaios.sdk.batch.driver import BatchDriver, CommandHost
 from wsaios.sdk.batch.plan import BatchPlan, prepare
 from wsaios.sdk.batch.projection import project
-from wsaios.sdk.batch.supplied import InputRows, Supplied
+from wsaios.sdk.batch.supplied import InputRows
 from wsaios.sdk.compare.decision import Decision, round_ends
 from wsaios.sdk.compare.options import Candidate, CompareOptions
 from wsaios.sdk.map.frames import Frame
 from wsaios.sdk.map.job import HANDLER_WAIT_S
 from wsaios.sdk.map.results import Results
+from wsaios.sdk.open_host import open_host
 from wsaios.sdk.progress.displays import SilentProgress
-from wsaios.sdk.remote.batch_run import OwningScheduler
-from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
 from wsaios.sdk.trial.grading import Grader, Score
 from wsaios.sdk.trial.order import random_order
 from wsaios.sdk.trial.report import Projection
 from wsaios.sdk.working_dir import ledger_from
+
+_WHO: Final = "wsaios compare"
 
 
 class Answers:
@@ -94,8 +93,6 @@ class Rounds:
 
     async def check(self, warn: Callable[[str], None]) -> None:
         """Validate every candidate on all rows that it may be asked, before any of them is paid for."""
-        if is_service(self._url):
-            raise InvalidInput(option("ledger"), "a comparison needs the ledger itself, and cannot use a service")
         notes: list[str] = []
         for candidate in self.candidates:
             async with self._planned(candidate, self.request.sample, notes.append) as (plan, _):
@@ -140,9 +137,10 @@ class Rounds:
                     return
 
     @asynccontextmanager
-    async def host(self) -> AsyncIterator[Host]:
+    async def host(self) -> AsyncIterator[CommandHost]:
         """Yield a started scheduler of the comparison's ledger."""
-        async with self._planned(self.candidates[0], 1) as (plan, owner), self._started(plan, owner) as host:
+        async with self._planned(self.candidates[0], 1) as (plan, host):
+            await host.start(plan, _WHO, SilentProgress())
             yield host
 
     async def _ask(self, at: int, rows: list[int], end: int, listener: SilentProgress) -> Results | None:
@@ -151,23 +149,23 @@ class Rounds:
         left = None if cap is None else round(cap - self.spent.nanocost / BILLION, 9)
         if left is not None and left <= 0:
             return None
-        async with self._planned(candidate, end) as (sample, owner):
-            plan = _restricted(sample, rows, left)
-            async with self._started(plan, owner) as host:
-                driver = BatchDriver(plan, host, listener, handler_wait_s=HANDLER_WAIT_S)
-                batch = await driver.start(await driver.find())
-                self._last_batch = encode(batch.id, "batch")
-                try:
-                    await driver.follow(batch)
-                except BaseException:
-                    if owner is not None:
-                        await owner.pause(batch.id, listener.note)
-                    raise
-                self.spent += driver.spent
-                if (stop := driver.stopped) is None:
-                    await results.read(plan, host.ask, batch.id, listener)
-                    self.answers[at].projections += filter(None, [await project(plan, host.ask, batch)])
-                    return results
+        async with self._planned(candidate, end) as (sample, host):
+            plan = replace(_restricted(sample, rows, left), warn=listener.note)
+            await host.start(plan, _WHO, listener)
+            driver = BatchDriver(plan, host, listener, handler_wait_s=HANDLER_WAIT_S)
+            batch = await driver.start(await driver.find())
+            self._last_batch = encode(batch.id, "batch")
+            try:
+                await driver.follow(batch)
+            except BaseException:
+                await host.pause(batch.id, listener.note)
+                raise
+            await host.finish()
+            self.spent += driver.spent
+            if (stop := driver.stopped) is None:
+                await results.read(plan, host.ask, batch.id, listener)
+                self.answers[at].projections += filter(None, [await project(plan, host.ask, batch)])
+                return results
         if stop.reason == "cap":
             return None
         raise self._stopped(stop.reason, f"{candidate.name}: " + stop.message)
@@ -178,31 +176,16 @@ class Rounds:
     @asynccontextmanager
     async def _planned(
         self, candidate: Candidate, sample: int | None, note: Callable[[str], None] = lambda _: None
-    ) -> AsyncIterator[tuple[BatchPlan, OwningScheduler | None]]:
-        """Yield the plan of a sample, and the scheduler that owns the ledger, if there is one."""
-        request, supplied, owner = replace(candidate.call.request, sample=sample), Supplied(), None
-        async with AsyncExitStack() as stack:
-            if (holder := live_owner(self._url)) is not None:
-                stack.enter_context(using_owner(self._url, holder))
-                owner = OwningScheduler(self._url)
-                stack.callback(owner.ledger.close)
-                stack.push_async_callback(owner.stop)
-                request, supplied = await owner.for_command(request, has_grace=False)
-            rows = None if self._frame is None else InputRows(self._frame, request.attach)
-            supplied = replace(supplied, rows=rows, writes_file=False)
-            yield prepare(request, self._folder, lambda _: None, lambda _: None, note, supplied), owner
-
-    @asynccontextmanager
-    async def _started(self, plan: BatchPlan, owner: OwningScheduler | None) -> AsyncIterator[Host]:
-        if owner is not None:
-            yield owner
-            return
-        scheduler = OwnScheduler(plan, self._url, self.candidates[0].call.run.grace_s)
-        await scheduler.start("wsaios compare")
-        try:
-            yield scheduler
-        finally:
-            await scheduler.stop()
+    ) -> AsyncIterator[tuple[BatchPlan, CommandHost]]:
+        """Yield the plan of a sample, and its host, which has not been started."""
+        with open_host(self._url, self.candidates[0].call.run.grace_s) as host:
+            try:
+                request, supplied = await host.planning(replace(candidate.call.request, sample=sample))
+                rows = None if self._frame is None else InputRows(self._frame, request.attach)
+                supplied = replace(supplied, rows=rows, writes_file=False)
+                yield prepare(request, self._folder, lambda _: None, lambda _: None, note, supplied), host
+            finally:
+                await host.stop()
 
 
 def _restricted(sample: BatchPlan, rows: list[int], max_cost: float | None) -> BatchPlan:

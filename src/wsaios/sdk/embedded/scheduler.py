@@ -49,7 +49,6 @@ from wsaios.sdk.embedded.folder_watcher import FolderWatcher, WatchedFile
 from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
 from wsaios.sdk.embedded.loop_binding import LoopBinding, iterate_on_loop, on_scheduler_loop
 from wsaios.sdk.embedded.ownership import Ownership
-from wsaios.sdk.embedded.plugins import Plugins
 from wsaios.sdk.embedded.registration import Registration
 from wsaios.sdk.embedded.rule_folder import RuleFolder
 from wsaios.sdk.embedded.run_handlers import HandlerResolver, check_lanes, register_plan_handlers, restore_run_handlers
@@ -63,14 +62,15 @@ from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.sdk.operations import Operations
+from wsaios.sdk.plugins.loading import Plugins
 from wsaios.sdk.provider_batches import connect_provider_batches
 from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings
 from wsaios.sdk.remote.call_client import away_from_owner, call_client
-from wsaios.sdk.remote.encoding import with_json_schema
 from wsaios.sdk.subtasks import Subtasks
+from wsaios.sdk.transport.encoding import with_json_schema
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
 

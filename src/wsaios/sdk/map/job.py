@@ -52,6 +52,7 @@ class MapJob:
 
     Attributes:
         call: The validated options.
+        listener: Shows the progress.
         plan: The batch, once `prepare` has returned.
         projection: What the whole input would cost, once a sample has run.
     """
@@ -69,7 +70,7 @@ class MapJob:
         self._frame: Frame = DictRows([]) if is_path else frame_of(data)
         self._is_path = is_path
         self._folder = Path.cwd()
-        self._listener = SilentProgress() if self.call.run.quiet else notebook_progress() or progress_for(quiet=False)
+        self.listener = SilentProgress() if self.call.run.quiet else notebook_progress() or progress_for(quiet=False)
         self._results = Results()
         self._driver: BatchDriver | None = None
 
@@ -79,16 +80,16 @@ class MapJob:
         try:
             yield
         finally:
-            self._listener.close()
+            self.listener.close()
 
     def note(self, text: str) -> None:
         """Show a message to the user."""
-        self._listener.note(text)
+        self.listener.note(text)
 
     def _warn(self, text: str) -> None:
         """Show a message about the input or the results, also in a quiet run."""
         if not self.call.run.quiet:
-            self._listener.note(text)
+            self.listener.note(text)
         elif sys.stderr is not None:
             with suppress(OSError, ValueError):
                 sys.stderr.write(f"{text}\n")
@@ -100,7 +101,7 @@ class MapJob:
         revisions: Mapping[str, str] | None = None,
     ) -> BatchPlan:
         """Check every row, and plan the batch. The arguments describe the handlers that a scheduler already has."""
-        call, listener = self.call, self._listener
+        call, listener = self.call, self.listener
         supplied = Supplied(
             rows=None if self._is_path else InputRows(self._frame, call.request.attach),
             functions={**call.functions, **(stand_ins or {})},
@@ -162,13 +163,13 @@ class MapJob:
 
     async def run(self, host: Host, alone: AbstractAsyncContextManager[Any] | None = None) -> None:
         """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""
-        self._driver = driver = BatchDriver(self.plan, host, self._listener, handler_wait_s=HANDLER_WAIT_S)
+        self._driver = driver = BatchDriver(self.plan, host, self.listener, handler_wait_s=HANDLER_WAIT_S)
         async with alone or nullcontext():
             found = await driver.find()
             await driver.announce(found, await self._previous(host))
             batch = await driver.start(found)
         await driver.follow(batch)
-        await self._results.read(self.plan, host.ask, batch.id, self._listener)
+        await self._results.read(self.plan, host.ask, batch.id, self.listener)
         if driver.stopped is None:
             self.projection = await project(self.plan, host.ask, batch)
 
@@ -204,9 +205,9 @@ class MapJob:
             so_far = f"{done:,} of {amount(self.plan.checked.rows, 'row')} have a result"
             raise BatchStopped(name, stop.reason, f"{stop}; {so_far}; {how}", rows)
         for line in self._summary(driver, name, done):
-            self._listener.note(line)
+            self.listener.note(line)
         for line in () if trial is None else trial_lines(tuple(trial.examples), trial.accuracy, self.projection):
-            self._listener.note(line)
+            self.listener.note(line)
         for line in warning_lines(self._results.tally.warnings):
             self._warn(line)
         return rows

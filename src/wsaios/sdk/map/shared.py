@@ -21,7 +21,7 @@ from wsaios.kernel.task import MODEL, Batch
 from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Request
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.scheduler.planning.batch_options import declared
-from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host
+from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host, Rows
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.request import BatchRequest
 from wsaios.sdk.batch.supplied import Supplied
@@ -63,16 +63,9 @@ class SharedScheduler(Host):
         """Return the answer to a request."""
         return await self._operations._send(request)  # noqa: SLF001  # not part of the public API
 
-    async def submit(
-        self,
-        handler: str,
-        rows: Iterator[Mapping[str, object]],
-        options: dict[str, Any],
-        key: str,
-        meta: dict[str, Any],
-    ) -> Batch:
+    async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
         """Accept the batch, with the options that ``batch run`` would set on its handler."""
-        return await self._upload(handler, rows, options | self._row_options, key, meta)
+        return await self._upload(handler, rows(), options | self._row_options, key, meta)
 
     async def release(self, batch: Batch, listener: BatchListener) -> None:
         """Undo a pause, such as that of an interrupted call. Raises `NotPossible` if the caller may not."""

@@ -1,23 +1,19 @@
-"""``batch run`` on the scheduler that owns the ledger. Results are read from the ledger itself."""
+"""``batch run``, `wsaios.map` and `wsaios.compare` on a service, or on the scheduler that owns the ledger."""
 
-import asyncio
-import os
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager
-from typing import Any, Final
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import Any, cast
 
 from msgspec.structs import replace
 
-from wsaios.bootstrap.ledgers import ledger_of
-from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.blobs import STORED_RESULT
-from wsaios.kernel.ids import IdRange
-from wsaios.kernel.task import Batch, Outcome
-from wsaios.ledger.failpoint_exit import from_environment
+from wsaios.kernel.errors import Forbidden
+from wsaios.kernel.record import Record
+from wsaios.ledger.location import is_service
+from wsaios.ledger.ownership import Holder
+from wsaios.scheduler.api.requests import A, BatchResume, Request, Responder, WrittenFilesOf
 from wsaios.scheduler.planning.batch_options import declared
-from wsaios.scheduler.service.blobs import BlobReader
-from wsaios.sdk.batch.driver import FileHost
-from wsaios.sdk.batch.plan import with_request_lines
+from wsaios.sdk.batch.driver import BatchListener, CommandHost
+from wsaios.sdk.batch.plan import BatchPlan, with_request_lines
 from wsaios.sdk.batch.request import BatchRequest, check_combination
 from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.map.options import MapCall, RunOptions
@@ -25,23 +21,22 @@ from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.map import RemoteScheduler
 from wsaios.tables.input_file import open_source
 
-_PAGE: Final = 1000
 
+class RunningScheduler(RemoteScheduler, CommandHost):
+    """The service at `url`, or the scheduler in another process that is the `holder` of that ledger.
 
-class OwningScheduler(RemoteScheduler, FileHost):
-    """The scheduler in another process that owns the ledger at `url`."""
+    `has_grace` says that the command was given a grace period, which `planning` then refuses.
+    """
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, holder: Holder, *, has_grace: bool = False) -> None:
         self._client = AsyncClient(url)
         super().__init__(self._client, self._client._upload_batch)  # noqa: SLF001  # not part of the public API
-        self.url = url
-        self.ledger = ledger_of(url, Settings())
-        self.failpoint = from_environment(os.environ.get("WSAIOS_FAILPOINT"))
+        self.url, self.holder, self._has_grace = url, holder, has_grace
 
-    async def for_command(self, request: BatchRequest, *, has_grace: bool) -> tuple[BatchRequest, Supplied]:
+    async def planning(self, request: BatchRequest) -> tuple[BatchRequest, Supplied]:
         """Return what `stand_ins` does, for the options of the command."""
         given = [name for name in ("config", *declared(BatchRequest)) if getattr(request, name)]
-        given += ["grace_s"] if has_grace else []
+        given += ["grace_s"] if self._has_grace else []
         # In the OpenAI Batch format, the input names the model.
         file = open_source(request.source) if request.model is None and request.handler is None else None
         named = request if file is None else with_request_lines(request, file)[0]
@@ -49,22 +44,42 @@ class OwningScheduler(RemoteScheduler, FileHost):
         _, supplied = await self.stand_ins(MapCall(named, RunOptions(), {}, {name: name for name in given}))
         return replace(request, lane=None), replace(supplied, rows=file, writes_file=True)
 
+    async def start(self, plan: BatchPlan, who: str, listener: BatchListener) -> None:  # noqa: ARG002
+        """Say which scheduler runs the plan, unless the user has named it."""
+        if not is_service(self.url):
+            listener.note(f"using the scheduler {self.holder.described()}")
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+        try:
+            return await super().ask(request)
+        except Forbidden:
+            if not (isinstance(request, BatchResume) and request.pauses_others):
+                raise
+            # A submitter may not pause. Repeating the command of a cancelled batch still runs its remaining rows.
+            return cast("A", await super().ask(replace(request, pauses_others=False)))
+
     async def stop(self) -> None:
         """Close the connections."""
         await self._client.aclose()
+
+    @asynccontextmanager
+    async def afterwards(self) -> AsyncIterator[Responder]:
+        """Yield a new connection."""
+        again = RunningScheduler(self.url, self.holder)
+        try:
+            yield again
+        finally:
+            await again.stop()
 
     def exclusive(self, name: str) -> AbstractAsyncContextManager[Any]:
         """Return a lock that all clients of the scheduler share."""
         return self._client.lock(name)
 
-    async def outcomes(self, batch: Batch) -> AsyncIterator[tuple[Outcome, bytes]]:
-        """Yield the outcome and the encoded result of each finished row, in input order."""
-        reads = await asyncio.to_thread(self.ledger.reads)
-        blobs = BlobReader(reads, asyncio.to_thread)
-        for part in (IdRange(*each) for each in batch.ranges):
-            first = part.first
-            while page := await asyncio.to_thread(reads.outcomes, first, part.last, _PAGE):
-                for outcome, result in page:
-                    if part.place_of(outcome.id) is not None:
-                        yield outcome, await blobs.result(result) if result.startswith(STORED_RESULT) else result
-                first = page[-1][0].id + 1
+    async def written_files(self, keys: list[str]) -> list[Record]:
+        """Return the records of output files that have these keys. A service keeps them apart for each tenant."""
+        return await (self.ask(WrittenFilesOf(keys)) if is_service(self.url) else super().written_files(keys))
+
+    async def record_written(self, values: dict[str, bytes]) -> None:
+        """Store records of output files, by key."""
+        await (self.ask(WrittenFilesOf([], values)) if is_service(self.url) else super().record_written(values))

@@ -15,7 +15,7 @@ from wsaios.ledger.statements import migrations, oldest_usable
 from wsaios.scheduler.planning.calls import TaskBuilder, check_name
 from wsaios.scheduler.planning.intake import intake_task
 from wsaios.scheduler.service.submit import Limits
-from wsaios.sdk.remote.encoding import plain
+from wsaios.sdk.transport.encoding import plain
 
 _TYPES: Final = ("text", "bytea", "bytea", "bytea", "text", "bigint", "bigint[]")
 _UNDEFINED: Final = {"3F000", "42883", "42P01"}  # undefined schema, function or table

@@ -1,12 +1,13 @@
 """Selection of the client transport and of the scheduler's server for a ledger URL."""
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from typing import TYPE_CHECKING, Protocol, cast
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import Batch
 from wsaios.ledger.location import is_service, locate
+from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.requests import A, BatchOpen, Ranges, Request
 from wsaios.sdk.transport.owner_upload import OwnerBatchUpload
 from wsaios.sdk.transport.unix.client import SocketClient
@@ -95,17 +96,22 @@ async def open_upload(transport: Transport, request: BatchOpen) -> OpenUpload:
     return upload
 
 
-def server_for(url: str, wiring: Wiring) -> Server:
-    """Return the server for a scheduler; a `NullServer` if it serves no clients or its ledger is in memory."""
-    location = locate(url)
-    if not wiring.settings.serves:
+def server_for(url: str, wiring: Wiring, of_run: Callable[..., Dispatcher] | None = None) -> Server:
+    """Return the server for a scheduler; a `NullServer` if it serves no clients or its ledger is in memory.
+
+    The scheduler of a run gives `of_run`, which creates the dispatchers that decide what its clients may do.
+    """
+    location, dispatcher = locate(url), of_run or Dispatcher
+    if of_run is None and not wiring.settings.serves:
         return NullServer()
     if location.remote:
         # Imported late because the driver is optional. The ledger has already loaded it, so this cannot fail.
         from wsaios.sdk.transport.postgres.server import IntakeServer  # noqa: PLC0415  # see above
 
-        return IntakeServer(url, wiring)
-    return NullServer() if location.path is None else SocketServer(location.path, wiring.service, wiring.log)
+        return IntakeServer(url, wiring, dispatcher, admits=of_run is None)
+    if location.path is None:
+        return NullServer()
+    return SocketServer(location.path, wiring.service, wiring.log, dispatcher=dispatcher)
 
 
 Going = OpenUpload

@@ -2,7 +2,7 @@
 
 import asyncio
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from typing import Final, Protocol
 
@@ -106,23 +106,13 @@ class OwnerBatchUpload:
                     return found
                 connection = await self._client.connect()
                 if connection is not None:
-                    return await self._push(connection, spool)
-                return await self._client.offline.run_as_owner(lambda dispatcher: self._push(dispatcher, spool))
+                    return await send_batch(connection, self._request, spool.chunks())
+                return await self._client.offline.run_as_owner(
+                    lambda dispatcher: send_batch(dispatcher, self._request, spool.chunks())
+                )
             except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
                 error = again
             await retry.backoff(error)
-
-    async def _push(self, responder: Responder, spool: "_Spool") -> Batch:
-        sender = _Sender(responder)
-        await sender.open(self._request)
-        try:
-            for rows in spool.chunks():
-                await sender.add(rows)
-            return await sender.seal()
-        except BaseException:
-            with suppress(ConnectionLost, NotRunning):
-                await sender.abort()
-            raise
 
     async def _find_sealed(self, cause: Exception) -> Batch | None:
         """Look the batch up after a lost answer. Return it if it was sealed, or None if it never will be."""
@@ -142,6 +132,20 @@ class OwnerBatchUpload:
             except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
                 error = again
             await retry.backoff(error)
+
+
+async def send_batch(responder: Responder, request: BatchOpen, chunks: Iterable[list[bytes]]) -> Batch:
+    """Upload a whole batch in one attempt, and return it."""
+    sender = _Sender(responder)
+    await sender.open(request)
+    try:
+        for rows in chunks:
+            await sender.add(rows)
+        return await sender.seal()
+    except BaseException:
+        with suppress(ConnectionLost, NotRunning):
+            await sender.abort()
+        raise
 
 
 class _Sender:

@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.kernel.errors import Forbidden
+from wsaios.kernel.errors import Forbidden, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.locks import SERVER_TENANT
@@ -16,6 +16,7 @@ from wsaios.server.access.caller import Caller, Kind
 from wsaios.server.access.identity import Role
 
 Answer = Callable[[Caller, Any], Awaitable[Any]]
+_MAX_WRITTEN_BYTES: Final = 1 << 16
 
 
 class Rule(NamedTuple):
@@ -100,6 +101,17 @@ async def _lock(caller: Caller, request: requests.LockAct) -> Any:
     if caller.tenant_filter(request.tenant) == SERVER_TENANT:
         raise Forbidden(f"the locks of the tenant {SERVER_TENANT!r} are not available over the network")
     return await of_tenant(caller, request)
+
+
+async def _written_files(caller: Caller, request: requests.WrittenFilesOf) -> Any:
+    """Keep the records under keys that no other tenant can name, and count their size against the tenant's quota."""
+    size_bytes = sum(len(key) + len(value) for key, value in request.values.items())
+    if size_bytes > _MAX_WRITTEN_BYTES:
+        raise InvalidInput("values", f"must have at most {_MAX_WRITTEN_BYTES} bytes")
+    keys = {caller.token(key): key for key in request.keys}
+    scoped = requests.WrittenFilesOf(list(keys), {caller.token(key): value for key, value in request.values.items()})
+    found = await caller.quotas.charge(caller.identity.tenant, 0, size_bytes, caller.forward, scoped)
+    return [replace(each, key=keys[each.key]) for each in found]
 
 
 async def _refuse(_: Caller, request: Any) -> None:
@@ -227,6 +239,10 @@ RULES: Final[dict[type, Rule]] = {
     requests.CallComponent: Rule(Role.ADMIN, only_global, _called),
     requests.StateHistory: Rule(Role.ADMIN, only_global),
     requests.LockAct: Rule(Role.SUBMITTER, _lock),
+    requests.WrittenFilesOf: Rule(Role.SUBMITTER, _written_files),
+    # A run that joins brings the settings of a model, which name addresses and environment variables.
+    requests.JoinRun: NEVER,
+    requests.FollowBatch: NEVER,
     requests.GetRecords: NEVER,
     requests.ScanRecords: NEVER,
     requests.PutRecords: NEVER,

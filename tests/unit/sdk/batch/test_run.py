@@ -9,8 +9,8 @@ from wsaios import Limit, Rate, Scheduler
 from wsaios.kernel.errors import InputError, LedgerUnavailable, NotPossible
 from wsaios.ledger.sqlite.ledger import SqliteLedger
 from wsaios.scheduler.runtime import recovery
-from wsaios.scheduler.service.inspect import Inspector
 from wsaios.sdk.batch import driver
+from wsaios.sdk.batch.driver import BatchDriver
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.remote.client import AsyncClient
@@ -179,7 +179,7 @@ async def test_a_stopped_run_names_the_errors_so_far(bench: Bench) -> None:
 @pytest.mark.parametrize("progress_is_read", [True, False])
 async def test_the_summary_counts_no_row_whose_commit_failed(bench, monkeypatch, progress_is_read) -> None:
     if not progress_is_read:
-        monkeypatch.setattr(Inspector, "batch", lambda *_: asyncio.Event().wait())
+        monkeypatch.setattr(BatchDriver, "_poll", lambda *_: asyncio.Event().wait())
     run = BatchRun(bench.plan(), Listener(), ledger=bench.ledger, grace_s=0.1)
     prepare = SqliteLedger.prepare
 

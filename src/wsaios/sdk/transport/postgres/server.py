@@ -43,12 +43,16 @@ class IntakeServer:
     It also polls periodically, because a client may die between its write and its NOTIFY.
     """
 
-    def __init__(self, url: str, wiring: Wiring) -> None:
+    def __init__(
+        self, url: str, wiring: Wiring, dispatcher: Callable[..., Dispatcher] = Dispatcher, *, admits: bool = True
+    ) -> None:
+        """Prepare the server. Unless it `admits` work, that stays in the intake for the next owner."""
+        self._admits = admits
         self._loop = wiring.loop
         self._clock = wiring.clock
         self._log = wiring.log
         # All clients share it, so a handle from a previous owner must not name another client's upload.
-        self._dispatcher = Dispatcher(wiring.service, first_handle=1 + randbits(48))
+        self._dispatcher = dispatcher(wiring.service, first_handle=1 + randbits(48))
         self._wakeup = Wakeup()
         self._link = SharedConnection(url, heard=self._wakeup.wake, channel="in")
         self._notifier = Notifier(lambda: self._link.ring("out"))
@@ -174,7 +178,7 @@ class IntakeServer:
         first = True
         while self._open:
             async with self._intake_lock:
-                more = await self._reader.admit_round()
+                more = self._admits and await self._reader.admit_round()
             # With a backlog, only the second round reaches the single tasks behind it.
             if not (first and more):
                 self._first_poll_done()

@@ -1,6 +1,7 @@
 """The scheduler's local socket server. It listens only while the scheduler owns the ledger."""
 
 import asyncio
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -34,11 +35,18 @@ class NullServer:
 class SocketServer:
     """Serves a scheduler's `Service` on a socket that only the same user can use."""
 
-    def __init__(self, ledger: Path, service: Service, log: Log, limits: SessionLimits | None = None) -> None:
-        """Prepare the server. `ledger` is the SQLite file that this process owns."""
+    def __init__(
+        self,
+        ledger: Path,
+        service: Service,
+        log: Log,
+        limits: SessionLimits | None = None,
+        dispatcher: Callable[[Service], Dispatcher] = Dispatcher,
+    ) -> None:
+        """Prepare the server. `ledger` is the SQLite file that this process owns. Each client gets a `dispatcher`."""
         self._ledger = ledger
         self._address = sockets.SocketAddress(ledger)
-        self._host = SessionHost(lambda: Dispatcher(service), self._admit, limits or SessionLimits(), log)
+        self._host = SessionHost(lambda: dispatcher(service), self._admit, limits or SessionLimits(), log)
         self._server: asyncio.Server | None = None
         self._identity = ""
 

@@ -21,7 +21,7 @@ class Plugins:
     def __init__(
         self, scheduler: object, wiring: Wiring, config: Config, alert_listeners: list[Callable[[str, Alert], None]]
     ) -> None:
-        """Check the plugins, let them register their handlers, and subscribe their hooks.
+        """Check the plugins, let them register their handlers with the `scheduler`, if any, and subscribe their hooks.
 
         Raises:
             InvalidInput, UnknownHandler: a plugin cannot be loaded.
@@ -34,7 +34,7 @@ class Plugins:
         from wsaios.sdk.plugins import discovery, hooks  # noqa: PLC0415  # needs an extra
 
         plugins = discovery.enabled_plugins(config.plugins, config.folder)
-        for plugin in filter(lambda each: each.register, plugins):
+        for plugin in filter(lambda each: each.register and scheduler is not None, plugins):
             name = f"plugin {plugin.name!r}"
             register = import_function(plugin.register, config.folder, name)
             try:
