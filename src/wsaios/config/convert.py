@@ -17,6 +17,11 @@ Parser = Callable[[str, object], Any]
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _BARE_KEY: Final = re.compile(r"[A-Za-z0-9_-]+")
 _HINTS: Final = {"api_key": "keep the key in an environment variable, and give that variable's name as api_key_env"}
+_SERVER_HINTS: Final = {
+    "api_base": "give the address as base_url",
+    "headers": "keep each value in an environment variable, and name those in headers_env",
+    "proxy": "set the environment variable HTTPS_PROXY",
+}
 
 
 def key_path(parent: str, key: str) -> str:
@@ -33,7 +38,8 @@ def check_table(path: str, table: object, known: Collection[str] | None = None) 
         if known is not None and key not in known:
             close = difflib.get_close_matches(str(key), known, 1)
             hint = f"did you mean {close[0]}?" if close else f"the keys are {', '.join(known)}"
-            raise InvalidInput(key_path(path, str(key)), f"unknown key; {_HINTS.get(key, hint)}")
+            hints = _HINTS | _SERVER_HINTS if "headers_env" in known else _HINTS
+            raise InvalidInput(key_path(path, str(key)), f"unknown key; {hints.get(key, hint)}")
     return table
 
 

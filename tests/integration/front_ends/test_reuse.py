@@ -279,3 +279,11 @@ async def test_a_setting_is_the_same_in_the_batch_and_in_the_model(scheduler, pr
         assert len(await client.asked(AnsweredRequests("model/tuned", requests))) == n_reused
     assert (await run(scheduler, prompts("a", "b"), "model/tuned", **given))[1] == n_reused
     assert len(provider.requests) == 4 - n_reused
+
+
+async def test_the_rows_of_a_look_up_share_one_copy_of_their_schema(scheduler, provider, monkeypatch):
+    found, find_rows = [], service.find_rows
+    monkeypatch.setattr(service, "find_rows", lambda *given: found.append(find_rows(*given)) or found[-1])
+    provider.script = lambda _: chat("A")
+    await run(scheduler, prompts(*"abc"), labels=["A", "B"])
+    assert (len(found[0]), len({id(schema) for _, schema in found[0]})) == (3, 1)

@@ -12,6 +12,7 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.views import BatchView, amount
 from wsaios.ledger.location import files_of, is_service, locate
+from wsaios.sdk.batch.backups import back_up
 from wsaios.sdk.batch.export import BatchExport
 from wsaios.sdk.batch.result_files import Paths, refuse_held, temp_path
 from wsaios.sdk.batch.row_ids import OriginalInput
@@ -47,7 +48,7 @@ def export_batch(  # the options of the command
                 readable=readable,
                 original=original,
             )
-            await _write(rows, path)
+            await _write(rows, path, is_of_run=batch.meta.get("out") == str(path))
             return rows.states
 
     with reporting_errors(as_json=as_json):
@@ -88,13 +89,16 @@ def _original_input(batch: BatchView, *, keep_columns: bool) -> OriginalInput | 
         return None
 
 
-async def _write(rows: BatchExport, path: Path) -> None:
+async def _write(rows: BatchExport, path: Path, *, is_of_run: bool) -> None:
+    """Write the file. If it replaces the results of ``batch run``, which may have been edited, keep a copy."""
     # A `batch run` with the same --out uses `temp_path(path)`.
     temporary = temp_path(path.with_name(f"{path.name}.export"))
     try:
         for warning in await rows.write(temporary, path):
             print_stderr(f"{path.name}: {warning}")
         files.sync(temporary)
+        if is_of_run and (copy := back_up(path, temporary)):
+            print_stderr(printable(f"{path} may have been edited, so a copy of it is kept as {copy}"))
         files.replace(temporary, path)
     except OSError as error:
         raise InvalidInput("--out", f"{path} cannot be written: {error.strerror or error}") from error

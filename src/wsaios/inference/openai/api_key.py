@@ -3,12 +3,16 @@
 import os
 import re
 from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
 import msgspec
 
+from wsaios.inference.openai.errors import ApiError
 from wsaios.kernel.errors import ModelUnavailable
+from wsaios.kernel.ports.model import ModelInput
+from wsaios.scheduler.planning.credentials import credentials_in
 
 _REDACTED: Final = "[redacted]"
 _SECRET_CHARS: Final = 12
@@ -16,6 +20,17 @@ _SECRET_CHARS: Final = 12
 _SECRET_NAME: Final = re.compile("key|token|secret|sig|code|pass|pwd|auth|credential|cookie", re.IGNORECASE)
 _PUBLIC_NAME: Final = re.compile("version|beta|model|deployment", re.IGNORECASE)
 _PATH_TOKEN: Final = re.compile(r"(?<!/deployments)(?<!/models)/(?=[^/]*\d)([^/]{16,})")
+
+
+@dataclass(frozen=True)
+class GivenKey:
+    """A key that a program has given as a value. It is a `KeyFunction`, and does not show the key when printed."""
+
+    _key: str = field(repr=False)
+
+    def __call__(self) -> str:
+        """Return the key."""
+        return self._key.strip()
 
 
 class ApiKey:
@@ -90,6 +105,13 @@ def credentials_of(
     private = [value for name, value in named if len(value) >= _SECRET_CHARS and not _PUBLIC_NAME.search(name)]
     sent = {key_header: f"Bearer {key}" if key_header == "authorization" else key} if key else {}
     return sent | dict(headers), [key, *secrets], [*private, *_PATH_TOKEN.findall(url.path)]
+
+
+def hide_credentials(error: ApiError, inputs: Iterable[ModelInput]) -> None:
+    """Remove from a server's error the credentials among the parameters of its request, which it may quote."""
+    if secrets := [value for given in inputs for _, value in credentials_in(given.params)]:
+        message, error.body = ApiKey({}, secrets).redact_error([str(error), error.body])
+        error.args = (message, error.status_code, error.headers, error.body)
 
 
 def public_url(base_url: str) -> str:

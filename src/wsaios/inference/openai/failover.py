@@ -13,6 +13,7 @@ from wsaios.config.health import HealthConfig
 from wsaios.config.models import EndpointConfig
 from wsaios.engines.health.checker import Checker
 from wsaios.engines.health.probe import Target
+from wsaios.inference.openai.api_key import hide_credentials
 from wsaios.inference.openai.balancer import Balancer
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.openai.server import Server
@@ -73,8 +74,17 @@ class Failover:
         still succeed later. For the same reason, open circuits are tried if there is no temporary error to raise.
         Unhealthy endpoints are skipped, unless all are.
         """
-        if len(self._servers) == 1:
-            return await send(self._servers[0])
+        try:
+            if len(self._servers) == 1:
+                return await send(self._servers[0])
+            return await self._call_several(send, inputs, at_most_once=at_most_once)
+        except ApiError as error:
+            hide_credentials(error, inputs)
+            raise
+
+    async def _call_several(
+        self, send: Callable[[Server], Awaitable[T]], inputs: Sequence[ModelInput], *, at_most_once: bool
+    ) -> T:
         failed: list[Exception] = []
 
         async def attempt(server: Server) -> T:

@@ -1,9 +1,9 @@
 """The handler ``model/NAME`` of a model that implements the `Model` port."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -31,7 +31,10 @@ from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.ports.span import Emit
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.task import MODEL
+from wsaios.scheduler.planning.credentials import misplaced
 from wsaios.scheduler.planning.model_inputs import model_input
+
+_MAX_WARNINGS: Final = 10
 
 
 class ServedModel:
@@ -70,6 +73,7 @@ class ServedModel:
         self.conversations = Conversations(None, 0)
         self.fallback: ServedModel | None = None
         self._unknown_reasons = UnknownReasons(name, pool.warn)
+        self._warned: set[str] = set()
         self._formats = ResponseFormats()
         self._spans: ModelSpans | None = None
 
@@ -104,8 +108,18 @@ class ServedModel:
         """
         config, params = asked or self.config, self.config.params
         if is_request(row):
-            return request_input(row, system=config.system, params=params)
-        return model_input(row, embeds=self.embeds, system=config.system, params=params, schema=config.schema)
+            given = request_input(row, system=config.system, params=params)
+        else:
+            given = model_input(row, embeds=self.embeds, system=config.system, params=params, schema=config.schema)
+        self.warn_of_misplaced(given.params)
+        return given
+
+    def warn_of_misplaced(self, params: Mapping[str, Any]) -> None:
+        """Warn, once each, of parameters that are credentials or settings of the connection."""
+        for warning in misplaced(params) if params and len(self._warned) < _MAX_WARNINGS else ():
+            if warning not in self._warned:
+                self._warned.add(warning)
+                self.pool.warn(warning, model=self.name)
 
     async def __call__(self, rows: list[object], context: Context) -> list[Any]:
         """Return the text, the vector or the error of each row."""

@@ -20,6 +20,7 @@ from wsaios.kernel.task import MODEL, Batch, BatchState, Failure, Outcome
 from wsaios.kernel.usage import NOTHING
 from wsaios.kernel.value_type import ValueType
 from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, RowResult
+from wsaios.scheduler.planning.credentials import shown_arguments
 from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.scheduler.planning.rendering import has_blank_prompt
 from wsaios.scheduler.planning.schema_types import type_of
@@ -112,6 +113,8 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
             if payload is not None and batch.handler.startswith(MODEL) and MARK in payload.data:
                 payload = await _with_content(inspector, batch.tenant, payload, definition.id_column, columns=columns)
             rows.append(row if payload is None else _with_input(row, payload, definition.id_column, columns=columns))
+            if columns and batch.handler.startswith(MODEL):
+                rows[-1] = replace(rows[-1], arguments=shown_arguments(rows[-1].arguments))
             size_bytes += len(rows[-1].arguments)
             if size_bytes > _ARGUMENT_BYTES:
                 return rows

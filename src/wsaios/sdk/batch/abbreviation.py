@@ -4,6 +4,7 @@ import re
 from typing import Any, Final
 
 from wsaios.kernel.blobs import MEDIA_TYPE, NAME, size_of
+from wsaios.scheduler.planning.credentials import without_credentials
 
 _REFERENCE: Final = re.compile(rf"wsaios-blob:({NAME}):({MEDIA_TYPE})")
 _DATA_URL: Final = re.compile(r"data:([^,;]{0,200})[^,]{0,200};base64,")
@@ -13,7 +14,11 @@ _ATTACHMENTS: Final = frozenset({"image_url", "file", "input_audio", "video_url"
 
 
 def abbreviated(value: Any, field: str = "") -> Any:
-    """Return a JSON value in which each attachment is replaced by its media type and its size."""
+    """Return a JSON value in which each attachment is replaced by its media type and its size.
+
+    Credentials among the `params` are hidden.
+    """
+    value = without_credentials(value) if field == "params" else value
     if isinstance(value, dict):
         return {name: abbreviated(each, name) for name, each in value.items()}
     if isinstance(value, list):

@@ -1,5 +1,6 @@
 """Decide whether a batch run may replace its output files, so that it destroys nothing that a user has made."""
 
+import asyncio
 import os
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
@@ -13,6 +14,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import BatchView, amount
 from wsaios.ledger.location import files_of
+from wsaios.sdk.batch.backups import back_up, backup_note
 from wsaios.sdk.batch.changes import ROW_CONTENT, differences, functions_of
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import free_name, temp_path
@@ -83,11 +85,19 @@ class OutputGuard:
             await self._records.remember((), Written(), self._last)
 
     async def before_install(self, batch: Batch) -> None:
-        """Record the temporary files as written. Raises `InvalidInput` if the old files were edited during the run."""
+        """Keep a copy of each old file that was edited or is another's, and record the temporary files as written.
+
+        Raises:
+            InvalidInput: the old files were edited during a run that may not replace them.
+        """
         plan, name = self._plan, encode(batch.id, "batch")
         if not plan.request.overwrites:
             # Comparing would replace the temporary files, and `check_start` has recorded what it recognised.
             await self._check_files(batch, compare=False)
+        for path in plan.paths.existing():
+            is_ours = await self._records.writer(path) or await self._records.writer_elsewhere(path)
+            if not is_ours and (copy := await asyncio.to_thread(back_up, path, temp_path(path))):
+                plan.warn(backup_note(path, copy))
         files = [(path, temp_path(path)) for path in (plan.paths.results, plan.paths.errors)]
         written, last = Written(name, str(plan.file.path), batch.rows), LastRun(name, self.is_repeated(batch))
         await self._records.remember([each for each in files if each[1].exists()], written, last)

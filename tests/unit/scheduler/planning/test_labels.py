@@ -1,6 +1,7 @@
 """Declaring labels, and recognizing one in an answer."""
 
 from enum import Enum, auto
+from itertools import count
 from typing import Literal
 
 import pytest
@@ -10,7 +11,7 @@ from wsaios.inference.formats.label_logprobs import label_logprobs
 from wsaios.inference.formats.response_format import response_formats
 from wsaios.kernel.batch_definition import label_schema
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer
+from wsaios.scheduler.planning.json_schema import Mismatch, check_schema, parse_answer
 from wsaios.scheduler.planning.labels import check_labels
 
 LABELS = ["Positive", "very bad", "C", "C++", ".NET", "etc.", "1", "true", "好评"]
@@ -129,3 +130,14 @@ def test_a_file_that_could_be_misread_is_refused(tmp_path, text, message):
     (tmp_path / "l.txt").write_text(text)
     with pytest.raises(InputError, match=message):
         read_labels("l.txt", tmp_path)
+
+
+@pytest.mark.parametrize("labels", [count(), ["same"] * 100_000, {"a": "x" * (1 << 18), "A": ""}, {*range(100_000)}])
+def test_the_size_of_labels_is_checked_before_anything_else(labels):
+    with pytest.raises(InvalidInput, match="at most 256 KiB"):
+        check_labels("labels", labels)
+
+
+def test_labels_that_are_written_as_a_schema_have_the_size_limit_of_one():
+    with pytest.raises(InvalidInput, match="the limit is"):
+        check_schema("schema", label_schema({"a": "x" * (1 << 20), "b": ""}))

@@ -1,0 +1,91 @@
+"""A run that replaces an edited or foreign file keeps a copy of it, and a refusal says truly what a run would cost."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from tests.acceptance.model_service import error
+from wsaios.cli.application import build_app
+
+
+@pytest.fixture(autouse=True)
+def files(environment, service, monkeypatch):
+    monkeypatch.setenv("OPENAI_BASE_URL", service.url)
+    Path("in.csv").write_text("word\ntea\nmilk\n")
+
+
+def command(*words, status=0):
+    done = CliRunner().invoke(build_app(["batch"]), ["batch", *words], catch_exceptions=False)
+    assert done.exit_code == status, done.output
+    return done.output
+
+
+def run(*words, status=0):
+    return command("run", "in.csv", "--model=small", "--prompt={word}", "--out=out.csv", *words, status=status)
+
+
+def edit(name="out.csv", note="checked"):
+    with Path(name).open("a") as file:
+        file.write(f"{note}\n")
+    return Path(name).read_bytes()
+
+
+def backups():
+    return {each.name: each.read_bytes() for each in Path().glob("*.backup*")}
+
+
+@pytest.mark.parametrize("option", ["--quiet", "--retry-failed", "--keep-columns", "--overwrite", "--fresh"])
+def test_an_edited_file_is_copied_before_it_is_replaced(option):
+    run()
+    run(option)
+    assert backups() == {}
+    edited = edit()
+    assert "out.backup.csv" in run(option)
+    assert backups() == {"out.backup.csv": edited}
+    assert "checked" not in Path("out.csv").read_text()
+
+
+def test_each_edit_gets_one_copy_and_no_copy_is_replaced():
+    run()
+    found = []
+    for note in ("first", "second", "first"):
+        found.append(edit(note=note))
+        run()
+    assert backups() == {"out.backup.csv": found[0], "out.backup-2.csv": found[1]}
+
+
+def test_an_edited_errors_file_is_kept_when_its_rows_succeed(service):
+    service.script = lambda request: error(400, "no") if "tea" in str(request.body) else None
+    run(status=1)
+    service.reset()
+    edited = edit("out.errors.csv")
+    run("--retry-failed")
+    assert (backups(), Path("out.errors.csv").exists()) == ({"out.errors.backup.csv": edited}, False)
+
+
+def test_a_file_that_appears_while_a_batch_is_stopped_is_kept():
+    run("--token-budget=1", "--running=1", status=75)
+    foreign = edit()
+    run()
+    assert backups() == {"out.backup.csv": foreign}
+
+
+def test_a_file_stays_as_it_is_if_no_copy_can_be_made(monkeypatch):
+    def disk_full(_, copy):
+        copy.write_text("half")
+        raise OSError(28, "No space left on device")
+
+    run()
+    edited = edit()
+    monkeypatch.setattr(shutil, "copy", disk_full)
+    assert "No space left" in run(status=2)
+    assert (Path("out.csv").read_bytes(), backups()) == (edited, {})
+
+
+def test_an_export_over_the_results_keeps_them():
+    batch = next(word for word in run().split() if word.startswith("batch_")).rstrip(":")
+    edited = edit()
+    assert "out.backup.csv" in command("export", batch, "--out=out.csv", "--overwrite")
+    assert backups() == {"out.backup.csv": edited}
