@@ -11,8 +11,9 @@ from urllib.parse import quote, urlsplit
 import msgspec
 
 from wsaios.config.models import ANTHROPIC, EndpointConfig, ModelConfig, check_base_url
+from wsaios.config.secrets import add_secrets
 from wsaios.inference.backend import KeyFunction
-from wsaios.inference.openai.api_key import ApiKey, credentials_of, public_url, read_variable
+from wsaios.inference.openai.api_key import ApiKey, GivenKey, credentials_of, public_url, read_variable
 from wsaios.inference.openai.providers import PROVIDERS, Provider
 from wsaios.inference.openai.renewed_key import RenewedKey
 from wsaios.kernel.answer_index import Origin
@@ -111,6 +112,9 @@ def _credentials(
         credentials_of, key_header=key_header, headers={**provider.headers, **headers}, base_url=endpoint.base_url
     )
     source = Path(endpoint.api_key_file) if endpoint.api_key_file else key_function
+    if isinstance(source, GivenKey) and not endpoint.api_key_env:
+        add_secrets([source()])
+        return ApiKey(*credentials(source()))
     if source is not None and not endpoint.api_key_env:
         return RenewedKey(name, source, credentials)
     required = bool(endpoint.api_key_env or endpoint.api_key_header or (own_host and key_header not in headers))

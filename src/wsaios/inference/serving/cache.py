@@ -142,8 +142,9 @@ def shared(output: ModelOutput) -> ModelOutput:
 
 
 def _decode(stored: bytes) -> ModelOutput:
-    value, finish_reason, more, origin, *_ = *msgspec.json.decode(stored), None, None
-    return ModelOutput(value, finish_reason, **(more or {}), origin=origin and Origin(*origin))
+    value, finish_reason, *rest = msgspec.json.decode(stored)
+    output = ModelOutput(value, finish_reason, **(rest[0] if rest else {}))
+    return replace(output, origin=Origin(*rest[1])) if rest[1:] else output
 
 
 def _key(model: str, tenant: str, given: ModelInput) -> str:
