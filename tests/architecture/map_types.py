@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any, assert_type
 
 import wsaios
-from wsaios.sdk.batch.prompts import Preview
+from wsaios.inference.serving.cost_estimates import Preview
 
 
 class Frame:

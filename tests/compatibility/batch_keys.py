@@ -183,7 +183,10 @@ async def post_files(ledger):
     for name, (file, form) in cases.UPLOADS.items():
         files = {"file": file} | ({"attachments": "photos.zip"} if "attach" in form else {})
         bodies[name] = {"data": form, "files": {field: (each, cases.FILES[each]) for field, each in files.items()}}
-    return await post_all(ledger, "/batches/upload", bodies)
+    found = await post_all(ledger, "/batches/upload", bodies)
+    # A sample also records these, but a repeated upload is found by its key and request digest alone.
+    unused = {"digest", "revisions"}
+    return {name: {field: each[field] for field in each.keys() - unused} for name, each in found.items()}
 
 
 SINGLE = {"batch run": (command, cases.COMMANDS), "requests": (requests, cases.REQUESTS), "map": (call, cases.CALLS)}

@@ -4,7 +4,8 @@ from typing import Any
 
 import msgspec
 
-from wsaios.kernel.task import Batch
+from wsaios.kernel.prices import PriceList
+from wsaios.kernel.task import Batch, ModelSpec
 from wsaios.kernel.usage import Spend
 from wsaios.kernel.views import BatchView
 
@@ -49,6 +50,7 @@ class HandlerInfo(msgspec.Struct, frozen=True):
         choices: For an argument that is an enum or a literal, its values by name.
         fields: For a batched handler, the required fields of its row type; None if it is not batched.
         known: False if only workers have the handler, and none of them has described it yet.
+        price, spec: For a model, what an estimate needs. A filler with as many tokens stands for its system text.
         revisions: For a model, the revisions of its choice of endpoints and of its use of the cache.
     """
 
@@ -61,4 +63,6 @@ class HandlerInfo(msgspec.Struct, frozen=True):
     choices: dict[str, dict[str, Any]] = {}
     fields: tuple[str, ...] | None = None
     known: bool = True
+    price: PriceList | None = None
+    spec: ModelSpec | None = None
     revisions: dict[str, str] = {}

@@ -17,7 +17,7 @@ from wsaios.inference.serving.identity import fingerprint, model_identity, model
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import UnknownHandler
 from wsaios.kernel.reuse import split_serving
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.task import MODEL, ModelSpec
 from wsaios.sdk.argument_types import annotation_of, named_types, types_in_schema
 from wsaios.sdk.registry import Registry
 
@@ -37,12 +37,13 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
         if handler is not None:
             return _described(info, handler)
         return replace(info, known=False) if offer is None else described_by(offer)
+    info = replace(info, price=spec.price, spec=_without_system_text(spec.model or ModelSpec(embeds=False)))
     short = name.removeprefix(MODEL)
     served = registry.models.served.get(short)
     config = served.config if served is not None else registry.models.config.models.get(short, ModelConfig())
     api = config.api if spec.model is None else "embeddings" if spec.model.embeds else "chat"
     schema = config.schema if spec.model is None else spec.model.schema
-    # The system text, the parameters and the price are the operator's, so only what planning needs is told.
+    # The system text and the parameters are the operator's, so only what planning needs is told.
     settings = {
         "api": api,
         "schema": schema if isinstance(schema, dict) else None,
@@ -58,6 +59,12 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
         revision = fingerprint([model_identity(served), model_revision(served)])
     info = replace(info, revisions=serving_revisions(name, split_serving(spec.fingerprints)[1]))
     return replace(info, revision=revision, model=settings, known=handler is not None or offer is not None)
+
+
+def _without_system_text(spec: ModelSpec) -> ModelSpec:
+    """Replace the system text by one that is estimated alike, which depends only on how many characters are ASCII."""
+    plain = len((spec.system or "").encode("ascii", "ignore"))
+    return replace(spec, system=spec.system and "x" * plain + "é" * (len(spec.system) - plain))
 
 
 def model_stand_in(info: HandlerInfo) -> ModelConfig:

@@ -9,13 +9,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Literal, Unpack, overload
 
+from wsaios.inference.serving.cost_estimates import Preview
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.ledger.location import is_service
 from wsaios.ledger.ownership import Holder
 from wsaios.sdk.batch.driver import CommandHost
-from wsaios.sdk.batch.prompts import Preview
-from wsaios.sdk.batch.reusable_rows import answered_rows
+from wsaios.sdk.batch.estimate import estimate_alone
 from wsaios.sdk.batch.run_scheduler import RunScheduler
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.map.job import MapJob
@@ -91,7 +91,7 @@ def _in_this_process(job: MapJob, host: CommandHost) -> Any:
         if plan.remote and plan.request.callee in job.call.functions:
             raise InvalidInput(option("handler"), "workers must import it, so give it as 'MODULE:FUNCTION'")
         if job.call.run.dry_run:
-            return job.preview(plan.models.served.get, answered_rows(plan, job.call.run.ledger))
+            return estimate_alone(plan, job.call.run.ledger)
         if plan.checked.rows:
             in_background(_run(job, host), lambda: job.note(_stopping(job)))
         return job.rows()

@@ -1,15 +1,19 @@
 """`Server`: a scheduler's network API as an ASGI app."""
 
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Container, Iterable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
+from typing import Any
 
 from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
+from wsaios.inference.serving.cost_estimates import Preview
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
+from wsaios.sdk.batch.estimate import DescribedModel, estimate
 from wsaios.sdk.batch.export import BatchExport
+from wsaios.sdk.batch.stored_trials import summarize, wrong_rows
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.server.access.caller import is_offered
@@ -19,8 +23,7 @@ from wsaios.server.responder import GatewayResponder
 from wsaios.server.rest.activity import Activity
 from wsaios.server.rest.input_ids import InputIds
 from wsaios.server.rest.online_calls import OnlineCalls
-from wsaios.server.tables import first_rows
-from wsaios.server.upload_handlers import read_upload
+from wsaios.server.upload_plans import UploadPlan, preview_file
 
 try:
     from wsaios.server.access.catalog import Catalog, HandlerView
@@ -64,8 +67,11 @@ class Server:
             catalog=catalog,
             feed=view.change_feed,
             role=view.role,
-            read_table=partial(read_upload, view),
-            first_rows=first_rows,
+            plan_upload=partial(UploadPlan, view),
+            preview_file=preview_file,
+            estimate=self._estimate,
+            summarize=summarize,
+            wrong_rows=wrong_rows,
             activity=Activity(responder),
             open_export=partial(BatchExport.open, specs=registry.specs),
             input_ids=InputIds(responder),
@@ -105,6 +111,12 @@ class Server:
                 await self.gateway.access.close()
             finally:
                 await self.scheduler.stop()
+
+    def _estimate(
+        self, handler: str, calls: Iterable[Mapping[str, Any]], reused: Container[int], cheap: str | None
+    ) -> Preview:
+        model, *others = (DescribedModel.of(name, self._view.describe(name)) for name in filter(None, (handler, cheap)))
+        return estimate(calls, model, reused, *others)
 
     def _handler_view(self, name: str) -> HandlerView | None:
         """Describe a handler, once for each time that it is registered. One that `access` hides has no view."""

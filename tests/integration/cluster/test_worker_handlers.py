@@ -19,9 +19,8 @@ from wsaios.cli.config.workers import worker_lines
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler
 from wsaios.scheduler.api.requests import ApplyConfig
 from wsaios.sdk.embedded.scheduler import view_of
-from wsaios.server.upload_handlers import read_upload
-from wsaios.tables.formats.mapping import ColumnMapping
-from wsaios.tables.options import TableOptions
+from wsaios.server.rest.batch_models import UploadForm
+from wsaios.server.upload_plans import UploadPlan
 
 pytestmark = pytest.mark.slow
 PARCELS = "kilos,fragile,sent,size,note\n3,no,2030-01-31,LARGE,unused\n"
@@ -64,7 +63,7 @@ async def worker_with(name, function, **options):
 
 def uploaded(scheduler, handler, name="in.csv", text=PARCELS):
     file = io.BytesIO(text.encode())
-    return list(read_upload(view_of(scheduler), file, name, handler, ColumnMapping(), TableOptions()))
+    return list(UploadPlan(view_of(scheduler), UploadForm(file, name, handler)))
 
 
 async def test_a_task_goes_only_to_a_worker_that_takes_its_arguments(cluster):

@@ -13,7 +13,7 @@ from tests.unit.sdk.batches import Listener
 from wsaios import Limit, Rate, Scheduler, Usage
 from wsaios.cli.batch.run import summary_lines
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.batch.prompts import preview
+from wsaios.sdk.batch.estimate import estimate
 from wsaios.sdk.batch.run import BatchRun
 
 LEDGER = "sqlite:///work.db"
@@ -94,7 +94,7 @@ def test_options_that_cannot_work_are_refused(budget, options, message):
 def test_the_price_list_serves_the_estimate_of_any_form_of_name(model):
     Path("wsaios.toml").write_text('[prices]\n"gpt-4.1" = {input = 2, output = 8}\n[models.chat]\nmodel = "gpt-4.1"\n')
     planned = plan(model=model, params=("max_tokens=100",))
-    found = preview(planned.arguments(), planned.models.served[model])
+    found = estimate(planned.arguments(), planned.models.served[model])
     assert (found.estimated_input_cost, found.max_output_cost) == (found.estimated_input_tokens * 2 / 1e6, 0.016)
 
 

@@ -31,7 +31,7 @@ def attached(http, path, cells, archive):
 def test_a_preview_has_the_columns_and_an_estimate_the_first_prompts(http):
     lines = {"file": ("in.jsonl", '{"a": 1}\n{"b": ["x"], "a": "y"}\n')}
     preview = ok(http.post("/batches/preview/upload", files=lines))
-    assert preview == {"columns": ["a", "b"], "rows": [["1", ""], ["y", '["x"]']]}
+    assert (preview["columns"], preview["rows"]) == (["a", "b"], [["1", ""], ["y", '["x"]']])
     estimate = ok(http.post("/batches/estimate/upload", data=FORM, files=FILE))
     assert [each[-1]["content"] for each in estimate["first"]] == ["Say one", "Say two", "Say three"]
 

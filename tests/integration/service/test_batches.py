@@ -97,7 +97,8 @@ def test_too_many_rows_are_refused(http):
 def test_a_file_becomes_a_batch(http, name, content, fields):
     batch = ok(upload(http, name, content, handler="add", options='{"name": "mine"}', **fields), 201)
     assert results(http, batch) == [3, 4]
-    assert ok(http.get(f"/batches/{batch['id']}"))["meta"] == {"name": "mine"}
+    notes = {"notes": batch["notes"]} if "notes" in batch else {}
+    assert ok(http.get(f"/batches/{batch['id']}"))["meta"] == {"name": "mine"} | notes
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from tests.integration.service.helpers import ok
 from wsaios import Context, Scheduler
 from wsaios.kernel.errors import QuotaExceeded
 from wsaios.scheduler.api.requests import SubmitOne
-from wsaios.server import slow_clients, tables
+from wsaios.server import slow_clients, uploaded_file
 from wsaios.server.app import Server
 from wsaios.server.http import HttpListener
 from wsaios.server.rest import bodies, row_work
@@ -202,8 +202,8 @@ FILES = {
 
 
 async def test_every_format_is_limited_by_its_expanded_size(tmp_path, monkeypatch):
-    monkeypatch.setattr(tables, "MAX_EXPANDED_BYTES", 1 << 20)
-    monkeypatch.setattr(tables, "MAX_JSON_BYTES", 2 << 20)
+    monkeypatch.setattr(uploaded_file, "MAX_EXPANDED_BYTES", 1 << 20)
+    monkeypatch.setattr(uploaded_file, "MAX_JSON_BYTES", 2 << 20)
     async with serving(tmp_path) as (_, http):
         for kind, make in FILES.items():
             form = {"handler": "echo", "map": "value=value"}
@@ -216,7 +216,7 @@ async def test_every_format_is_limited_by_its_expanded_size(tmp_path, monkeypatc
 async def test_formatted_empty_cells_do_not_count_towards_the_size_of_a_workbook(tmp_path, monkeypatch):
     import xlsxwriter  # noqa: PLC0415
 
-    monkeypatch.setattr(tables, "MAX_EXPANDED_BYTES", 1 << 20)
+    monkeypatch.setattr(uploaded_file, "MAX_EXPANDED_BYTES", 1 << 20)
     file = io.BytesIO()
     with xlsxwriter.Workbook(file) as book:
         sheet, bold = book.add_worksheet(), book.add_format({"bold": True})

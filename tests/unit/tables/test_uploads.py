@@ -3,21 +3,13 @@
 import io
 import json
 from dataclasses import dataclass
-from pathlib import Path
 
 import pytest
 
-from wsaios.bootstrap.lanes import lanes_of
-from wsaios.bootstrap.log import StderrLog
-from wsaios.bootstrap.settings import Settings
-from wsaios.config.file import Config
-from wsaios.config.models import ModelConfig
-from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.sdk.registry import Registry
-from wsaios.server.tables import UploadedRows
-from wsaios.tables.formats.mapping import ColumnMapping
-from wsaios.tables.options import TableOptions
+from wsaios.sdk.embedded.scheduler import Scheduler, view_of
+from wsaios.server.rest.batch_models import UploadForm
+from wsaios.server.upload_plans import UploadPlan
 
 
 @dataclass
@@ -38,10 +30,19 @@ def lengths(rows: list[Span]):
     return [row.end - row.start for row in rows]
 
 
+def planned(scheduler, data, name, handler, **options):
+    return UploadPlan(view_of(scheduler), UploadForm(io.BytesIO(data), name, handler, options))
+
+
 def uploaded(function, name, data, **options):
-    handlers = Handlers()
-    handlers.add("work", function, **options)
-    return list(UploadedRows(handlers, io.BytesIO(data), name, "work", ColumnMapping(), TableOptions()))
+    scheduler = Scheduler()
+    scheduler.add_handler("work", function, **options)
+    return list(planned(scheduler, data, name, "work"))
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
 
 
 def test_a_number_in_a_workbook_is_text_for_a_str_argument():
@@ -54,7 +55,7 @@ def test_a_number_in_a_workbook_is_text_for_a_str_argument():
 
 def test_a_row_that_does_not_fit_the_row_type_is_refused():
     with pytest.raises(InputError, match=r"row 2.*ends before it starts"):
-        uploaded(lengths, "in.csv", b"start,end\n1,2\n2,1\n", batched=True)
+        uploaded(lengths, "in.csv", b"start,end\n1,2\n2,1\n", batch_size=8)
 
 
 MESSAGES = [{"role": "user", "content": "tea"}]
@@ -64,12 +65,9 @@ TASK = {"prompt": "tea", "system": "", "params": {"seed": 1}, "schema": None}
 
 
 def for_model(row, **form):
-    registry = Registry(Config(Path()), lanes_of(Settings()), StderrLog())
-    registry.add_model("m", ModelConfig())
-    file, models = io.BytesIO(json.dumps(row).encode()), registry.models.served
-    return UploadedRows(
-        registry.handlers, file, "in.jsonl", "model/m", ColumnMapping(), TableOptions(), models=models, asked=form
-    )
+    scheduler = Scheduler()
+    scheduler.add_model("m", base_url="http://127.0.0.1:9/v1")
+    return planned(scheduler, json.dumps(row).encode(), "in.jsonl", "model/m", **form)
 
 
 @pytest.mark.parametrize(

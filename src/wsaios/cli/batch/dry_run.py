@@ -8,14 +8,13 @@ from typing import Final
 
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.inference.serving.cost_estimates import WayEstimate
+from wsaios.inference.serving.cost_estimates import Preview, WayEstimate
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.scheduler.planning.batch_definitions import no_effect
+from wsaios.sdk.batch.estimate import estimate_alone
 from wsaios.sdk.batch.plan import prepare
-from wsaios.sdk.batch.prompts import Preview, preview
 from wsaios.sdk.batch.request import BatchRequest
-from wsaios.sdk.batch.reusable_rows import answered_rows
 from wsaios.sdk.batch.supplied import Supplied
 
 _WAYS: Final = {
@@ -33,14 +32,11 @@ def print_preview(request: BatchRequest, *, ledger: str | None = None, checks_ou
     with only_json() if as_json else nullcontext():
         supplied = Supplied(writes_file=checks_out)
         plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr, supplied)
-    model = str(plan.request.model)
-    cheap = plan.models.served.get(plan.request.cheap_model or "") or plan.request.cheap_model
-    served = plan.models.served.get(model)
-    found = preview(plan.arguments(), served, answered_rows(plan, ledger), cheap)
+    found, model = estimate_alone(plan, ledger), str(plan.request.model)
     if as_json:
         print_json(plain(found))
     else:
-        print_lines(map(printable, _lines(found, model, needs_price=served is not None)))
+        print_lines(map(printable, _lines(found, model, needs_price=model in plan.models.served)))
 
 
 def _lines(found: Preview, model: str, *, needs_price: bool) -> Iterator[str]:

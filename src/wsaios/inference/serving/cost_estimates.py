@@ -1,6 +1,6 @@
 """Estimate what a batch costs in each way of running it: online, as a provider's batch, and with a cheap model."""
 
-from typing import Final, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -28,6 +28,32 @@ class WayEstimate(msgspec.Struct, frozen=True):
     input_cost: float | None
     max_output_cost: float | None
     note: str = ""
+
+
+class Preview(msgspec.Struct, frozen=True):
+    """What a batch would send to its model.
+
+    Attributes:
+        first: The `messages` and `params` of the first rows.
+        estimated_input_tokens: An estimate from the number of characters in all rows.
+        max_output_tokens: The sum of the rows' token limits; None if there is no limit.
+        estimated_input_cost, max_output_cost: What those tokens cost; None without a price, or without a limit.
+        price: That price, and where it came from.
+        reused: The rows that the ledger has answers for. The tokens and costs leave them out.
+        attachments: The number of images and documents, whose tokens and cost the estimates leave out.
+        ways: The cost of running the batch online, as a provider's batch, and with its cheap model.
+    """
+
+    rows: int
+    first: list[dict[str, Any]]
+    estimated_input_tokens: int
+    max_output_tokens: int | None
+    estimated_input_cost: float | None = None
+    max_output_cost: float | None = None
+    price: str | None = None
+    reused: int = 0
+    attachments: int = 0
+    ways: list[WayEstimate] = []
 
 
 class Candidate(NamedTuple):

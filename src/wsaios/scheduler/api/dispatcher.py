@@ -154,6 +154,7 @@ class Dispatcher:
                 request.tenant or DEFAULT_TENANT,
                 request.handler,
                 request.requests,
+                request.fingerprints,
                 provider_batch=request.provider_batch,
                 out=request.out,
             ),

@@ -222,7 +222,8 @@ class AnsweredRequests(Read[list[int]], frozen=True, tag="answered_requests"):
     """Return the positions of those `requests` to a model that a new batch with `reuse` would not pay for.
 
     A request is a set of digests with a token limit, and an occurrence number, as `numbered_requests` computes them.
-    `provider_batch` and `out` are those of the new batch. An empty `tenant` is the caller's.
+    `provider_batch` and `out` are those of the new batch. An empty `tenant` is the caller's. `fingerprints` identify
+    a model that the batch brings with it.
     """
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
@@ -231,6 +232,7 @@ class AnsweredRequests(Read[list[int]], frozen=True, tag="answered_requests"):
     provider_batch: bool = False
     out: str = ""
     tenant: str = ""
+    fingerprints: tuple[str, ...] = ()
 
 
 class BatchProgressOf(Read[BatchProgress], frozen=True, tag="batch_progress"):

@@ -47,21 +47,20 @@ _LABELS: Final = {
 }
 
 
-def differences(plan: BatchPlan, meta: Mapping[str, Any]) -> list[str]:
-    """Return the keys in which the metadata of a batch differs from that of the plan."""
-    mine = plan.meta()
+def differences(mine: Mapping[str, Any], meta: Mapping[str, Any]) -> list[str]:
+    """Return the keys in which the metadata of two batches differs."""
     return [name for name in _LABELS if meta.get(name) != mine.get(name)]
 
 
 def is_related(plan: BatchPlan, earlier: BatchView) -> bool:
     """Return whether an earlier batch has the plan's rows, or its prompt template, or without one its handler."""
     question = "template" if plan.meta().get("template") else "handler"
-    return not {"digest", question}.issubset(differences(plan, earlier.meta))
+    return not {"digest", question}.issubset(differences(plan.meta(), earlier.meta))
 
 
 def describe_change(plan: BatchPlan, earlier: BatchView) -> str | None:
     """Say how the plan differs from an earlier batch; None if no difference is recorded."""
-    names, before = differences(plan, earlier.meta), dict(earlier.meta.get("revisions", {}))
+    names, before = differences(plan.meta(), earlier.meta), dict(earlier.meta.get("revisions", {}))
     if "schema" in names:
         before.pop(SCHEMA_FIELDS, None)  # the order is compared only for the same fields
     if any(has_moved(before.get(name, now), now) for name, now in plan.revisions.items() if name.startswith(MODEL)):

@@ -154,7 +154,7 @@ class OutputGuard:
     def _check_functions(self) -> None:
         """Refuse to call a function again for rows that it has finished, because that may have effects or a price."""
         plan, earlier = self._plan, self.earlier
-        if plan.reuses and earlier is not None and ROW_CONTENT.issuperset(differences(plan, earlier.meta)):
+        if plan.reuses and earlier is not None and ROW_CONTENT.issuperset(differences(plan.meta(), earlier.meta)):
             models = {name: each for name, each in plan.revisions.items() if name not in functions_of(earlier.meta)}
             if earlier.meta.get("key") != plan.key and not changes(earlier.meta.get("revisions", {}), models):
                 return  # the same command of a model's batch, on changed rows

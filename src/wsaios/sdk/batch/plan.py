@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -14,7 +14,7 @@ from wsaios.inference.formats.batch_lines import ID_FIELD
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.batch_definition import PROMPT_START, PROMPT_START_LENGTH
 from wsaios.kernel.blobs import Blob
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.scheduler.planning.batch_definitions import no_effect, stage_prompts
@@ -53,14 +53,15 @@ from wsaios.sdk.batch.rows.typed_cells import TypedCells
 from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.registry import Registry
-from wsaios.sdk.trial.grading import as_text
-from wsaios.sdk.trial.report import EXAMPLES, TrialResults
-from wsaios.sdk.trial.trial import SAMPLE, Trial
+from wsaios.sdk.trial.report import EXAMPLES, TrialResults, input_text
+from wsaios.sdk.trial.trial import INPUT_ROWS, SAMPLE, Trial
 from wsaios.tables.content import OnBytes
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
 from wsaios.tables.input_file import open_source
 from wsaios.tables.output.layout import ResultLayout
 from wsaios.tables.source import InputTable, Source
+
+PROMPT_OPTIONS: Final = ("prompt", "system", "params", "schema", "labels")
 
 
 class BatchPlan(msgspec.Struct, frozen=True):
@@ -159,6 +160,10 @@ class BatchPlan(msgspec.Struct, frozen=True):
         is_own = not self.request.then and self.request.given(("schema", "labels"))
         return self.layout.answer is not None and not is_own
 
+    def is_described(self, handler: str) -> bool:
+        """Return whether a handler is a running scheduler's, and the plan has only a stand-in for it."""
+        return self.revisions.get(handler, "").startswith("definition:")
+
     def reader(self, ask: Ask, batch: int) -> ResultReader:
         """Return a reader for the results of the plan's batch."""
         prompts, blank_rows = self.intake.prompts, self.table.findings.blank_rows
@@ -171,10 +176,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
         if self.trial is None:
             return None
         shown = 0 if self.request.sample is None or self.openai_format else EXAMPLES
-        columns, inputs = [name for name in self.table.wanted if name != self.request.id_column], {}
-        for row in islice(self.table.rows(), shown):
-            values = [row.values[name] for name in columns if name in row.values] or row.values.values()
-            inputs[row.number] = " | ".join(map(as_text, values))
+        columns = [name for name in self.table.wanted if name != self.request.id_column]
+        inputs = {row.number: input_text(row.values, columns) for row in islice(self.table.rows(), shown)}
         return TrialResults(self.trial, inputs)
 
     def meta(self) -> dict[str, Any]:
@@ -192,6 +195,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "limit": request.limit,
             **({} if self.table.only is None else {SAMPLE: self.table.only}),
             **({} if self.trial is None else self.trial.meta()),
+            **({} if self.trial is None or request.sample is None else {INPUT_ROWS: self.trial.rows}),
             "handler": request.callee,
             "lane": request.lane,
             "batch_size": request.batch_size,
@@ -282,31 +286,19 @@ def prepare(
     """
     given = supplied or Supplied(writes_file=True)
     file = given.rows or open_source(request.source)
-    request, lines = with_request_lines(request, file)
+    request, lines = with_request_lines(request, file, is_upload=given.registry is not None)
     check_combination(request)
     columns = ColumnMapping(tuple(request.mapping.items()))
     paths = _paths(request, file) if given.writes_file else None
-    registry = registry_with_models(request, folder, given.config)
-    handlers, models = registry.handlers, registry.models
-    if models.config.limits:
-        instead = "for this run use " + option("running") + " or " + option("rate")
-        on_note("the file's [limits] apply only once a scheduler has stored them; " + instead)
-    add_cheap_model(request, registry)
-    request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
-    check_model_settings(request, models)
-    handler, required, accepted = add_callee(request, registry, folder, given, whole_requests=lines is not None)
-    prompts = _prompts(request, models, lines)
-    stages_of(request.callee, request.way or ())
-    for stage in request.then:
-        add_stage(stage, attempt_options(request), registry, folder, given)
+    request, registry, handler, required, accepted, prompts = (
+        _with_handlers(request, folder, given, lines, on_note)
+        if given.registry is None
+        else _on_handlers(request, given.registry, lines)
+    )
+    handlers, models, specs = registry.handlers, registry.models, tuple(registry.specs.values())
     then_prompts = stage_prompts(request.then_prompt or (), request.then)
-    if request.then:
-        chain = Chain(option("then"), request.stages, registry.specs.get, then_prompts)
-        chain.check_answer({} if prompts is None else prompts.shared)
-    specs = tuple(registry.specs.values())
-    check_definition(request, registry, prompts)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
-    attachments = _attachments(request, file, folder, models, from_file=given.rows is None)
+    attachments = given.attachments or _attachments(request, file, folder, models, from_file=given.rows is None)
     wanted = tuple(dict.fromkeys((*wanted, *request.attach)))
     on_size(file.size_bytes)
     only_wanted = bool(columns.pairs) or (accepted is not None if prompts is None else prompts.template is not None)
@@ -374,6 +366,56 @@ def prepare(
     )
 
 
+class _Callee(NamedTuple):
+    """The completed request, its handlers, and the first of them with its required and its accepted arguments."""
+
+    request: BatchRequest
+    registry: Registry
+    handler: Handler
+    required: frozenset[str]
+    accepted: frozenset[str] | None
+    prompts: Prompts | None
+
+
+def _with_handlers(
+    request: BatchRequest, folder: Path, given: Supplied, lines: RequestLines | None, on_note: Callable[[str], None]
+) -> _Callee:
+    """Register the handlers that a request names, and refuse the options that cannot apply to them."""
+    registry = registry_with_models(request, folder, given.config)
+    models = registry.models
+    if models.config.limits:
+        instead = "for this run use " + option("running") + " or " + option("rate")
+        on_note("the file's [limits] apply only once a scheduler has stored them; " + instead)
+    add_cheap_model(request, registry)
+    request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
+    check_model_settings(request, models)
+    handler, required, accepted = add_callee(request, registry, folder, given, whole_requests=lines is not None)
+    prompts = _prompts(request, models, lines)
+    stages_of(request.callee, request.way or ())
+    for stage in request.then:
+        add_stage(stage, attempt_options(request), registry, folder, given)
+    then_prompts = stage_prompts(request.then_prompt or (), request.then)
+    if request.then:
+        chain = Chain(option("then"), request.stages, registry.specs.get, then_prompts)
+        chain.check_answer({} if prompts is None else prompts.shared)
+    check_definition(request, registry, prompts)
+    return _Callee(request, registry, handler, required, accepted, prompts)
+
+
+def _on_handlers(request: BatchRequest, registry: Registry, lines: RequestLines | None) -> _Callee:
+    """Use the handlers of an upload's scheduler. Without options for the prompt, a row may be a task's arguments."""
+    if (handler := registry.handlers.get(request.callee)) is None:
+        raise UnknownHandler(request.callee)
+    required, prompts = (
+        frozenset(() if handler.batched else handler.required),
+        _prompts(request, registry.models, lines),
+    )
+    if prompts is None:
+        return _Callee(request, registry, handler, required, handler.accepts, None)
+    prompts = msgspec.structs.replace(prompts, task_rows=not (request.attach or request.given(PROMPT_OPTIONS)))
+    return _Callee(request, registry, handler, required, prompts.accepted, prompts)
+
+
 def handler_options(plan: BatchPlan, name: str) -> dict[str, Any]:
     """Return the options with which one of the plan's handlers is registered."""
     request = plan.request
@@ -387,16 +429,22 @@ def _paths(request: BatchRequest, file: Source) -> Paths:
     return paths
 
 
-def with_request_lines(request: BatchRequest, file: Source) -> tuple[BatchRequest, RequestLines | None]:
+def with_request_lines(
+    request: BatchRequest, file: Source, *, is_upload: bool = False
+) -> tuple[BatchRequest, RequestLines | None]:
     """Fill in the model and the id column if the input is in the OpenAI Batch format and is not read as plain rows."""
     plain = request.handler is not None or request.mapping or request.prompt is not None
     lines = None if plain else request_lines(file.content, request.reading, model_given=request.model is not None)
     if lines is None:
         return request, None
     unfit = request.given(("system", "schema", "labels", "keep_failed", "attach", "then", "keep_columns", "expect"))
-    refuse_options(unfit | {"id_column": request.id_column not in {None, ID_FIELD}})
+    unfit["id_column"] = request.id_column not in {None, ID_FIELD}
+    # The results of an upload are not written in that format, so they can have other ids and later stages.
+    refuse_options(unfit | ({"then": False, "id_column": False} if is_upload else {}))
     refuse_other_output(request.out)
-    return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines
+    return msgspec.structs.replace(
+        request, model=lines.model or request.model, id_column=request.id_column or ID_FIELD
+    ), lines
 
 
 def _prompts(request: BatchRequest, models: Models, lines: RequestLines | None) -> Prompts | None:

@@ -1,52 +1,16 @@
-"""How a batch's rows become prompts, and the preview of a dry run."""
+"""How a batch's rows become prompts."""
 
-import time
-from collections.abc import Container, Iterable, Mapping
-from typing import Any, Final
+from typing import Any
 
-import msgspec
-
-from wsaios.inference.serving.cost_estimates import Candidate, CostEstimator, WayEstimate
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.batch_definition import label_schema
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.prices import format_price
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.scheduler.planning.batch_options import BatchOptions
 from wsaios.scheduler.planning.labels import check_labels
-from wsaios.scheduler.planning.model_inputs import model_input
 from wsaios.scheduler.planning.template import Template
-from wsaios.sdk.batch.abbreviation import abbreviated, count_attachments
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines
-
-_SHOWN_ROWS: Final = 3
-
-
-class Preview(msgspec.Struct, frozen=True):
-    """What a batch would send to its model.
-
-    Attributes:
-        first: The `messages` and `params` of the first rows.
-        estimated_input_tokens: An estimate from the number of characters in all rows.
-        max_output_tokens: The sum of the rows' token limits; None if there is no limit.
-        estimated_input_cost, max_output_cost: What those tokens cost; None without a price, or without a limit.
-        price: That price, and where it came from.
-        reused: The rows that the ledger has answers for. The tokens and costs leave them out.
-        attachments: The number of images and documents, whose tokens and cost the estimates leave out.
-        ways: The cost of running the batch online, as a provider's batch, and with its cheap model.
-    """
-
-    rows: int
-    first: list[dict[str, Any]]
-    estimated_input_tokens: int
-    max_output_tokens: int | None
-    estimated_input_cost: float | None = None
-    max_output_cost: float | None = None
-    price: str | None = None
-    reused: int = 0
-    attachments: int = 0
-    ways: list[WayEstimate] = []
 
 
 def prompts_of(
@@ -96,38 +60,3 @@ def prompts_of(
     # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
     limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"
     return Prompts(embeds, template, shared, lines, limit)
-
-
-def preview(
-    rows: Iterable[Mapping[str, object]],
-    model: ServedModel | None,
-    reused: Container[int] = (),
-    cheap: ServedModel | str | None = None,
-) -> Preview:
-    """Render every row's arguments for `model` (None for a built-in one), without calling it or the `cheap` model.
-
-    `reused` has the 0-based numbers of the rows that would make no call. A built-in `cheap` model is a name.
-    """
-    first: list[dict[str, Any]] = []
-    count = skipped = attached = 0
-    price, now_us = None if model is None else model.price, time.time_ns() // 1000
-    estimator = CostEstimator(_candidate(model), None if cheap is None else _candidate(cheap), now_us)
-    for row in rows:
-        given = model_input(row, embeds=True, system=None, params={}) if model is None else model.input_of(row)
-        count += 1
-        if count <= _SHOWN_ROWS:
-            first.append(abbreviated({"messages": given.messages, "params": given.params}))
-        if count - 1 in reused:
-            skipped += 1
-            continue
-        attached += count_attachments(given.messages)
-        estimator.add(given)
-    ways, described = estimator.ways(), None if price is None else format_price(price, now_us)
-    tokens, costs = (estimator.input_tokens, estimator.max_output_tokens), (ways[0].input_cost, ways[0].max_output_cost)
-    return Preview(count, first, *tokens, *costs, described, skipped, attached, ways)
-
-
-def _candidate(model: ServedModel | str | None) -> Candidate:
-    if model is None or isinstance(model, str):
-        return Candidate(model or "the built-in model", None, batch_api=False)
-    return Candidate(model.name, model.price, batch_api=model.backend.batch_api)

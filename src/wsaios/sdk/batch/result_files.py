@@ -136,7 +136,7 @@ class ResultFiles:
         outcome = row.outcome
         kind = failure.kind or outcome.state.capitalize()
         message = failure.message if failure.kind else failure.message or outcome.state
-        error = {"id": row_id, "row": row.number, "type": kind, "message": message}
+        error: dict[str, object] = {"id": row_id, "row": row.number, "type": kind, "message": message}
         if len(self._stages) > 1:
             error["handler"] = outcome.handler or None  # an owner of an earlier release does not tell it
         if outcome.thinking:

@@ -46,8 +46,10 @@ def answered_rows(plan: BatchPlan, ledger: str | None) -> set[int]:
 async def answered_rows_on(plan: BatchPlan, ask: Callable[[AnsweredRequests], Awaitable[list[int]]]) -> set[int]:
     """Return the same as `answered_rows`, from the scheduler that `ask` sends requests to and with its model."""
     found, first, parts = set[int](), 0, numbered_requests(plan.arguments())
+    callee = plan.request.callee
+    own = () if plan.is_described(callee) or callee in plan.on_workers else plan.registry.specs[callee].fingerprints
     while plan.reuses and (part := await asyncio.to_thread(next, parts, None)):
-        answered = await ask(AnsweredRequests(plan.request.callee, part, _uses_provider(plan), _out(plan)))
+        answered = await ask(AnsweredRequests(callee, part, _uses_provider(plan), _out(plan), fingerprints=own))
         found.update(first + at for at in answered)
         first += len(part)
     return found

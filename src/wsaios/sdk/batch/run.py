@@ -17,6 +17,7 @@ from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
+from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.ledger.location import is_service, locate
@@ -33,7 +34,7 @@ from wsaios.sdk.batch.summary import Summary, summary_of
 from wsaios.sdk.batch.tally import Tally
 from wsaios.sdk.batch.writing import temporary_files, wrote_files
 from wsaios.sdk.batch.written_files import WrittenFiles
-from wsaios.sdk.trial.report import Projection, TrialResults
+from wsaios.sdk.trial.report import TrialResults
 from wsaios.sdk.working_dir import ledger_from
 
 _PAGE: Final = 1000

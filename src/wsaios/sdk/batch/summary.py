@@ -10,11 +10,11 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
+from wsaios.kernel.trial_views import Accuracy, Projection
 from wsaios.kernel.usage import Usage
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.trial.grading import Accuracy
-from wsaios.sdk.trial.report import Example, Projection
+from wsaios.sdk.trial.report import Example
 
 _TERMINAL_STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
 

@@ -11,6 +11,8 @@ from wsaios.config.file import Config
 from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InputError
 from wsaios.sdk.batch.attachments import with_image_bytes
+from wsaios.sdk.batch.rows.reader import RowAttachments
+from wsaios.sdk.registry import Registry
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.rows import Row
@@ -118,6 +120,9 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
         config: The configuration, in place of the file.
         revisions: The revisions of handlers, by name, in place of those of their source files or servers.
         writes_file: Whether the results go to the request's `out`, and not back to the caller.
+        registry: For an upload, the handlers of its scheduler. Nothing is then imported or configured, and the
+            scheduler checks the options that do not shape the rows.
+        attachments: The images and PDFs, in place of files on this machine.
     """
 
     rows: Source | None = None
@@ -125,6 +130,8 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
     config: Config | None = None
     revisions: Mapping[str, str] = {}
     writes_file: bool = False
+    registry: Registry | None = None
+    attachments: RowAttachments | None = None
 
 
 def _encodable(value: Any) -> Any:

@@ -6,9 +6,9 @@ from typing import Any
 import msgspec
 
 from wsaios.kernel.message import option
+from wsaios.kernel.trial_views import Accuracy
 from wsaios.kernel.usage import Usage, format_cost, format_usage
 from wsaios.kernel.views import amount
-from wsaios.sdk.trial.grading import Accuracy
 
 
 class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
+from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.usage import BILLION, NOTHING
 from wsaios.sdk.batch.driver import BatchDriver, CommandHost
 from wsaios.sdk.batch.plan import BatchPlan, prepare
@@ -29,7 +30,6 @@ from wsaios.sdk.open_host import open_host
 from wsaios.sdk.progress.displays import SilentProgress
 from wsaios.sdk.trial.grading import Grader, Score
 from wsaios.sdk.trial.order import random_order
-from wsaios.sdk.trial.report import Projection
 from wsaios.sdk.working_dir import ledger_from
 
 _WHO: Final = "wsaios compare"

@@ -75,7 +75,7 @@ from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
 
 if TYPE_CHECKING:
-    from wsaios.sdk.batch.prompts import Preview
+    from wsaios.inference.serving.cost_estimates import Preview
 
 if TYPE_CHECKING:
     from wsaios.sdk.cluster.members import Health

@@ -112,8 +112,8 @@ class LocalScheduler(SharedScheduler):
     def _config(self) -> Config:
         return self._registry.models.config
 
-    def _model_to_preview(self, plan: BatchPlan, name: str) -> ServedModel | None:
-        return (plan.models if MODEL + name in self._own else self._registry.models).served.get(name)
+    def _served_models(self) -> Mapping[str, ServedModel]:
+        return self._registry.models.served
 
     async def _add_handlers(self) -> None:
         while self._own:

@@ -2,19 +2,19 @@
 
 import os
 import sys
-from collections.abc import Callable, Container, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any, Final
 
 from wsaios.config.file import Config
-from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.cascade import describe_cascade
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.reuse import REUSED
+from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.views import BatchView, amount
 from wsaios.scheduler.api.requests import ListBatches
 from wsaios.scheduler.planning.batch_definitions import no_effect
@@ -24,7 +24,6 @@ from wsaios.sdk.batch.error_counts import one_line
 from wsaios.sdk.batch.kept_columns import typed_rows
 from wsaios.sdk.batch.plan import BatchPlan, prepare
 from wsaios.sdk.batch.projection import project
-from wsaios.sdk.batch.prompts import Preview, preview
 from wsaios.sdk.batch.supplied import InputRows, Supplied
 from wsaios.sdk.batch.tally import label_lines, warning_lines
 from wsaios.sdk.map.frames import DictRows, Frame
@@ -33,7 +32,7 @@ from wsaios.sdk.map.options import parse
 from wsaios.sdk.map.results import Results, replaced_beside, result_column
 from wsaios.sdk.progress.displays import SilentProgress, progress_for
 from wsaios.sdk.progress.notebook import notebook_progress
-from wsaios.sdk.trial.report import Projection, trial_lines
+from wsaios.sdk.trial.report import trial_lines
 from wsaios.tables.formats.header import folded
 from wsaios.tables.options import TableOptions
 
@@ -153,13 +152,6 @@ class MapJob:
                 earlier |= {"error", *keys}  # a call without `into` gives its columns no prefix
             if stale := [name for name in names if name in earlier and name not in replaced]:
                 self.plan.warn(f"this call does not write {listed(stale)}, so the values there are of an earlier call")
-
-    def preview(self, model_named: Callable[[str], ServedModel | None], reused: Container[int] = ()) -> Preview:
-        """Return what the batch would send to its model. The rows with the 0-based numbers `reused` send nothing."""
-        model, cheap = self.call.request.model, self.call.request.cheap_model
-        if model is None:
-            raise no_effect("dry_run", "applies only to a model; to try a handler, use limit")
-        return preview(self.plan.arguments(), model_named(model), reused, cheap and (model_named(cheap) or cheap))
 
     async def run(self, host: Host, alone: AbstractAsyncContextManager[Any] | None = None) -> None:
         """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""

@@ -5,7 +5,6 @@ import time
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +21,7 @@ from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Re
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.scheduler.planning.batch_options import declared
 from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host, Rows
+from wsaios.sdk.batch.estimate import estimate_plan
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.request import BatchRequest
 from wsaios.sdk.batch.supplied import Supplied
@@ -48,7 +48,7 @@ class SharedScheduler(Host):
         with job.reporting():
             plan = await self._prepare(job)
             if job.call.run.dry_run:
-                return await asyncio.to_thread(job.preview, partial(self._model_to_preview, plan))
+                return await estimate_plan(plan, self.ask, self._served_models())
             if plan.checked.rows:
                 try:
                     # The lock keeps two equal calls from submitting the batch twice.
@@ -96,9 +96,9 @@ class SharedScheduler(Host):
     def _adds(self, name: str, call: MapCall) -> bool:
         """Return whether this call adds the handler to the scheduler, rather than using one that it has."""
 
-    def _model_to_preview(self, plan: BatchPlan, name: str) -> ServedModel | None:  # noqa: ARG002  # for subclasses
-        """Return one of the plan's models, for `dry_run`; None for a built-in one."""
-        raise no_effect("dry_run", f"only the scheduler knows the settings of {MODEL}{name}; use limit")
+    def _served_models(self) -> Mapping[str, ServedModel]:
+        """Return the scheduler's models, if it runs in this process."""
+        return {}
 
     def _config(self) -> Config:
         """Return the configuration for the handlers that a call adds."""

@@ -54,7 +54,7 @@ from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES
 from wsaios.sdk.triggers import Triggers
 
 if TYPE_CHECKING:
-    from wsaios.sdk.batch.prompts import Preview
+    from wsaios.inference.serving.cost_estimates import Preview
 
 _MARGIN_BYTES: Final = 1 << 16
 _PAUSE_S: Final = 10.0

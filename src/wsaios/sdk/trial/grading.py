@@ -12,6 +12,7 @@ import msgspec
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.kernel.trial_views import Accuracy, Confusion
 from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.scheduler.planning.labels import find_label, labels_in
 from wsaios.scheduler.planning.template import decoded, is_blank
@@ -20,25 +21,6 @@ from wsaios.tables.formats.numbers import plain_number
 from wsaios.tables.output.table import is_message, json_text
 
 _BOOLEANS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
-
-
-class Confusion(msgspec.Struct, frozen=True):
-    """How many rows got the same wrong answer for the same expected one. `answer` is None for failed rows."""
-
-    expected: str
-    answer: str | None
-    rows: int
-
-
-class Accuracy(msgspec.Struct, frozen=True):
-    """The share of `correct` answers among the `rows` that have an expected one, and its 95% interval."""
-
-    rows: int
-    correct: int
-    share: float
-    low: float
-    high: float
-    confusions: tuple[Confusion, ...]
 
 
 class Grader(msgspec.Struct, frozen=True):

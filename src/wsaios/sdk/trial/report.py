@@ -1,13 +1,14 @@
 """Grade the results of a trial, and describe them in its summary."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
+from wsaios.kernel.trial_views import Accuracy, Projection
 from wsaios.kernel.usage import format_money
 from wsaios.kernel.views import amount
-from wsaios.sdk.trial.grading import Accuracy, Score, as_text
+from wsaios.sdk.trial.grading import Score, as_text
 from wsaios.sdk.trial.trial import Trial, name_in
 from wsaios.tables.output.table import is_message
 
@@ -21,19 +22,6 @@ class Example(msgspec.Struct, frozen=True):
     row: int
     input: str
     answer: str
-
-
-class Projection(msgspec.Struct, frozen=True):
-    """What all `rows` of the input would use, at the average of `measured_rows`.
-
-    `cost` is None without a price. `cost_usd` is the part of it that is known to be in US dollars.
-    """
-
-    rows: int
-    cost: float | None
-    tokens: int
-    measured_rows: int
-    cost_usd: float = 0.0
 
 
 class TrialResults:
@@ -62,6 +50,11 @@ class TrialResults:
     def accuracy(self) -> Accuracy | None:
         """The accuracy of the rows so far; None without expected answers."""
         return None if self._score is None else self._score.accuracy()
+
+
+def input_text(values: Mapping[str, object], columns: Sequence[str]) -> str:
+    """Return a row's values in these columns as one text; all its values if it has none of them."""
+    return " | ".join(map(as_text, [values[name] for name in columns if name in values] or values.values()))
 
 
 def trial_lines(

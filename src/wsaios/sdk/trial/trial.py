@@ -19,6 +19,8 @@ MAX_SAMPLE: Final = 10_000
 """A batch's metadata lists the rows of its sample, and is read and written often."""
 SAMPLE: Final = "sample"
 """The key of that list."""
+INPUT_ROWS: Final = "input_rows"
+"""The key of the number of rows from which a sample was drawn."""
 EXPECT: Final = "expect"
 """The key under which the metadata has the column of expected answers, and how it is compared."""
 _LISTED_VALUES: Final = 5

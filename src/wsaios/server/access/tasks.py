@@ -188,10 +188,9 @@ async def put_blob(caller: Caller, request: requests.PutBlob) -> bool:
 
 
 async def answered_requests(caller: Caller, request: requests.AnsweredRequests) -> list[int]:
-    """Look for answers among those of the caller's tenant."""
-    return await caller.forward(
-        replace(request, tenant=run_options(caller, {"tenant": request.tenant or None})["tenant"])
-    )
+    """Look for answers among those of the caller's tenant, from the models that the scheduler has."""
+    tenant = run_options(caller, {"tenant": request.tenant or None})["tenant"]
+    return await caller.forward(replace(request, tenant=tenant, fingerprints=()))
 
 
 async def describe_handler(caller: Caller, request: requests.HandlerOf) -> HandlerInfo:

@@ -2,27 +2,30 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import IO, Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
 from wsaios.config.mqtt import MqttConfig
-from wsaios.kernel.blobs import MODEL_BYTES, Blob
+from wsaios.inference.serving.cost_estimates import Preview
+from wsaios.kernel.blobs import MODEL_BYTES
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.prices import PriceList
+from wsaios.kernel.trial_views import BatchSummary, WrongRow
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api.requests import Request
 from wsaios.scheduler.api.updates import FeedSource
 from wsaios.server.access.catalog import Catalog
 from wsaios.server.access.gate import Access
 from wsaios.server.rest.activity import Activity
+from wsaios.server.rest.batch_models import FilePreview, Upload, UploadForm
 from wsaios.server.rest.input_ids import InputIds
 from wsaios.server.rest.online_calls import OnlineCalls
 from wsaios.server.rest.openai_jobs.runner import BatchRunner
-from wsaios.tables.formats.mapping import ColumnMapping
-from wsaios.tables.options import TableOptions
+
+Ask = Callable[[Request[Any]], Awaitable[Any]]
 
 
 class Export(Protocol):
@@ -40,7 +43,7 @@ class OpenExport(Protocol):
 
     async def __call__(
         self,
-        ask: Callable[[Request[Any]], Awaitable[Any]],
+        ask: Ask,
         batch: BatchView,
         *,
         keep_columns: bool,
@@ -48,67 +51,6 @@ class OpenExport(Protocol):
         readable: bool,
     ) -> Export:
         """Find the columns. Everything is read through `ask`, which checks the caller's rights."""
-
-
-class Upload(Protocol):
-    """The rows of an uploaded file. Its methods read the file, and block."""
-
-    id_column: str | None
-    count: int
-
-    @property
-    def notes(self) -> list[str]:
-        """What the user should know about the rows read so far, such as a column that is not sent."""
-
-    @property
-    def meta(self) -> dict[str, Any]:
-        """What the batch's metadata records about the rows: the notes, and the row numbers of a sample."""
-
-    def __iter__(self) -> Iterator[dict[str, Any]]:
-        """Yield the handler's arguments for each row."""
-
-    def ids(self) -> list[str | int]:
-        """Return each row's value in the id column."""
-
-    def definition(self) -> dict[str, Any]:
-        """Return the options of the batch that say what each row asks."""
-
-    def stored(self) -> Iterator[Mapping[str, Any]]:
-        """Yield the rows to submit with those options."""
-
-    def blobs(self) -> Iterator[Blob]:
-        """Yield the attachments that those rows refer to."""
-
-
-class Attached(NamedTuple):
-    """The columns of an upload that name images or PDFs, the ZIP file that has them, and the limit on a request."""
-
-    columns: Sequence[str]
-    archive: IO[bytes] | None
-    limit_bytes: int
-
-
-class ReadTable(Protocol):
-    """Reads an uploaded file."""
-
-    def __call__(
-        self,
-        file: IO[bytes],
-        name: str,
-        handler: str,
-        mapping: ColumnMapping,
-        options: TableOptions,
-        *,
-        asked: Mapping[str, Any],
-        stages: Sequence[str],
-        limit: int | None,
-        sample: int | None,
-        attached: Attached | None,
-    ) -> Upload:
-        """Open the file as rows for the handler. `asked` has the batch's options, `stages` its later handlers.
-
-        With `limit`, only so many rows are read. With `sample`, so many of them are drawn at random.
-        """
 
 
 class Waits:
@@ -156,7 +98,10 @@ class Gateway:
     """The collaborators of all routes. The scheduler itself is reachable only through a guard from `access`.
 
     Attributes:
-        first_rows: Reads up to so many rows of an uploaded file, given its name and how it is written.
+        plan_upload, preview_file: Check an uploaded file, or read only its start. They block.
+        estimate: Takes a model's handler, its calls, the positions of those that are reused, and any cheap model's
+            handler. It blocks.
+        summarize, wrong_rows: Read a batch's results through the function that they are given.
         role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
         online_wait_s: Returns how long an online call of a model's handler may wait to start.
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
@@ -171,8 +116,11 @@ class Gateway:
     catalog: Catalog
     feed: FeedSource
     role: Callable[[], str | None]
-    read_table: ReadTable
-    first_rows: Callable[[IO[bytes], str, TableOptions, int], list[dict[str, Any]]]
+    plan_upload: Callable[[UploadForm], Upload]
+    preview_file: Callable[[UploadForm], FilePreview]
+    estimate: Callable[[str, Iterable[Mapping[str, Any]], Container[int], str | None], Preview]
+    summarize: Callable[[Ask, BatchView], Awaitable[BatchSummary]]
+    wrong_rows: Callable[[Ask, BatchView, int, int], Awaitable[tuple[list[WrongRow], int]]]
     open_export: OpenExport
     activity: Activity
     log: Log

@@ -2,7 +2,8 @@ import pytest
 
 from wsaios.kernel.batch_definition import label_schema
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.trial.grading import Confusion, Grader, Score, wilson_interval
+from wsaios.kernel.trial_views import Confusion
+from wsaios.sdk.trial.grading import Grader, Score, wilson_interval
 
 SCHEMA = {"type": "object", "properties": {"Due Date": {}, "total": {}}}
 

@@ -60,15 +60,23 @@ class ReuseService:
         self._indexing.clear()
 
     async def answered(
-        self, tenant: str, handler: str, requests: Sequence[NumberedRequest], *, provider_batch: bool, out: str
+        self,
+        tenant: str,
+        handler: str,
+        requests: Sequence[NumberedRequest],
+        fingerprints: tuple[str, ...] = (),
+        *,
+        provider_batch: bool,
+        out: str,
     ) -> list[int]:
         """Return the positions of the requests that a new batch would not pay for; none if the model is not known."""
         core = self._loop.core
         spec = (self._specs if core is None else core.executor.handlers).get(handler)
-        if spec is None or not spec.fingerprints:
+        registered = () if spec is None else spec.fingerprints
+        if not (fingerprints := fingerprints or registered):
             return []
-        scope = ModelScope(tenant, spec.fingerprints)
-        if self._loop.running():
+        scope = ModelScope(tenant, fingerprints)
+        if self._loop.running() and fingerprints == registered:
             await self._index_earlier(scope)
         forecast = await self._read(partial(Forecast, self._reads, scope, provider_batch=provider_batch, out=out))
         return list(await self._read(forecast.answered, requests))

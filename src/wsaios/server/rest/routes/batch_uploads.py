@@ -22,7 +22,7 @@ from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS, check_o
 from wsaios.scheduler.planning.row_checks import first_calls
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
-from wsaios.server.rest.gateway import Attached, Upload
+from wsaios.server.rest.batch_models import Upload, UploadForm
 from wsaios.server.rest.models import Accepted, Count, TaskOptions, with_batch_options
 from wsaios.server.rest.parameters import Name, idempotency_key, token_of
 from wsaios.server.rest.routing import Call, Routes
@@ -55,6 +55,7 @@ UPLOAD_FORM: Final[dict[str, Any]] = {
         "id": {"type": "string", "description": "The column that identifies each row; `input_id` in the results."},
         "limit": {"type": "integer", "minimum": 1, "description": "Use only so many rows from the start."},
         "sample": {"type": "integer", "minimum": 1, "description": "Use so many random rows, as `batch run` does."},
+        "expect": {"type": "string", "description": "The column of right answers, by which the results are graded."},
         "attach": {
             "type": "array",
             "items": {"type": "string"},
@@ -135,46 +136,69 @@ async def submit_batch(call: Call, body: NewBatch) -> AcceptedBatch:
 )
 async def upload_batch(call: Call) -> AcceptedBatch:
     """Submit a batch with one task for each row of a file. If any row is invalid, none is accepted."""
-    async with uploaded(call) as (handler, given, options, rows):
+    async with uploaded(call) as (form, given, options, rows):
         call.guard.expect_upload(rows.count, 0)
         ids = await in_thread(call, rows.ids) if rows.id_column else []
-        digest = partial(_digest, handler, rows, ids, identity_of(given.given()))
+        digest = partial(_digest, form.handler, rows, ids, identity_of(given.given()) + (form.expect or ""))
         if ids:
             await call.gateway.input_ids.delete_pruned()
         blobs = rows.blobs()
         while (blob := await in_thread(call, next, blobs, None)) is not None:
             await upload_blob(call.guard.ask, given.tenant or "", blob)
-        return await _submit(call, handler, given, options, rows.stored(), digest, rows.meta)
+        accepted = await _submit(call, form.handler, given, options, rows.stored(), digest, rows.meta)
+        return msgspec.structs.replace(accepted, notes=tuple(rows.notes))
 
 
 @asynccontextmanager
-async def uploaded(call: Call) -> AsyncIterator[tuple[str, BatchOptions, dict[str, Any], Upload]]:
-    """Read and check an upload. Yield its handler, its options as given and as they are submitted, and its rows."""
-    form = await bodies.form(call.request, bodies.UPLOAD_BYTES, files=2)
+async def uploaded(call: Call) -> AsyncIterator[tuple[UploadForm, BatchOptions, dict[str, Any], Upload]]:
+    """Read and check an upload. Yield its form, its options as given and as they are submitted, and its rows."""
+    async with upload_form(call, UPLOAD_FORM) as (form, given):
+        if not call.guard.offers(form.handler):
+            raise UnknownHandler(form.handler)
+        rows = await in_thread(call, call.gateway.plan_upload, form)
+        await in_thread(call, call.gateway.catalog.check_rows, form.handler, bounded_calls(rows))
+        # A file of whole requests has the parameters in its rows, and with attachments each row has its own messages.
+        in_rows = {"params", "prompt"} if form.attach else {"params"}
+        options = {name: value for name, value in form.options.items() if name not in in_rows}
+        yield form, given, options | rows.definition, rows
+
+
+@asynccontextmanager
+async def upload_form(call: Call, schema: Mapping[str, Any]) -> AsyncIterator[tuple[UploadForm, BatchOptions]]:
+    """Read a form that has the fields of this schema, and yield it with its options in the tenant's turn for files."""
+    form = await bodies.form(call.request, bodies.UPLOAD_BYTES, files=2 if "attachments" in schema["properties"] else 1)
     try:
-        file, handler = form.get("file"), "".join(_texts(form, "handler")[-1:])
-        unknown = form.keys() - UPLOAD_FORM["properties"].keys()
-        if unknown or not handler or not isinstance(file, UploadFile):
-            others = ", ".join(name for name in UPLOAD_FORM["properties"] if name not in UPLOAD_FORM["required"])
-            raise InvalidInput("form", f"needs a file named `file` and `handler`, and may have {others}")
-        if not call.guard.offers(handler):
-            raise UnknownHandler(handler)
-        given = _OPTIONS.decode("".join(_texts(form, "options")[-1:]).encode(errors="replace"))
-        options, mapping = _with_form(given.given("name", "keep"), form), ColumnMapping.parse(_texts(form, "map"))
-        stages = [each if isinstance(each, str) else each.handler for each in given.then or ()]
-        opened = partial(
-            call.gateway.read_table, file.file, file.filename or "", handler, mapping, reading_options(form)
+        file, handler, needs_handler = form.get("file"), _text(form, "handler"), "handler" in schema["required"]
+        if (
+            form.keys() - schema["properties"].keys()
+            or (needs_handler and not handler)
+            or not isinstance(file, UploadFile)
+        ):
+            others = ", ".join(name for name in schema["properties"] if name not in schema["required"])
+            needed = "a file named `file`" + (" and `handler`" if needs_handler else "")
+            raise InvalidInput("form", f"needs {needed}, and may have {others}")
+        given = _OPTIONS.decode(_text(form, "options").encode(errors="replace"))
+        attach, archive = tuple(filter(None, _texts(form, "attach"))), form.get("attachments")
+        if archive is not None and not (attach and isinstance(archive, UploadFile)):
+            reason = "must be a ZIP file, and `attach` must name the column that has its paths"
+            raise InvalidInput("attachments", reason)
+        fields = UploadForm(
+            file.file,
+            file.filename or "",
+            handler,
+            _with_form(given.given("name", "keep"), form),
+            ColumnMapping.parse(_texts(form, "map")),
+            _reading_options(form),
+            then=tuple(each if isinstance(each, str) else each.handler for each in given.then or ()),
+            limit=_count(form, "limit"),
+            sample=_count(form, "sample"),
+            expect=_text(form, "expect") or None,
+            attach=attach,
+            attachments=None if archive is None else archive.file,
         )
-        counts = {name: _count(form, name) for name in ("limit", "sample")}
-        attached = _attached(form, call.gateway.model_bytes)
         # A tenant's files are read one after the other, because some formats are held in memory.
         async with turn("file", call.identity.tenant):
-            rows = await in_thread(call, partial(opened, asked=options, stages=stages, attached=attached, **counts))
-            await in_thread(call, call.gateway.catalog.check_rows, handler, bounded_calls(rows))
-            options.pop("params", None)  # a file of whole requests has them in its rows
-            if attached is not None:
-                options.pop("prompt", None)  # each row then has its own messages
-            yield handler, given, options | await in_thread(call, rows.definition), rows
+            yield fields, given
     finally:
         await form.close()
 
@@ -206,31 +230,28 @@ def _with_form(options: dict[str, Any], form: FormData) -> dict[str, Any]:
 
 def _prose(form: FormData, name: str) -> str | None:
     # A browser sends each line break in a form as CRLF.
-    return "".join(_texts(form, name)[-1:]).replace("\r\n", "\n") or None
+    return _text(form, name).replace("\r\n", "\n") or None
 
 
 def _count(form: FormData, name: str) -> int | None:
-    text = "".join(_texts(form, name)[-1:])
+    text = _text(form, name)
     try:
         return msgspec.convert(text, Count, strict=False) if text else None
     except msgspec.ValidationError as error:
         raise InvalidInput(option(name), str(error)) from error
 
 
-def _attached(form: FormData, limit_bytes: int) -> Attached | None:
-    columns, archive = [each for each in _texts(form, "attach") if each], form.get("attachments")
-    if archive is not None and not (columns and isinstance(archive, UploadFile)):
-        raise InvalidInput("attachments", "must be a ZIP file, and `attach` must name the column that has its paths")
-    return Attached(columns, None if archive is None else archive.file, limit_bytes) if columns else None
-
-
-def reading_options(form: FormData) -> TableOptions:
+def _reading_options(form: FormData) -> TableOptions:
     """Return what a form says about how its file is written. Raises `InvalidInput`."""
     given = {name: text for name in _READING for text in _texts(form, name) if text}
     try:
         return msgspec.convert(given, TableOptions, strict=False)
     except msgspec.ValidationError as error:
         raise InvalidInput("form", str(error)) from error
+
+
+def _text(form: FormData, name: str) -> str:
+    return "".join(_texts(form, name)[-1:])
 
 
 def _texts(form: FormData, name: str) -> list[str]:
@@ -260,7 +281,7 @@ async def _submit(
         raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
     if key:
         _check_same_options(batch, options)
-    return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows, tuple(meta.get("notes", ())))
+    return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows)
 
 
 def _check_same_options(batch: Batch, options: Mapping[str, Any]) -> None:

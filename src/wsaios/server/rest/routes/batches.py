@@ -185,10 +185,7 @@ async def list_batch_results(
     if keep_columns:
         call.guard.require(Role.SUBMITTER)
     number = number_in_path(batch_id, "batch")
-    try:
-        after = msgspec.convert(cursor or 0, _RowCursor, strict=False)
-    except msgspec.ValidationError as error:
-        raise InvalidInput("cursor", "must be the `next` of the previous page") from error
+    after = row_cursor(cursor)
     batch = await call.guard.ask(requests.BatchStatusOf(number))
     found, examined = await rows_page(call.guard, batch, only, after, limit, inputs=keep_columns)
     rows = [_row(each, has_ids=ID_COLUMN in batch.meta) for each in found]
@@ -209,7 +206,8 @@ async def download_batch_results(
 
     `keep_columns` adds the input's columns, and needs the role submitter. Failed rows always keep their
     place; `keep_failed` adds the column `error`, which has their `failure` as text. `readable` puts the input's
-    columns first, and has `error` in place of `id`, `state` and `failure`.
+    columns first, and has `error` in place of `id`, `state` and `failure`. If the batch has expected answers, a
+    submitter also gets the column `correct`.
     """
     batch = await call.guard.ask(requests.BatchStatusOf(number_in_path(batch_id, "batch")))
     rows = await call.gateway.open_export(
@@ -244,6 +242,15 @@ class _TemporaryFileResponse(FileResponse):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         with self._folder:
             await super().__call__(scope, receive, send)
+
+
+def row_cursor(cursor: str) -> int:
+    """Return the number of rows that come before a page. Raises `InvalidInput`."""
+    try:
+        after: int = msgspec.convert(cursor or 0, _RowCursor, strict=False)
+    except msgspec.ValidationError as error:
+        raise InvalidInput("cursor", "must be the `next` of the previous page") from error
+    return after
 
 
 def _batch(view: BatchView) -> Batch:

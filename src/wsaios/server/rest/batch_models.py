@@ -1,0 +1,73 @@
+"""What the routes for files give to the planner, and what they get back."""
+
+from collections.abc import Iterator, Mapping
+from typing import IO, Any, NamedTuple, Protocol
+
+import msgspec
+
+from wsaios.kernel.blobs import Blob
+from wsaios.tables.formats.mapping import ColumnMapping
+from wsaios.tables.options import DETECT, TableOptions
+
+
+class UploadForm(NamedTuple):
+    """The fields of an upload. `options` are those of the batch, and `then` has the names of its later handlers."""
+
+    file: IO[bytes]
+    name: str
+    handler: str
+    options: Mapping[str, Any] = {}
+    mapping: ColumnMapping = ColumnMapping()
+    reading: TableOptions = DETECT
+    then: tuple[str, ...] = ()
+    limit: int | None = None
+    sample: int | None = None
+    expect: str | None = None
+    attach: tuple[str, ...] = ()
+    attachments: IO[bytes] | None = None
+
+
+class FilePreview(msgspec.Struct):
+    """The columns of a file's first 100 rows, and the first five rows as texts of at most 500 characters.
+
+    `notes` say what was detected or skipped. `digest` is the file's SHA-256, by which its trials are listed.
+    """
+
+    columns: list[str]
+    rows: list[list[str]]
+    notes: list[str]
+    format: str
+    digest: str
+
+
+class Upload(Protocol):
+    """A checked upload. Its methods read the file, and block.
+
+    Attributes:
+        notes: What the user should know about how the file is used, such as a sheet that is left out.
+        definition: The options of the batch that say what each row asks.
+    """
+
+    id_column: str | None
+    count: int
+    notes: list[str]
+    definition: dict[str, Any]
+
+    @property
+    def meta(self) -> dict[str, Any]:
+        """What the batch records about the file, its sample and its expected answers."""
+
+    def __iter__(self) -> Iterator[dict[str, Any]]:
+        """Yield the handler's arguments for each row."""
+
+    def ids(self) -> list[str | int]:
+        """Return each row's value in the id column."""
+
+    def stored(self) -> Iterator[Mapping[str, Any]]:
+        """Yield the rows to submit with `definition`."""
+
+    def blobs(self) -> Iterator[Blob]:
+        """Yield the attachments that those rows refer to."""
+
+    def preview(self) -> FilePreview:
+        """Return the start of the rows that the batch has."""

@@ -1,0 +1,167 @@
+"""Give an upload to the planner of `batch run`, with the scheduler's handlers or with what its workers have told."""
+
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.config.file import Config
+from wsaios.kernel.blobs import Blob
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.message import option, spell
+from wsaios.kernel.task import MODEL
+from wsaios.scheduler.planning.batch_definitions import no_effect
+from wsaios.scheduler.planning.batch_options import OPTIONS, check_options
+from wsaios.scheduler.planning.template import Template
+from wsaios.sdk.batch.on_workers import refuse_untyped
+from wsaios.sdk.batch.plan import PROMPT_OPTIONS, prepare
+from wsaios.sdk.batch.request import BatchRequest
+from wsaios.sdk.batch.rows.prompts import Prompts
+from wsaios.sdk.batch.rows.reader import InputEntry, entries, text_column, wanted_columns
+from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
+from wsaios.sdk.batch.supplied import Supplied
+from wsaios.sdk.embedded.view import SchedulerView
+from wsaios.sdk.handler_info import function_stand_in, model_stand_in
+from wsaios.sdk.registry import Registry
+from wsaios.server.access.caller import is_offered
+from wsaios.server.attachments import UploadedAttachments
+from wsaios.server.rest.batch_models import FilePreview, UploadForm
+from wsaios.server.rest.spelling import field_spelling
+from wsaios.server.uploaded_file import UploadedFile
+from wsaios.tables.source import InputTable
+
+MAX_ID_LENGTH: Final = 256
+_SEARCHED_ROWS: Final = 100
+_SHOWN_ROWS: Final = 5
+_SHOWN_CHARS: Final = 500
+
+
+class UploadPlan:
+    """A checked upload, as it is submitted. Creating it and its methods read the file, and block.
+
+    Raises:
+        InvalidInput, InputError: the file cannot become a batch with these options.
+        NotPossible: the file's cells are text, and no worker has told the types of the arguments yet.
+    """
+
+    def __init__(self, view: SchedulerView, form: UploadForm) -> None:
+        file, registry, notes = UploadedFile(form.file, form.name), _registry(view, form), list[str]()
+        attachments = None
+        if form.attach:
+            attachments = UploadedAttachments(form.attach, file.name, form.attachments, view.max_payload_bytes)
+        supplied = Supplied(rows=file, registry=registry, attachments=attachments)
+        self._plan = plan = prepare(_request(form, registry), Path(), _ignore, _ignore, notes.append, supplied)
+        if form.handler not in view.registry.handlers:
+            info = view.describe(form.handler)
+            if info.model is None and not info.known:
+                refuse_untyped(form.handler, plan.table.kind)
+        file.is_checked = True
+        self.id_column, self.count = plan.request.id_column, plan.checked.rows
+        self.notes = _spelled(notes)
+        self.definition = definition_options(plan.intake, plan.request.then)
+        stores = plan.request.store_columns
+        if stores is None and not self.definition:
+            lacking = (each.columns.keys() != each.arguments.keys() for each in self._entries())
+            stores = form.expect is not None or any(lacking)
+        self.definition |= {"store_columns": True} if stores else {}
+
+    @property
+    def meta(self) -> dict[str, Any]:
+        """What the batch records. Viewers read it, so it lacks the note that quotes expected answers."""
+        plan, meta = self._plan, dict[str, Any]()
+        if plan.trial is not None:
+            meta = plan.meta() | {"file": plan.file.path.name, "name": None, "key": None}
+        meta["notes"] = _spelled(plan.table.notes) or None
+        return {name: value for name, value in meta.items() if value is not None}
+
+    def __iter__(self) -> Iterator[dict[str, Any]]:
+        return (entry.arguments for entry in self._entries())
+
+    def ids(self) -> list[str | int]:
+        """Return each row's value in the id column."""
+        ids = list(self._plan.row_ids())
+        for number, each in zip(self._plan.numbers, ids, strict=True):
+            if len(str(each)) > MAX_ID_LENGTH:
+                reason = f"an id may have at most {MAX_ID_LENGTH} characters"
+                raise InputError(self._plan.file.name, f"row {number}", reason)
+        return ids
+
+    def stored(self) -> Iterator[Mapping[str, Any]]:
+        """Yield the rows to submit with `definition`."""
+        yield from stored_rows(self._entries(), self._plan.intake) if self.definition else self
+
+    def blobs(self) -> Iterator[Blob]:
+        """Yield the content of the rows' attachments, each once."""
+        return self._plan.blobs()
+
+    def preview(self) -> FilePreview:
+        """Return the start of the rows that the batch has."""
+        return _preview(self._plan.table, self.count)
+
+    def _entries(self) -> Iterator[InputEntry]:
+        return entries(self._plan.table.rows(), self._plan.intake)
+
+
+def preview_file(form: UploadForm) -> FilePreview:
+    """Return the start of the table that a run would read for the columns that the form names so far. Blocks."""
+    template, id_column = form.options.get("prompt"), form.options.get("id_column")
+    prompts = template and Prompts(embeds=False, template=Template.parse(template, "prompt", allow_constant=True))
+    wanted = (*wanted_columns(form.mapping, id_column, frozenset(), None, prompts), *form.attach)
+    table = UploadedFile(form.file, form.name).table(form.reading, wanted, text_column(wanted, id_column))
+    return _preview(table, _SEARCHED_ROWS)
+
+
+def _preview(table: InputTable, count: int) -> FilePreview:
+    def text(value: object) -> str:
+        return (value if isinstance(value, str) else msgspec.json.encode(value).decode())[:_SHOWN_CHARS]
+
+    rows = [row.values for row in islice(table.rows(), min(count, _SEARCHED_ROWS))]
+    columns = list(dict.fromkeys(name for row in rows for name in row))
+    shown = [[text(row.get(name, "")) for name in columns] for row in rows[:_SHOWN_ROWS]]
+    return FilePreview(columns, shown, _spelled(table.notes), table.kind, table.digest)
+
+
+def _request(form: UploadForm, registry: Registry) -> BatchRequest:
+    """Return the request for a form. Unlike `request_of`, this takes no option that names a file or a module."""
+    name, spec = form.handler.removeprefix(MODEL), registry.specs[form.handler]
+    is_model = form.handler.startswith(MODEL) and (name in registry.models.served or spec.model is not None)
+    options = {each: form.options.get(each) for each in OPTIONS}
+    if not is_model and (unused := [each for each in PROMPT_OPTIONS if options[each] is not None]):
+        raise no_effect(min(unused), "applies only to a model")
+    if form.expect is not None and options["store_columns"] is False:
+        reason = "the rows are graded from their stored columns; leave out " + option("store_columns")
+        raise InvalidInput(option("expect"), reason, code="conflict")
+    options |= {"model": name} if is_model else {"handler": form.handler}
+    options |= {each: getattr(form, each) for each in ("reading", "then", "attach", "limit", "sample", "expect")}
+    options |= {"source": "", "out": "", "mapping": dict(form.mapping.pairs)}
+    return BatchRequest(**check_options(options, BatchRequest))
+
+
+def _registry(view: SchedulerView, form: UploadForm) -> Registry:
+    """Return the scheduler's handlers that a form names, with stand-ins for those that only workers have."""
+    own, registry = view.registry, Registry(Config(Path(), payloads=view.config.payloads), {}, view.log)
+    later = (name for name in form.then if name in own.specs and is_offered(own.specs[name]))
+    for name in dict.fromkeys((form.handler, *later)):
+        short = name.removeprefix(MODEL)
+        if (handler := own.handlers.get(name)) is not None:
+            registry.handlers.put_back(name, handler)
+            if name.startswith(MODEL) and short in own.models.served:
+                registry.models.served[short] = own.models.served[short]
+        elif (info := view.describe(name)).model is None:
+            batched = info.fields is not None
+            registry.handlers.add(name, function_stand_in(info, batched=batched), batched=batched)
+        else:
+            model = registry.models.served[short] = own.models.build(short, model_stand_in(info))
+            registry.handlers.add(name, model, batched=True)
+        registry.specs[name] = own.specs[name]
+    return registry
+
+
+def _spelled(notes: list[str]) -> list[str]:
+    return [spell(each, field_spelling) for each in notes]
+
+
+def _ignore(_size_bytes: int) -> None:
+    """Show no progress."""

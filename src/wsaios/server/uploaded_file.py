@@ -1,0 +1,88 @@
+"""An uploaded file as the source of a batch, with the bounds on what it may cost the server."""
+
+import zipfile
+from collections.abc import Iterator, Sequence
+from itertools import accumulate
+from pathlib import Path
+from typing import IO, Final
+
+import msgspec
+
+from wsaios.kernel.codec.text import storable
+from wsaios.kernel.errors import InputError
+from wsaios.server.rest.row_work import bounded_calls
+from wsaios.tables.content import Content, OnBytes
+from wsaios.tables.formats.rows import Row
+from wsaios.tables.options import TableOptions
+from wsaios.tables.source import InputTable, Source
+
+MAX_ROWS: Final = 1_000_000
+MAX_EXPANDED_BYTES: Final = 256 << 20
+MAX_JSON_BYTES: Final = 512 << 20
+"""The limit on all rows as JSON, in which each row repeats the names of the columns."""
+
+
+class UploadedFile(Source):
+    """The server's own copy of a file. Its name is only shown, and is never opened.
+
+    Until `is_checked` is set, reading its rows enforces the bounds, and each pass must stay in one thread.
+    """
+
+    def __init__(self, file: IO[bytes], name: str) -> None:
+        """Read the file once. Raises `InputError` if it is empty, or expands to too much."""
+        name = storable(name)
+        super().__init__(name, Path(name), Content(file, name))
+        if not self.size_bytes:
+            raise InputError(name, "", "the file has no data rows")
+        _check_expanded_size(self.content)
+        self.max_bytes = MAX_EXPANDED_BYTES
+        self.is_checked = False
+        self._digest = super().digest()
+
+    def digest(self) -> str:
+        """Return the digest of the copy, which cannot change."""
+        return self._digest
+
+    def table(
+        self,
+        options: TableOptions,
+        wanted: Sequence[str],
+        text_column: str,
+        *,
+        only_wanted: bool = False,  # noqa: ARG002  # a file is read whole
+    ) -> InputTable:
+        """Return its table."""
+        return _BoundedTable(self, options, wanted, text_column)
+
+
+class _BoundedTable(InputTable):
+    _source: UploadedFile
+
+    def rows(self, on_bytes: OnBytes | None = None) -> Iterator[Row]:
+        rows = super().rows(on_bytes)
+        return rows if self._source.is_checked else self._bounded(rows)
+
+    def _bounded(self, rows: Iterator[Row]) -> Iterator[Row]:
+        size_bytes = 0
+        for count, row in enumerate(bounded_calls(rows), 1):
+            if count > MAX_ROWS:
+                raise InputError(self.name, "", f"an upload may have at most {MAX_ROWS:,} rows")
+            size_bytes += len(msgspec.json.encode(row.values))
+            if size_bytes > MAX_JSON_BYTES:
+                reason = f"the rows of an upload may have at most {MAX_JSON_BYTES >> 20} MiB as JSON"
+                raise InputError(self.name, "", reason)
+            yield row
+
+
+def _check_expanded_size(content: Content) -> None:
+    """Refuse a small gzip file or workbook that expands to a huge one."""
+    too_large = any(size > MAX_EXPANDED_BYTES for size in accumulate(map(len, content.chunks())))
+    if not too_large:
+        with content.open() as stream:
+            try:
+                with zipfile.ZipFile(stream) as archive:
+                    too_large = sum(each.file_size for each in archive.infolist()) > MAX_EXPANDED_BYTES
+            except (zipfile.BadZipFile, ValueError, NotImplementedError):
+                return
+    if too_large:
+        raise InputError(content.name, "", f"an upload may expand to at most {MAX_EXPANDED_BYTES >> 20} MiB")
