@@ -114,6 +114,10 @@ class SimLedger:
             raise Fenced(self.name, self._epoch)
         return batch_id not in self.tables.unfinished() and self.tables.batches.pop(batch_id, None) is not None
 
+    def erase_deleted(self, *, compact: bool) -> bool:
+        """Do nothing: there are no files."""
+        return True
+
     def reads(self) -> Reads:
         """Return a new reader, which is closed together with the ledger."""
         reader = SimReads(self.name, self.tables)

@@ -294,6 +294,10 @@ class SimReads:
         """Answer one of the core's queries."""
         return answer(self._read(), question)
 
+    def latest_us(self) -> int:
+        """Return the latest time that the ledger has recorded."""
+        return self._read().clock_us
+
     def totals(self) -> Totals:
         """Return the task and run counts by state, and the paused keys. The size on disk is always 0."""
         tables = self._read()

@@ -1,5 +1,8 @@
-"""``wsaios ledger``: check, back up, copy and prune a ledger."""
+"""``wsaios ledger``: check, back up, restore, copy, prune and repair a ledger."""
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import timedelta
 from typing import Annotated
 
 import typer
@@ -8,9 +11,12 @@ from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import OK, SOME_FAILED
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import print_json, print_lines
+from wsaios.cli.terminal.streams import print_stderr
 from wsaios.system import shell
 
-ledger_app = typer.Typer(name="ledger", help="Check, back up, copy and prune a ledger.", no_args_is_help=True)
+ledger_app = typer.Typer(
+    name="ledger", help="Check, back up, restore, copy, prune and repair a ledger.", no_args_is_help=True
+)
 
 
 @ledger_app.command()
@@ -36,26 +42,62 @@ def backup(
 ) -> None:
     """Write a snapshot of the ledger, as of the start of the command, to a file. A scheduler may keep running."""
     with reporting_errors(as_json=as_json):
+        from wsaios.bootstrap.ledgers import ledger_url
+        from wsaios.ledger.location import locate
         from wsaios.sdk.admin.maintenance import backup as copied
-        from wsaios.sdk.progress.displays import progress_for
 
-        progress, begun = progress_for(quiet=as_json), False
-
-        def advance(done: int, total: int) -> None:
-            nonlocal begun
-            if not begun:
-                progress.phase("copy", total)
-                begun = True
-            progress.advance(done)
-
-        try:
+        with _copy_progress(quiet=as_json) as advance:
             size = copied(ledger, file, advance)
-        finally:
-            progress.close()
+        restoring = f"wsaios ledger restore {shell.quote(file)} --ledger {shell.quote(locate(ledger_url(ledger)).name)}"
         if as_json:
             print_json({"file": file, "bytes": size})
         else:
             print_lines([f"{file}: {size:,} bytes; verify it with `wsaios ledger check --ledger {shell.quote(file)}`"])
+            print_lines([f"to restore it, do not copy it over the ledger, but run `{restoring}`"])
+        raise typer.Exit(OK)
+
+
+@ledger_app.command()
+def restore(
+    file: Annotated[str, typer.Argument(metavar="FILE", help="A backup, which is left as it is.")],
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Replace the ledger with a backup, and keep the replaced ledger beside it. No scheduler may be running.
+
+    Work that finished after the backup was made is unfinished again, and runs again.
+    """
+    with reporting_errors(as_json=as_json):
+        from wsaios.sdk.admin.maintenance import restore as restored
+
+        with _copy_progress(quiet=as_json) as advance:
+            kept = restored(ledger, file, advance)
+        if as_json:
+            print_json({"file": file, "replaced": kept and str(kept)})
+        else:
+            print_lines([f"{file} is restored" + (f"; the replaced ledger is kept as {kept}" if kept else "")])
+        raise typer.Exit(OK)
+
+
+@ledger_app.command("repair-clock")
+def repair_clock(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Set the ledger's time back to this machine's, after a scheduler ran with a clock that was ahead.
+
+    First make sure that the clock is right now. No scheduler may be running.
+    """
+    with reporting_errors(as_json=as_json):
+        from wsaios.kernel.views import amount
+        from wsaios.sdk.admin.maintenance import repair_clock as repaired
+
+        ahead_us, tasks = repaired(ledger)
+        if as_json:
+            print_json({"ahead_s": ahead_us / 1e6, "tasks": tasks})
+        elif ahead_us:
+            ahead = timedelta(seconds=ahead_us // 1_000_000)
+            print_lines([f"the ledger's time is set back by {ahead}, and with it {amount(tasks, 'waiting task')}"])
+        else:
+            print_lines(["the ledger's time is not ahead of the clock"])
         raise typer.Exit(OK)
 
 
@@ -109,7 +151,9 @@ def prune(
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Delete old finished work, except the rows of kept batches.
+    """Delete old finished work, except the rows of kept batches, and give the space back.
+
+    A SQLite ledger is rewritten, so that its files hold no deleted text. That needs free space of twice its size.
 
     No scheduler may be running; a running scheduler prunes automatically.
 
@@ -117,11 +161,34 @@ def prune(
     """
     with reporting_errors(as_json=as_json):
         from wsaios.kernel.views import amount
+        from wsaios.sdk.admin.maintenance import compact
         from wsaios.sdk.admin.maintenance import prune as pruned
 
         rows = pruned(ledger, older_than_days)
+        if advice := compact(ledger):
+            print_stderr(advice)
         if as_json:
             print_json({"rows": rows})
         else:
             print_lines([f"{amount(rows, 'row')} removed"])
         raise typer.Exit(OK)
+
+
+@contextmanager
+def _copy_progress(*, quiet: bool) -> Iterator[Callable[[int, int], None]]:
+    """Yield a function that shows how many bytes of a total have been copied."""
+    from wsaios.sdk.progress.displays import progress_for
+
+    progress, begun = progress_for(quiet=quiet), False
+
+    def advance(done: int, total: int) -> None:
+        nonlocal begun
+        if not begun:
+            progress.phase("copy", total)
+            begun = True
+        progress.advance(done)
+
+    try:
+        yield advance
+    finally:
+        progress.close()

@@ -28,6 +28,7 @@ POSTGRES_ONLY = {
     "ends_of_steps",
     "arguments_and_result",
     "copy_ids_raise",
+    "id_high_of",
     "day_count",
     "day_drop",
     "day_fold",

@@ -10,6 +10,7 @@ from wsaios.cli.flags import flag_spelling
 from wsaios.cli.options import BatchArgument, JsonOption, LedgerOption, LimitOption
 from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import print_json, print_lines
+from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.views import amount
 
 batch = typer.Typer(name="batch", help="Run a file through a model or a handler.", no_args_is_help=True)
@@ -74,17 +75,29 @@ def cancel(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
 
 
 @batch.command()
-def delete(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Delete a finished batch with its rows, results and attachments. Output files stay.
+def delete(
+    batch_ids: Annotated[list[str], typer.Argument(metavar="ID...", help="The ids of one or more batches.")],
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Delete finished batches with their rows, results and attachments. Output files stay.
 
-    A later run pays again for the answers that no other batch has.
+    A later run pays again for the answers that no other batch has. With --json, each batch gets one line.
     """
+    from wsaios.sdk.admin.maintenance import compact
+
     with open_client(ledger, as_json=as_json) as client:
-        view = client.delete_batch(batch_id)
-        if as_json:
-            print_json({"id": batch_id, "deleted": view.rows})
-        else:
-            print_lines([f"{batch_id}: deleted with {amount(view.rows, 'row')}"])
+        # So that a mistyped id or an unfinished batch stops the command before anything is deleted.
+        views = [client.batch_status(batch_id) for batch_id in dict.fromkeys(batch_ids)]
+        for view in sorted(views, key=lambda view: view.finished):
+            rows = client.delete_batch(view.id).rows
+            if as_json:
+                print_json({"id": view.id, "deleted": rows})
+            else:
+                print_lines([f"{view.id}: deleted with {amount(rows, 'row')}"])
+        if advice := compact(ledger):
+            print_stderr(advice)
 
 
 @batch.command()

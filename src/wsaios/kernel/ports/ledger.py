@@ -532,6 +532,9 @@ class Reads(Protocol):
     def asked(self, question: Query) -> Answer:
         """Answer one of the core's queries as of the latest commit."""
 
+    def latest_us(self) -> int:
+        """Return the latest time that the ledger has recorded."""
+
     def totals(self) -> Totals:
         """Return counts over the whole ledger. This may be slow on a large one."""
 
@@ -614,6 +617,19 @@ class Ledger(Protocol):
 
         Raises:
             Fenced: this owner's epoch has ended.
+        """
+
+    def erase_deleted(self, *, compact: bool) -> bool:
+        """Remove the copies of deleted rows from the ledger's own files. Return False if a reader prevents that now.
+
+        With `compact`, also rewrite the ledger without its free space, unless it is so large that commits would wait
+        for long.
+        """
+
+    def set_time_back(self, now_us: int) -> int:
+        """Set the ledger's time back to `now_us`, and return the number of waiting tasks that were moved with it.
+
+        No core may be running on the ledger.
         """
 
     def reads(self) -> Reads:

@@ -143,6 +143,16 @@ class PostgresLedger:
             owned = self._require_session()
             return self._run(owned, owned.pruner.delete_batch(self._epoch, batch_id))
 
+    def erase_deleted(self, *, compact: bool) -> bool:  # noqa: ARG002  # see `Ledger.erase_deleted`
+        """Do nothing: the server's files are its operator's."""
+        return True
+
+    def set_time_back(self, now_us: int) -> int:
+        """Set the ledger's time back. See `Ledger.set_time_back`."""
+        with self._mutex:
+            owned = self._require_session()
+            return self._run(owned, self._set_time_back(owned.session, now_us))
+
     def reads(self) -> Reads:
         """Return a read-only view of the ledger, which does not have to be opened first. All callers share one view.
 
@@ -221,6 +231,18 @@ class PostgresLedger:
             if owned.writer.checkpoints:
                 done.saved |= await owned.lookups.payloads("checkpoints_of", some)
         return done
+
+    async def _set_time_back(self, session: Session, now_us: int) -> int:
+        await session.change("commit_begin", {})
+        try:
+            await self._renew(session)
+            moved = await session.change("waits_set_back", {"now_us": now_us})
+            await session.change("clock_set_back", {"now_us": now_us})
+            await session.change("commit_end", {})
+        except BaseException:
+            await rollback(session)
+            raise
+        return moved
 
     async def _renew(self, session: Session) -> None:
         began_s = time.monotonic()

@@ -124,6 +124,9 @@ class Partitions:
                 return removed, first_id(day)
         if not incremental or clock_us - before_us < SHORT_RETENTION_US:
             return removed, _ID_MAX
+        if await self._session.value("id_high_of") >= first_id(day_of(clock_us) + 2):
+            # After a start with a clock that was ahead, ids no longer tell the day, so no partition would expire.
+            return removed, _ID_MAX
         return removed, first_id(max(0, day_of(before_us - GRACE_US)))
 
     def discard_count(self) -> None:

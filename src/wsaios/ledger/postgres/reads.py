@@ -89,6 +89,10 @@ class PostgresReads:
         """Answer a ledger query as of the last commit."""
         return self._run(lambda session: async_reads.asked(session, query))
 
+    def latest_us(self) -> int:
+        """Return the latest time that the ledger has recorded."""
+        return int(self._run(lambda session: session.value("clock_of")))
+
     def totals(self) -> Totals:
         """Return the task and run counts by state, the size on disk, and the paused scopes."""
         return self._run(async_reads.totals)

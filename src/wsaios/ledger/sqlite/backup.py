@@ -11,15 +11,16 @@ import apsw
 
 from wsaios.kernel.errors import InvalidInput, LedgerBroken
 from wsaios.ledger.location import Location, files_of, resolve_path
-from wsaios.ledger.sqlite.connection import connect_reader, translated
+from wsaios.ledger.sqlite.connection import connect_reader, to_ledger_error, translated
+from wsaios.ledger.sqlite.erasing import used_bytes
 from wsaios.ledger.sqlite.schema import APPLICATION_ID, reject_unfinished_copy
 from wsaios.system import files
 
 Advance = Callable[[int, int], None]
-STEP_PAGES: Final = 256
 PAUSE_S: Final = 0.005
-_SYNC_STEPS: Final = 32
-_CACHE_KIB: Final = 2048
+_STEP_BYTES: Final = 1 << 20
+_SYNC_BYTES: Final = 32 << 20
+_REPORT_INSTRUCTIONS: Final = 100
 _PARTIAL: Final = ".partial"
 _LOGS: Final = ("-wal", "-journal")
 
@@ -46,8 +47,13 @@ def backup(location: Location, file: str, advance: Advance) -> int:
             reject_unfinished_copy(source, location.name)
         partial = _with_suffix(target, _PARTIAL)
         with _temporary_file(partial) as fd:
-            with translated(str(target)):
+            try:
                 _copy(source, partial, fd, advance)
+            except apsw.Error as error:
+                at_fault = location.name if isinstance(error, apsw.CorruptError) else str(target)
+                raise to_ledger_error(at_fault, error) from error
+            except OSError as error:
+                raise InvalidInput("FILE", f"cannot write {partial}: {error.strerror}") from error
             _publish(partial, target)
     finally:
         source.close(force=True)
@@ -92,6 +98,7 @@ def _temporary_file(partial: Path) -> Iterator[int]:
         yield fd
     finally:
         files.remove(partial)
+        files.remove(_with_suffix(partial, "-journal"))
         os.close(fd)
 
 
@@ -121,33 +128,31 @@ def _is_same_file(fd: int, path: Path) -> bool:
 
 
 def _copy(source: apsw.Connection, partial: Path, fd: int, advance: Advance) -> None:
-    """Copy one snapshot of the ledger in small steps, then sync it to disk."""
-    made = apsw.Connection(str(partial))
-    try:
-        # An interrupted backup is discarded, so it needs no journal. This function syncs the file itself.
-        made.pragma("journal_mode", "OFF")
-        made.pragma("synchronous", "OFF")
-        made.pragma("cache_size", -_CACHE_KIB)
-        # Hold a read transaction; otherwise every commit by the owner would restart the backup.
-        with source:
-            source.pragma("schema_version")  # the first read fixes the snapshot
-            size = int(source.pragma("page_size") or 0)
-            with made.backup("main", source, "main") as work:
-                steps = 0
-                while not work.step(STEP_PAGES):
-                    steps += 1
-                    advance(size * (work.page_count - work.remaining), size * work.page_count)
-                    if not steps % _SYNC_STEPS:
-                        # Sync as we go, so that one large final sync does not delay the owner's commits.
-                        files.sync_data(fd)
-                    time.sleep(PAUSE_S)
-                advance(size * work.page_count, size * work.page_count)
-    finally:
-        made.close(force=True)
-    try:
-        files.sync_data(fd)
-    except OSError as error:
-        raise InvalidInput("FILE", f"cannot write {partial}: {error.strerror}") from error
+    """Write the rows of one snapshot of the ledger to a new file, and sync it to disk.
+
+    Unlike a copy of the pages, the file has nothing of deleted rows. It is also not in write-ahead mode, which is how
+    `connect` recognizes a backup that was copied over a ledger.
+    """
+    total, reported, synced = used_bytes(source), 0, 0
+
+    def report() -> bool:
+        nonlocal reported, synced
+        written = os.fstat(fd).st_size
+        if written - reported >= _STEP_BYTES:
+            reported = written
+            advance(min(written, total), total)
+            if written - synced >= _SYNC_BYTES:
+                # Sync as we go, so that one large final sync does not delay the owner's commits.
+                synced = written
+                files.sync_data(fd)
+            time.sleep(PAUSE_S)
+        return False
+
+    source.pragma("query_only", value=False)  # the connection itself stays read-only
+    source.set_progress_handler(report, _REPORT_INSTRUCTIONS)
+    source.execute("VACUUM INTO ?", (str(partial),))
+    advance(total, total)
+    files.sync_data(fd)
 
 
 def _publish(partial: Path, target: Path) -> None:

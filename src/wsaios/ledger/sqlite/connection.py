@@ -11,15 +11,18 @@ import msgspec
 
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, OperatorError
 from wsaios.ledger.sqlite.forks import inherited, register
-from wsaios.system import files
+from wsaios.system import files, shell
 
 Synchronous = Literal["FULL", "NORMAL", "OFF"]
 BUSY_MS: Final = 5_000
 CHECKPOINT_PAGES: Final = 4_000
 _CACHE_KIB: Final = 16_384
+_MODE_OFFSET: Final = 18
+_WITHOUT_LOG: Final = b"\x01\x01"
+"""What a file's header has at `_MODE_OFFSET` until it is switched to write-ahead logging."""
 _TRANSLATIONS: Final[tuple[tuple[type[apsw.Error], type[LedgerBroken | LedgerUnavailable], str], ...]] = (
     (apsw.NotADBError, LedgerBroken, "it is not a SQLite database; choose another file"),
-    (apsw.CorruptError, LedgerBroken, "the file is damaged; restore it from a backup"),
+    (apsw.CorruptError, LedgerBroken, "the file is damaged; restore it from a backup with `wsaios ledger restore`"),
     (apsw.ConstraintError, LedgerBroken, "a database constraint was violated; nothing was written"),
     (apsw.FullError, LedgerUnavailable, "the disk is full; free some space and start again"),
     (apsw.ReadOnlyError, LedgerUnavailable, "it cannot be written; check the permissions of the file and its folder"),
@@ -47,6 +50,7 @@ def connect(path: Path | None, synchronous: Synchronous = "FULL") -> apsw.Connec
         raise
     # On macOS a plain fsync leaves the data in the drive's cache. Other systems ignore this.
     connection.pragma("fullfsync", value=True)
+    connection.pragma("secure_delete", value=True)
     connection.pragma("cache_size", -_CACHE_KIB)
     connection.pragma("temp_store", "MEMORY")
     connection.pragma("mmap_size", 0)
@@ -127,9 +131,26 @@ def _open(path: Path, flags: int = apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN
     if inherited(path):
         reason = "this process was forked while the file was open and cannot use it; use it in a new process"
         raise LedgerUnavailable(str(path), reason)
+    if _has_foreign_log(path):
+        command = f"wsaios ledger restore BACKUP --ledger {shell.quote(str(path))}"
+        reason = f"a backup was copied over it, and {path.name}-wal belongs to the replaced ledger; run: {command}"
+        raise LedgerBroken(str(path), reason)
     connection = apsw.Connection(str(path), flags=flags)
     register(connection, path)
     return connection
+
+
+def _has_foreign_log(path: Path) -> bool:
+    """Return whether the file is a backup, which has never had a log, beside a log that SQLite would apply to it."""
+    with suppress(OSError, apsw.Error):  # without a log there is no mix, and opening the file reports the rest
+        if Path(f"{path}-wal").stat().st_size:
+            # Through SQLite, because closing any other descriptor would release this process's locks on the file.
+            file = apsw.VFSFile("", str(path), [apsw.SQLITE_OPEN_MAIN_DB | apsw.SQLITE_OPEN_READONLY, 0])
+            try:
+                return file.xRead(len(_WITHOUT_LOG), _MODE_OFFSET) == _WITHOUT_LOG
+            finally:
+                file.xClose()
+    return False
 
 
 def _check_folder(ledger: str, folder: Path, error: apsw.Error) -> None:

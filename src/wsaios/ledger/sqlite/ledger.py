@@ -24,6 +24,7 @@ from wsaios.ledger.ownership import Holder, OwnerLock, current_holder
 from wsaios.ledger.prepared import PreparedCommit, prepare
 from wsaios.ledger.sqlite.commit import CommitWriter
 from wsaios.ledger.sqlite.connection import (
+    BUSY_MS,
     Synchronous,
     connect,
     connect_reader,
@@ -31,6 +32,7 @@ from wsaios.ledger.sqlite.connection import (
     translated,
     write_transaction,
 )
+from wsaios.ledger.sqlite.erasing import SMALL_BYTES, empty_log, rewrite, used_bytes
 from wsaios.ledger.sqlite.lookups import SqliteLookups
 from wsaios.ledger.sqlite.pruning import Pruner, find_inconsistencies
 from wsaios.ledger.sqlite.reads import SqliteReads
@@ -44,6 +46,7 @@ _TASKS: Final = msgspec.json.Decoder(list[Task])
 _RUNS: Final = msgspec.json.Decoder(list[Run])
 _IDS: Final = msgspec.json.Decoder(list[int])
 _FACTS: Final = msgspec.json.Decoder(list[tuple[str, str, str]])
+_READER_WAIT_MS: Final = 250
 _GONE: Final = "the file was removed, moved or replaced while it was in use; restore it if you can, and start again"
 
 
@@ -95,6 +98,8 @@ class SqliteLedger:
         self._holder: Holder | None = None
         self._session: _Session | None = None
         self._epoch = 0
+        self._has_deleted = False
+        """Whether content has been deleted since the file was last rewritten."""
         self._file: tuple[int, int] | None = None
         self._readers: WeakSet[SqliteReads] = WeakSet()
 
@@ -112,11 +117,13 @@ class SqliteLedger:
 
     def prepare(self, batch: Commit) -> Callable[[], Committed]:
         """Serialize a commit without I/O, and return a function that writes it and answers its queries."""
+        if batch.erased or batch.purged or any(change.value is None for change in batch.records):
+            self._has_deleted = True
         return partial(self._commit, prepare(self.name, batch, MAKERS))
 
     def commit(self, batch: Commit) -> Committed:
         """Write a commit atomically and durably, then answer its queries."""
-        return self._commit(prepare(self.name, batch, MAKERS))
+        return self.prepare(batch)()
 
     def reopen(self, now_us: int) -> RecoveryState:
         """Reload the state after a failed commit, under the same lock and a new epoch."""
@@ -145,7 +152,9 @@ class SqliteLedger:
         with self._mutex:
             session = self._require_session()
             with translated(self.name):
-                return session.pruner.prune(self._epoch, before_us, rows, held)
+                removed = session.pruner.prune(self._epoch, before_us, rows, held)
+            self._has_deleted |= removed > 0
+            return removed
 
     def delete_batch(self, batch_id: int) -> bool:
         """Delete the record of a finished batch. See `Ledger.delete_batch`."""
@@ -153,6 +162,31 @@ class SqliteLedger:
             session = self._require_session()
             with translated(self.name):
                 return session.pruner.delete_batch(self._epoch, batch_id)
+
+    def erase_deleted(self, *, compact: bool) -> bool:
+        """Empty the log; with `compact`, first rewrite a small ledger. See `Ledger.erase_deleted`."""
+        with self._mutex, translated(self.name):
+            connection = self._require_session().connection
+            if compact:
+                self._rewrite_if_small(connection)
+            return empty_log(connection, _READER_WAIT_MS)
+
+    def compact(self) -> bool:
+        """Rewrite a ledger of any size without its free space. Return False if a reader keeps the old pages in use."""
+        with self._mutex, translated(self.name):
+            connection = self._require_session().connection
+            rewrite(connection)
+            return empty_log(connection, BUSY_MS)
+
+    def set_time_back(self, now_us: int) -> int:
+        """Set the ledger's time back. See `Ledger.set_time_back`."""
+        with self._mutex, translated(self.name):
+            connection = self._require_session().connection
+            with write_transaction(connection):
+                connection.execute(self._sql["waits_set_back"], {"now_us": now_us})
+                moved = connection.changes()
+                connection.execute(self._sql["clock_set_back"], {"now_us": now_us})
+            return moved
 
     def reads(self) -> Reads:
         """Return a read-only view of the ledger. A ledger in a file does not have to be opened first.
@@ -203,10 +237,11 @@ class SqliteLedger:
                         self._failpoint("close.begin")
                         session.connection.execute(self._sql["owner_leave"], {"epoch": self._epoch})
                         self._failpoint("close.left")
+                        if self._has_deleted and self._holder is not None and self._holder.kind == "owner":
+                            self._rewrite_if_small(session.connection)
                         # Do not let a reader in another process delay the shutdown; the next owner then truncates the
                         # log.
-                        session.connection.set_busy_timeout(0)
-                        session.connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+                        empty_log(session.connection, 0)
                         self._failpoint("close.emptied")
                 with suppress(apsw.Error):
                     session.connection.close(force=True)
@@ -214,6 +249,11 @@ class SqliteLedger:
             if self._lock is not None and self._holder is not None:
                 release(self._lock)
             self._holder = self._file = None
+
+    def _rewrite_if_small(self, connection: apsw.Connection) -> None:
+        if self._location.path is not None and used_bytes(connection) <= SMALL_BYTES:
+            rewrite(connection)
+            self._has_deleted = False
 
     def _commit(self, batch: PreparedCommit) -> Committed:
         with self._mutex:

@@ -158,6 +158,11 @@ class SqliteReads:
         with self._snapshot():
             return self._lookups.answer(query)
 
+    def latest_us(self) -> int:
+        """Return the latest time that the ledger has recorded."""
+        with self._snapshot() as connection:
+            return int(connection.execute(self._sql["clock_of"]).get)
+
     def totals(self) -> Totals:
         """Return the task and run counts by state, the size on disk, and the paused scopes."""
         with self._snapshot() as connection:

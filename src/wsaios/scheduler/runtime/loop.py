@@ -7,7 +7,7 @@ from typing import Any, Final, TypeVar
 
 from wsaios.kernel.classifier import Fit
 from wsaios.kernel.clock import Clock
-from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotRunning, Unacknowledged, WsaiosError
+from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerUnavailable, NotRunning, Unacknowledged, WsaiosError
 from wsaios.kernel.ports.engine import Ended, Engine, Receipt, Report, Verdict, Work, Yielded
 from wsaios.kernel.ports.events import (
     Barrier,
@@ -24,6 +24,7 @@ from wsaios.kernel.task import Failure
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
+from wsaios.scheduler.runtime.clock_check import check_clock
 from wsaios.scheduler.runtime.commit_pipeline import CommitPipeline, PendingCommit, reports_in
 from wsaios.scheduler.runtime.inbox import Inbox
 from wsaios.scheduler.runtime.lease import Lease
@@ -117,7 +118,7 @@ class Loop:
         self._event_loop, self._event_loop_thread = asyncio.get_running_loop(), threading.get_ident()
         self._thread.start()
         try:
-            opening = await self._thread.call(self._ledger.open, self._clock.now_us(), who)
+            opening = await self._thread.call(self._open, self._clock.now_us(), who)
         except asyncio.CancelledError:
             # The thread goes on opening the ledger, which would then stay locked. The close is not awaited.
             self._thread.call(self._ledger.close).cancel()
@@ -227,6 +228,15 @@ class Loop:
         self._driver = None
         if self.ended is None:
             self._recovery.forget()
+
+    def _open(self, now_us: int, who: str) -> RecoveryState:
+        opening = self._ledger.open(now_us, who)
+        try:
+            check_clock(self.name, opening.clock_us, now_us)
+        except LedgerBroken:
+            self._ledger.close()
+            raise
+        return opening
 
     def _wake(self) -> None:
         waker, self._waker = self._waker, None

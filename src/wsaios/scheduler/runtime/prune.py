@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from wsaios.kernel.clock import Clock
@@ -86,9 +87,14 @@ class Pruning:
             return False
         try:
             await self._round(0, 0, 0.0)
+            if not await self._erase_deleted(compact=True):
+                self._log.warning("a reader keeps a deleted batch in the ledger's files until the next pruning")
         except WsaiosError as error:
             self._log.warning("the rows of a deleted batch will be removed later", reason=str(error))
         return True
+
+    async def _erase_deleted(self, *, compact: bool) -> bool:
+        return await self._loop.run_between_steps(partial(self._ledger.erase_deleted, compact=compact))
 
     async def _round(self, before_us: int, blobs_before_us: int, pause_s: float) -> int:
         total, deleted = 0, _ROWS
@@ -123,6 +129,7 @@ class Pruning:
             try:
                 await self.round()
                 self._done_once = True
+                await self._erase_deleted(compact=False)
             except WsaiosError as error:
                 self._log.warning("pruning failed and will be retried later", reason=str(error))
             await asyncio.sleep(_EVERY_S)

@@ -17,13 +17,22 @@ from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
 from wsaios.inference.models import downloaded
 from wsaios.inference.verify import verify
-from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, ModelUnavailable, WsaiosError
+from wsaios.kernel.errors import (
+    InvalidInput,
+    LedgerBroken,
+    LedgerUnavailable,
+    MissingExtra,
+    ModelUnavailable,
+    WsaiosError,
+)
 from wsaios.kernel.message import option
 from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Overview, amount
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder, holder_of
 from wsaios.ledger.sqlite import SqliteLedger
+from wsaios.scheduler.runtime.clock_check import check_clock
+from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import remote_holder
 from wsaios.system import features, files
@@ -144,12 +153,19 @@ def _overview(url: str, path: Path, wrong: list[Problem]) -> Overview | None:
 def _read_overview(url: str, wrong: list[Problem]) -> Overview | None:
     try:
         with Client(url) as client:
-            return client.overview()
+            overview = client.overview()
+        with reading_of(url) as reads:
+            latest_us = reads.latest_us()
     except WsaiosError as error:
         if isinstance(error, LedgerUnavailable) and error.unmade and not error.schema:
             return None
         wrong.append(_problem_of(error))
         return None
+    try:
+        check_clock(locate(url).name, latest_us, time.time_ns() // 1000)
+    except LedgerBroken as error:
+        wrong.append(_problem_of(error))
+    return overview
 
 
 def _problem_of(error: WsaiosError) -> Problem:

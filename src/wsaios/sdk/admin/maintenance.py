@@ -1,9 +1,10 @@
-"""Back up, prune and read a whole ledger without running a scheduler."""
+"""Back up, restore, prune, repair and read a whole ledger without running a scheduler."""
 
 import asyncio
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from pathlib import Path
 from typing import Final
 
 from wsaios.bootstrap.clock import SystemClock
@@ -13,10 +14,14 @@ from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, N
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.views import amount
-from wsaios.ledger.location import Location, locate
-from wsaios.ledger.postgres.driver.address import dump_command
+from wsaios.ledger.location import Location, is_service, locate
+from wsaios.ledger.postgres.driver.address import dump_command, restore_command
+from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.backup import backup as copy_of_file
+from wsaios.ledger.sqlite.erasing import SMALL_BYTES
+from wsaios.ledger.sqlite.restore import restore as restore_file
 from wsaios.scheduler.planning.calls import seconds
+from wsaios.scheduler.runtime.clock_check import check_clock
 from wsaios.scheduler.runtime.prune import retention_of
 from wsaios.scheduler.runtime.prune_blobs import BlobSweep
 from wsaios.scheduler.runtime.prune_steps import StepSweep
@@ -44,6 +49,68 @@ def backup(ledger: str | None, file: str, advance: Callable[[int, int], None]) -
         raise NotPossible("back up", location.name, "a PostgreSQL ledger", f"run: {dump_command(url, file)}")
     require_file(location)
     return copy_of_file(location, file, advance)
+
+
+def restore(ledger: str | None, file: str, advance: Callable[[int, int], None]) -> Path | None:
+    """Replace a SQLite ledger with a copy of a backup. Return the replaced ledger's new path, if there was one.
+
+    Raises:
+        InvalidInput: the file does not exist, or the ledger address is invalid.
+        NotPossible: a scheduler is running, or the ledger is on PostgreSQL; the message then gives the command.
+        LedgerBroken, LedgerTooNew, LedgerUnavailable: the backup cannot be used, or the ledger cannot be replaced.
+    """
+    url = ledger_url(ledger)
+    location = locate(url)
+    if location.remote:
+        command = restore_command(url, file, time.strftime("wsaios_replaced_%Y%m%d_%H%M%S", time.gmtime()))
+        raise NotPossible("restore", location.name, "a PostgreSQL ledger", f"stop all who use it, and run: {command}")
+    if location.path is None:
+        require_file(location)
+    with _refusing_if_owned("restore", location):
+        return restore_file(location, file, advance)
+
+
+def repair_clock(ledger: str | None) -> tuple[int, int]:
+    """Set the ledger's time back to the clock's. Return how far, in microseconds, and how many tasks moved with it.
+
+    Raises:
+        InvalidInput: the ledger address is invalid.
+        NotPossible: a scheduler is running.
+        LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read or written.
+    """
+    url, clock = ledger_url(ledger), SystemClock()
+    location = locate(url)
+    if not location.remote:
+        require_file(location)
+    with _refusing_if_owned("repair", location), closing(ledger_of(url, Settings(only_client=True))) as store:
+        if location.remote:
+            store.reads().latest_us()  # fails if there is no ledger, which opening would create
+        latest_us = store.open(clock.now_us(), "ledger repair-clock").clock_us
+        now_us = clock.now_us()
+        return (latest_us - now_us, store.set_time_back(now_us)) if latest_us > now_us else (0, 0)
+
+
+def compact(ledger: str | None) -> str:
+    """After a deletion, rewrite a SQLite ledger of any size. Return what the user must still do, or an empty string."""
+    url = ledger_url(ledger)
+    if is_service(url):
+        return ""
+    location = locate(url)
+    if location.remote:
+        return "PostgreSQL keeps deleted text in its files until its operator runs VACUUM FULL, and in its log"
+    remains = "deleted text may remain in the ledger's files"
+    try:
+        with closing(SqliteLedger(url, lock_wait_s=_HOLD_S)) as store:
+            store.open_as_client(SystemClock().now_us(), "ledger compaction")
+            return (
+                "" if store.compact() else f"{remains} while another program reads it; then run `wsaios ledger prune`"
+            )
+    except LedgerOwned:
+        # The scheduler has rewritten a small ledger itself.
+        is_small = location.path is None or location.path.stat().st_size <= SMALL_BYTES
+        return "" if is_small else f"parts of {remains}; stop the scheduler and run `wsaios ledger prune`"
+    except LedgerUnavailable as error:
+        return f"{remains}, because it cannot be rewritten: {error.reason}; then run `wsaios ledger prune`"
 
 
 def prune(ledger: str | None, older_than_days: float | None) -> int:
@@ -98,6 +165,14 @@ def reading_of(ledger: str | None) -> Iterator[Reads]:
         store.close()
 
 
+@contextmanager
+def _refusing_if_owned(verb: str, location: Location) -> Iterator[None]:
+    try:
+        yield
+    except LedgerOwned as error:
+        raise NotPossible(verb, location.name, f"owned by {error.owner}", "stop it and its standbys first") from error
+
+
 def _prune_briefly(url: str, clock: SystemClock, age_s: float | None) -> tuple[int, bool]:
     """Hold the ledger briefly and prune in small steps; return the rows deleted and whether more may remain."""
     store = ledger_of(url, Settings(only_client=True))
@@ -108,6 +183,7 @@ def _prune_briefly(url: str, clock: SystemClock, age_s: float | None) -> tuple[i
         location = locate(url)
         if location.remote:
             _refuse_pending_intake(url, location.name)
+        check_clock(store.name, opening.clock_us, clock.now_us())
         clock.not_before(opening.clock_us)
         retention_us = int((retention_of(opening.facts) if age_s is None else age_s) * 1e6)
         removed, deleted, until_s = 0, _ROWS, time.monotonic() + _HOLD_S

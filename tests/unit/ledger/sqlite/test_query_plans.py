@@ -12,6 +12,8 @@ LARGE = {"live", "outcome", "payload", "checkpoint", "history_part", "link", "id
 WHOLE = {"totals_live", "totals_ended", "checkpoints_any", "copy_counts", "copy_forget_log"}
 # So do the counts of one tenant. A quota bounds the share of the time that it spends on them.
 WHOLE |= {"tenant_live", "tenant_ended", "tenant_bytes"}
+# And the repair of the clock, which runs without a scheduler.
+WHOLE |= {"waits_set_back"}
 STATEMENTS = statements("sqlite", "commit", "lookups", "recovery", "reads", "pruning", "copy")
 MARK = "copy_mark_make"
 SQL = {name: text for name, text in STATEMENTS.items() if not name.startswith("check_") and name not in {*WHOLE, MARK}}

@@ -1,5 +1,6 @@
 """Parse the URL of a PostgreSQL ledger, such as ``postgresql://user@host/database?schema=wsaios``."""
 
+import os
 import re
 import shlex
 from hashlib import md5
@@ -91,15 +92,34 @@ def dump_command(url: str, file: str) -> str:
     Raises:
         InvalidInput: the URL is invalid or has an unsupported option.
     """
-    address = address_of(url)
+    return shlex.join(
+        ["pg_dump", f"--schema={address_of(url).schema}", "--format=custom", f"--file={file}", _for_libpq(url)]
+    )
+
+
+def restore_command(url: str, file: str, kept_as: str) -> str:
+    """Return a shell command that reads the dump `file`, renames the ledger's schema and restores the dump.
+
+    Like `dump_command`, it contains no password.
+    """
+    rename = f'ALTER SCHEMA "{address_of(url).schema}" RENAME TO "{kept_as}"'
+    steps = (
+        ["pg_restore", f"--file={os.devnull}", "--", file],
+        ["psql", "--command", rename, _for_libpq(url)],
+        ["pg_restore", "--single-transaction", f"--dbname={_for_libpq(url)}", "--", file],
+    )
+    return " && ".join(map(shlex.join, steps))
+
+
+def _for_libpq(url: str) -> str:
+    """Return the URL without its password, and without the options that PostgreSQL's own programs do not know."""
     parts = urlsplit(url)
     account, at, hosts = parts.netloc.rpartition("@")
     # pg_dump accepts all libpq options, but reads "+" literally, so spaces must be encoded as %20.
     requested = [(key, value) for key, value in parse_query(parts.query).items() if value and key not in _NOT_DUMPED]
     query = urlencode(requested, quote_via=quote)
     where = f"{account.partition(':')[0]}{at}{hosts}{parts.path}{query and '?'}{query}"
-    words = ["pg_dump", f"--schema={address.schema}", "--format=custom", f"--file={file}", f"postgresql://{where}"]
-    return shlex.join(words)
+    return f"postgresql://{where}"
 
 
 def _overridden(parts: SplitResult, options: dict[str, str]) -> SplitResult:

@@ -195,6 +195,10 @@ DELETE FROM record WHERE (collection, key) IN (
 -- Select the latest time that the ledger has recorded.
 SELECT clock_us FROM owner;
 
+-- name: id_high_of
+-- Select the highest id that the ledger has issued.
+SELECT id_high FROM owner;
+
 -- name: fact_log_forget
 -- Delete the fact log entries that are older than before_us.
 -- Parameters: before_us, limit

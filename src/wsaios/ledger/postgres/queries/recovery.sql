@@ -157,6 +157,21 @@ SELECT day_make(:day::integer);
 -- Parameters: epoch
 UPDATE owner SET clean = clean OR slot <> 0, lease_until_us = NULL WHERE epoch = :epoch::bigint;
 
+-- name: waits_set_back
+-- Before clock_set_back: keep the remaining wait of the retries that a wrong clock has timed, and of the tasks that were
+-- submitted with it for the next day. A later time is more likely to be a date that the submitter named.
+-- Parameters: now_us
+UPDATE live SET due_us = greatest(:now_us::bigint, due_us - (owner.clock_us - :now_us::bigint)) FROM owner
+WHERE due_us > :now_us::bigint AND state IN (1, 4, 5) AND (
+    (state = 4 AND due_us > :now_us::bigint + 86400000000)
+    OR (substring(body::text FROM '[0-9]+')::bigint > :now_us::bigint AND due_us <= owner.clock_us + 86400000000)
+);
+
+-- name: clock_set_back
+-- Set the ledger's time back to now_us.
+-- Parameters: now_us
+UPDATE owner SET clock_us = :now_us::bigint;
+
 -- name: shards_forget
 -- Delete empty shards, except those of unfinished batches. Safe only while no scheduler holds shards in memory.
 DELETE FROM shard WHERE tasks = 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch AND batch.unfinished);

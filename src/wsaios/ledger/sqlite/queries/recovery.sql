@@ -26,6 +26,21 @@ RETURNING epoch, slot, id_high, clock_us;
 -- Parameters: epoch
 UPDATE owner SET clean = 1 WHERE epoch = :epoch AND slot <> 0;
 
+-- name: waits_set_back
+-- Before clock_set_back: keep the remaining wait of the retries that a wrong clock has timed, and of the tasks that were
+-- submitted with it for the next day. A later time is more likely to be a date that the submitter named.
+-- Parameters: now_us
+UPDATE live SET due_us = max(:now_us, due_us - (owner.clock_us - :now_us)) FROM owner
+WHERE due_us > :now_us AND state IN (1, 4, 5) AND (
+    (state = 4 AND due_us > :now_us + 86400000000)
+    OR (body ->> 0 > :now_us AND due_us <= owner.clock_us + 86400000000)
+);
+
+-- name: clock_set_back
+-- Set the ledger's time back to now_us.
+-- Parameters: now_us
+UPDATE owner SET clock_us = :now_us;
+
 -- name: shards_forget
 -- Delete empty shards, except those of unfinished batches. Safe only while no scheduler holds shards in memory.
 DELETE FROM shard WHERE tasks = 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch AND batch.unfinished = 1);

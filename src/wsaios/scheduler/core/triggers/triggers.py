@@ -185,6 +185,9 @@ class TriggerManager:
         when, status, at_us = trigger.spec.when, trigger.status, None
         if trigger.compiled is not None and not status.paused:
             if trigger.compiled.cron is not None:
+                if status.through_us > self._table.now_us:  # the ledger's time has been set back
+                    status.through_us = self._table.now_us
+                    self._registry.touch(trigger)
                 at_us = trigger.compiled.cron.after(status.through_us)
             elif isinstance(when, OnTime) and when.at_us > status.through_us:
                 at_us = when.at_us
