@@ -57,7 +57,9 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
         revision = next(iter(spec.fingerprints), "")
     else:
         revision = fingerprint([model_identity(served), model_revision(served)])
-    info = replace(info, revisions=serving_revisions(name, split_serving(spec.fingerprints)[1]))
+    serving = split_serving(spec.fingerprints)[1]
+    info = replace(info, revisions=serving_revisions(name, serving))
+    settings |= {"cache": True} if serving.cache else {}
     return replace(info, revision=revision, model=settings, known=handler is not None or offer is not None)
 
 

@@ -89,3 +89,17 @@ def test_an_export_over_the_results_keeps_them():
     edited = edit()
     assert "out.backup.csv" in command("export", batch, "--out=out.csv", "--overwrite")
     assert backups() == {"out.backup.csv": edited}
+
+
+@pytest.mark.parametrize("change", ["--limit=1", "--ledger=new.db", "--ledger=other.db", "--system=brief"])
+def test_a_refusal_promises_reuse_only_if_the_ledger_has_answers(service, change):
+    run()
+    run("--ledger=other.db", "--out=other.csv", "--system=other")
+    edit()
+    refusal = run(change, status=2)
+    service.reset()
+    run(change, "--overwrite")
+    assert ("answers are reused" in refusal, "pays for every row" in refusal) == (
+        not service.prompts,
+        bool(service.prompts),
+    )

@@ -64,18 +64,11 @@ def model_revision(model: ServedModel) -> str | None:
 
 
 def serving_revisions(handler: str, serving: Serving) -> dict[str, str]:
-    """Return the revisions of a model's use of the cache and, if it has several endpoints, of those that get calls."""
-    found = {cache_of(handler): "use:on"} if serving.cache else {}
-    if len(serving.endpoints) > 1:
-        weighted = [each for each in serving.endpoints if each.weighted]
-        names, ids = sorted({each.name for each in weighted}), sorted({each.id for each in weighted})
-        found[f"endpoints of {handler}"] = f"{_CHOICE}{fingerprint(names)}/{fingerprint(ids)}"
-    return found
-
-
-def cache_of(handler: str) -> str:
-    """Return the name of the revision that a model has only if it uses the cache."""
-    return f"the cache of {handler}"
+    """Return the revision of which endpoints get a model's calls, by its name; none unless there are several."""
+    weighted = [each for each in serving.endpoints if each.weighted]
+    names, ids = sorted({each.name for each in weighted}), sorted({each.id for each in weighted})
+    revision = f"{_CHOICE}{fingerprint(names)}/{fingerprint(ids)}"
+    return {f"endpoints of {handler}": revision} if len(serving.endpoints) > 1 else {}
 
 
 def chooses_other_models(before: str, now: str) -> bool:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from wsaios.inference.serving.identity import cache_of, changes, chooses_other_models, has_moved
+from wsaios.inference.serving.identity import changes, chooses_other_models, has_moved
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import joined, option
@@ -88,7 +88,7 @@ def describe_cost(plan: BatchPlan, reused: int, asked: int) -> str:
 
 
 def _uses_cache(plan: BatchPlan) -> bool:
-    return any(cache_of(name) in plan.revisions for name in (*plan.request.stages, *plan.request.cheap_handlers))
+    return any(model.cache is not None for model in plan.models.served.values())
 
 
 def describe_usage(usage: Usage, rows: int, before: int) -> str:

@@ -2,12 +2,13 @@
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final, NoReturn
 
 from wsaios.inference.serving.identity import changes
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, WrongVersion
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
 from wsaios.kernel.states import State
@@ -23,6 +24,8 @@ from wsaios.sdk.trial.trial import SAMPLE
 from wsaios.tables.input_file import STANDARD_INPUT
 
 _OUT: Final = option("out")
+_UNKNOWN: Final = "exists, and no batch of this ledger is known to have written it"
+_NO_ANSWERS: Final = "; this ledger has no answers to these requests, so either way pays for every row"
 _MAX_COMPARED: Final = 5
 """How many batches are written again to find the one that wrote a file of which there is no record."""
 
@@ -31,7 +34,7 @@ class OutputGuard:
     """Guards the output files of one run. Call `load`, `check_start`, `started` and `before_install`, in this order.
 
     `batches` are the ledger's accepted batches, newest first. `wrote_files` returns whether the existing files are
-    exactly what a finished batch writes.
+    exactly what a finished batch writes. `answered` returns the rows for which the ledger has answers.
 
     Attributes:
         earlier: The batch that was last run for these files, if the ledger has it.
@@ -43,11 +46,13 @@ class OutputGuard:
         records: WrittenFiles,
         batches: Sequence[BatchView],
         wrote_files: Callable[[BatchView], Awaitable[bool]],
+        answered: Callable[[], Awaitable[Collection[int]]],
     ) -> None:
         self._plan = plan
         self._records = records
         self._batches = batches
         self._wrote_files = wrote_files
+        self._answered = answered
         self._out = str(plan.paths.results)
         self._for_out = [each for each in batches if each.meta.get("out") == self._out]
         self._last = LastRun("", may_replace=False)
@@ -72,9 +77,10 @@ class OutputGuard:
         """Raise `InvalidInput` if the run needs `overwrite`. `found` is the batch that it would continue."""
         if self._plan.request.overwrites:
             return
-        await self._check_files(found, compare=True)
-        if found is None:
-            self._check_functions()
+        async with self._telling_cost(found):
+            await self._check_files(found, compare=True)
+            if found is None:
+                self._check_functions()
 
     async def started(self, batch: Batch) -> None:
         """Record the run. A run that was allowed to overwrite still is when it is resumed."""
@@ -93,7 +99,8 @@ class OutputGuard:
         plan, name = self._plan, encode(batch.id, "batch")
         if not plan.request.overwrites:
             # Comparing would replace the temporary files, and `check_start` has recorded what it recognised.
-            await self._check_files(batch, compare=False)
+            async with self._telling_cost(batch):
+                await self._check_files(batch, compare=False)
         for path in plan.paths.existing():
             is_ours = await self._records.writer(path) or await self._records.writer_elsewhere(path)
             if not is_ours and (copy := await asyncio.to_thread(back_up, path, temp_path(path))):
@@ -101,6 +108,19 @@ class OutputGuard:
         files = [(path, temp_path(path)) for path in (plan.paths.results, plan.paths.errors)]
         written, last = Written(name, str(plan.file.path), batch.rows), LastRun(name, self.is_repeated(batch))
         await self._records.remember([each for each in files if each[1].exists()], written, last)
+
+    @asynccontextmanager
+    async def _telling_cost(self, found: Batch | None) -> AsyncIterator[None]:
+        """Add to a refusal whether the ledger has answers for the run. `found` is the batch that it would continue."""
+        try:
+            yield
+        except InvalidInput as error:
+            cost = ""
+            with suppress(WrongVersion):  # a scheduler of an earlier release cannot count them
+                if self._plan.reuses:
+                    has_answers = (found is not None and found.ended.get(State.SUCCEEDED)) or await self._answered()
+                    cost = "; answers are reused either way" if has_answers else _NO_ANSWERS
+            raise InvalidInput(error.field, error.reason + cost) from None
 
     async def _check_files(self, batch: Batch | None, *, compare: bool) -> None:
         plan, name = self._plan, "" if batch is None else encode(batch.id, "batch")
@@ -115,7 +135,7 @@ class OutputGuard:
             if written is None and self.earlier is not None:
                 refuse(plan, f"{path} exists, and may have been edited since it was written")
             if written is None:
-                refuse_unknown(plan, path)
+                refuse(plan, f"{path} {_UNKNOWN}")
             if path == errors and not written.input:
                 continue
             if path == errors or (written.batch != name and not self._is_my_input(written.input)):
@@ -189,12 +209,13 @@ def refuse_ledger(plan: BatchPlan, ledger: Path | None) -> None:
 
 
 def refuse_unknown(plan: BatchPlan, path: Path) -> NoReturn:
-    """Raise `InvalidInput` for an output file that no batch of this ledger wrote."""
-    refuse(plan, f"{path} exists, and no batch of this ledger is known to have written it")
+    """Raise `InvalidInput` for an output file that exists although the ledger does not."""
+    elsewhere = "; to use the answers of a run in another folder, name its " + option("ledger")
+    refuse(plan, f"{path} {_UNKNOWN}", "replace it" + (_NO_ANSWERS + elsewhere if plan.reuses else ""))
 
 
 def refuse(plan: BatchPlan, reason: str, action: str = "replace it") -> NoReturn:
     """Raise `InvalidInput` with the reason, and with the two ways to continue."""
     free = free_name(Path(plan.request.out))
-    hint = "name another " + _OUT + f", such as {free}, or add " + option("overwrite", value=True) + f" to {action}"
-    raise InvalidInput(_OUT, reason + "; " + hint + ("; answers are reused either way" if plan.reuses else ""))
+    hint = "name another " + _OUT + f", such as {free}, or add " + option("overwrite", value=True) + " to " + action
+    raise InvalidInput(_OUT, reason + "; " + hint)

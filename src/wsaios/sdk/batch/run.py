@@ -5,6 +5,7 @@ import hashlib
 import os
 import time
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -29,6 +30,7 @@ from wsaios.sdk.batch.error_counts import ErrorCount, top_errors
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.projection import project
 from wsaios.sdk.batch.result_files import Paths, free_name, refuse_held, why_held
+from wsaios.sdk.batch.reusable_rows import answered_rows_on
 from wsaios.sdk.batch.run_scheduler import RunScheduler
 from wsaios.sdk.batch.summary import Summary, summary_of
 from wsaios.sdk.batch.tally import Tally
@@ -123,7 +125,9 @@ class BatchRun:
         lock = f"batch run/{hashlib.sha256(os.fsencode(plan.paths.results)).hexdigest()}"
         async with host.exclusive(lock):
             batches = await self._batches()
-            guard = OutputGuard(plan, self._records, batches, self._wrote_files)
+            guard = OutputGuard(
+                plan, self._records, batches, self._wrote_files, partial(answered_rows_on, plan, host.ask)
+            )
             await guard.load()
             found = await self._find(guard)
             await guard.check_start(None if found is None else found.batch)
