@@ -82,6 +82,12 @@ class Command:
         return [(row["id"], row["result"], row["correct"]) for row in rows], printed
 
 
+class CommandOnService(Command):
+    def __init__(self, request, options):
+        super().__init__(request, options | {"ledger": request.getfixturevalue("server").url})
+        request.getfixturevalue("monkeypatch").setenv("WSAIOS_API_KEY", ADMIN_KEY)
+
+
 class MapFunction:
     def __init__(self, request, options):
         self.fixture, self.options = request.getfixturevalue, options
@@ -170,7 +176,7 @@ def options(provider, tmp_path, monkeypatch):
     return asked | {"id_column": "key", "limit": 6, "sample": 5, "expect": "kind"}
 
 
-@pytest.mark.parametrize("kind", [Command, MapFunction, SchedulerMap, ClientMap, Upload])
+@pytest.mark.parametrize("kind", [Command, CommandOnService, MapFunction, SchedulerMap, ClientMap, Upload])
 def test_a_front_end_gives_the_same_rows_notes_estimate_and_grades(kind, request, options, provider):
     front_end = kind(request, options)
     before = front_end.estimate()

@@ -1,21 +1,27 @@
 """``wsaios batch run --dry-run``: show what would be sent to the model."""
 
+import asyncio
 import json
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.inference.serving.cost_estimates import Preview, WayEstimate
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
+from wsaios.ledger.location import is_service
 from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.sdk.batch.estimate import estimate_alone
-from wsaios.sdk.batch.plan import prepare
+from wsaios.sdk.batch.estimate import estimate_alone, estimate_plan
+from wsaios.sdk.batch.plan import BatchPlan, prepare
 from wsaios.sdk.batch.request import BatchRequest
 from wsaios.sdk.batch.supplied import Supplied
+from wsaios.sdk.open_host import open_host
+from wsaios.sdk.working_dir import ledger_from
 
 _WAYS: Final = {
     "online": "online",
@@ -30,16 +36,34 @@ def print_preview(request: BatchRequest, *, ledger: str | None = None, checks_ou
     if request.handler is not None:
         raise no_effect("dry_run", "applies only to --model; to try a handler, use --limit")
     with only_json() if as_json else nullcontext():
-        supplied = Supplied(writes_file=checks_out)
-        plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr, supplied)
-    found, model = estimate_alone(plan, ledger), str(plan.request.model)
+        if is_service(url := ledger_from(Path.cwd(), ledger)):
+            plan, found = asyncio.run(_on_service(request, url, checks_out=checks_out))
+        else:
+            plan = _prepare(request, Supplied(writes_file=checks_out))
+            found = estimate_alone(plan, ledger)
+    model = str(plan.request.model)
     if as_json:
         print_json(plain(found))
     else:
-        print_lines(map(printable, _lines(found, model, needs_price=model in plan.models.served)))
+        hint = "an operator can set one" if plan.is_described(plan.request.callee) else "give --price to see estimates"
+        print_lines(map(printable, _lines(found, model, price_hint=hint if model in plan.models.served else None)))
 
 
-def _lines(found: Preview, model: str, *, needs_price: bool) -> Iterator[str]:
+async def _on_service(request: BatchRequest, url: str, *, checks_out: bool) -> tuple[BatchPlan, Preview]:
+    with open_host(url) as host:
+        try:
+            request, supplied = await host.planning(request)
+            plan = _prepare(request, replace(supplied, writes_file=checks_out))
+            return plan, await estimate_plan(plan, host.ask)
+        finally:
+            await host.stop()
+
+
+def _prepare(request: BatchRequest, supplied: Supplied) -> BatchPlan:
+    return prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr, supplied)
+
+
+def _lines(found: Preview, model: str, *, price_hint: str | None) -> Iterator[str]:
     for number, row in enumerate(found.first, 1):
         yield f"row {number}"
         for message in row["messages"]:
@@ -65,8 +89,8 @@ def _lines(found: Preview, model: str, *, needs_price: bool) -> Iterator[str]:
         yield f"cost: about {format_cost(found.estimated_input_cost)} for the input{output}"
         yield f"price: {found.price}"
         yield from _side_by_side(found.ways)
-    elif needs_price:
-        yield f"cost: unknown, because {model} has no price; give --price to see estimates"
+    elif price_hint is not None:
+        yield f"cost: unknown, because {model} has no price; {price_hint}"
 
 
 def _side_by_side(ways: list[WayEstimate]) -> Iterator[str]:

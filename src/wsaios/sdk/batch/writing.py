@@ -33,7 +33,8 @@ async def temporary_files(
                 if row.outcome.state in WITHOUT_OUTCOME:
                     raise LedgerBroken("the ledger", f"row {row.outcome.row} of {reader.name} has no outcome")
                 files.add(row, row_id)
-            listener.advance(page[-1].outcome.row)
+            if (written := page[-1].outcome.row) < plan.checked.rows:
+                listener.advance(written)
         next(row_ids, None)  # reading past the last row verifies the input
         for warning in await files.finish():
             listener.note(warning)
