@@ -24,6 +24,8 @@ PROMPT_START_LENGTH: Final = 80
 OUTAGE_TIMEOUT_S: Final = 600.0
 RESULT_SEPARATOR: Final = b"\x1e"
 """Precedes each result that a stage appends to a stored row. JSON text never contains it."""
+CAP_ABOVE: Final = "cap_above"
+"""The reason of a stop at the cap of the work that started the batch."""
 LABELS: Final = "x-wsaios-labels"
 """The keyword under which the schema of `label_schema` has the labels with their descriptions."""
 OnStop = Literal["fail", "pause"]
@@ -115,7 +117,8 @@ class Stop(msgspec.Struct, frozen=True):
 
     Attributes:
         reason: ``outage``, ``account``, ``refused``, ``unusable``, ``cap``, ``uncounted``, ``reuse``,
-            ``provider_batch``, ``not_online``, ``not_found`` or ``cheap_model``.
+            ``provider_batch``, ``not_online``, ``not_found``, ``cheap_model`` or ``cap_above``, which is the cap of
+            work that started the batch.
         message: The provider's last error, or the cap that was reached.
     """
 

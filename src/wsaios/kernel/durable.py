@@ -1,4 +1,4 @@
-"""What the ledger stores about durable functions: their steps, events, children and budgets."""
+"""What the ledger stores about durable functions: their steps, events and children."""
 
 from datetime import datetime
 from typing import Annotated, Any, Final, Literal
@@ -21,7 +21,7 @@ FUNCTIONS: Final = "durable.functions"
 KEPT: Final = "durable.kept"
 """The record collection of the tasks, batches and runs that are kept as long as a parent. The pruning SQL reads it."""
 LATE: Final = "durable.late"
-"""The record collection of `LateUsage`, by task."""
+"""The record collection of `LateUsage`, by task. Only releases up to 0.4.0 wrote it."""
 PARENT: Final = "parent_step"
 """The key of `ParentStep` in the metadata of a batch."""
 DISCARD: Final = "\x1f"
@@ -58,11 +58,12 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
         child: The id of its task or batch.
         wake_us: The end of a sleep, or the timeout of a wait for an event.
         show: JSON for the person who is to send the event.
-        reserved: The part of the budget that its batch holds, in billionths.
+        reserved: No longer used.
         arguments: A hash of its arguments.
         typed: Its result fitted the annotation of its function.
         sender: Who sent its event.
         cleans_up: It began after its task was cancelled, so it may have undone earlier steps.
+        started_work: Its child has started other work, whose usage is not in `spend`.
     """
 
     name: str
@@ -81,6 +82,7 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
     typed: bool = False
     sender: str = ""
     cleans_up: bool = False
+    started_work: bool = False
 
 
 class StepPage(msgspec.Struct, frozen=True, array_like=True):
@@ -114,21 +116,9 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Budget(msgspec.Struct, array_like=True, gc=False):
-    """The `max_cost` of a task, and what the tasks below it have used. Amounts are in billionths.
-
-    Attributes:
-        running: Children that have started, and whose cost is not known yet.
-        measured: Children that have finished.
-        paid: Those of them that cost anything.
-        reserved: What running batches may spend.
-    """
+    """The `max_cost` of a task in billionths, as releases up to 0.4.0 stored it. They stored more fields after it."""
 
     most: int
-    spent: int = 0
-    running: int = 0
-    measured: int = 0
-    paid: int = 0
-    reserved: int = 0
 
 
 class CleanUp(msgspec.Struct, frozen=True, array_like=True):
@@ -143,6 +133,9 @@ class CleanUp(msgspec.Struct, frozen=True, array_like=True):
 class Durable(msgspec.Struct, array_like=True, gc=False):
     """The part of a task's record that only durable functions and their children have.
 
+    Only releases up to 0.4.0 wrote `delegated`, `budget`, `root`, `counted`, `passed` and `charged`. They added the
+    usage of a finished child to its parent's record.
+
     Attributes:
         recorded: It has steps or events.
         has_waited: It may have left children or waits behind when it ends.
@@ -150,14 +143,11 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
         waits: What it was waiting for when it was last suspended; empty once it has started again.
         waiting: The same in words.
         signals: The number of events that no step has taken yet.
-        delegated: The part of its cost that its children have spent, in billionths.
         parent: For a child, the id of the task that called it.
         step: For a child, the `step_key` of that call.
-        root: The id of the task above it whose `max_cost` bounds it.
-        counted: It is one of the `Budget.running` of `root`.
         orphaned: It is cancelled because its parent has ended.
         digest: For a child, the hash of its handler and arguments.
-        passed, charged: For a replayed child, the usage that its parent has got, and the cost that `root` has.
+        passed: For a replayed child, the usage that its parent's record includes.
         arguments: For a child, the `StepRecord.arguments` of its step.
         cleans: Set for the task that runs the clean-up of a cancelled function.
     """
@@ -183,24 +173,16 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
 
 
 class LateUsage(msgspec.Struct, frozen=True, array_like=True):
-    """Usage that reached a task after it had ended. It moves into the task's record if the task is replayed.
-
-    Attributes:
-        delegated: `spend` is that of its children.
-        charged: What its budget is to be charged, in billionths.
-    """
+    """Usage that reached a task after it had ended, as releases up to 0.4.0 stored it, with more fields after it."""
 
     spend: Spend
-    delegated: bool
-    charged: int
 
 
 class ParentStep(msgspec.Struct, frozen=True):
-    """The ``call_many`` that a batch belongs to: its task, its `step_key`, and the task whose `max_cost` bounds it."""
+    """The ``call_many`` that a batch belongs to: its task and its `step_key`."""
 
     task: int
     step: Annotated[str, msgspec.Meta(pattern=r"^\d{19}/\d+/[^\x00]{1,220}$")]
-    root: int
 
 
 class TaskStep(msgspec.Struct, frozen=True):

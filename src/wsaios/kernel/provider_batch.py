@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.accounts import NO_LINEAGE, Lineage
 from wsaios.kernel.answer_index import Origin
 
 PROVIDER_LANE: Final = "(provider batch)"
@@ -49,6 +50,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
         files: Our files at the provider. The first is the input.
         settled: How many outcomes are committed. They are committed in a fixed order.
         origin: Which of the model's endpoints has it; None if the model had only one.
+        lineage: That of its batch, which may finish before the job does.
     """
 
     token: str
@@ -72,6 +74,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     files: tuple[str, ...] = ()
     settled: int = 0
     origin: Origin | None = None
+    lineage: Lineage = NO_LINEAGE
 
 
 class ProviderBatchView(msgspec.Struct, frozen=True):

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.task import DEFAULT_TENANT, Failure
 
 WHOLE: Final = -1
@@ -156,6 +157,8 @@ class NewRun(msgspec.Struct):
     callback: str = ""
     traceparent: str | None = None
     child_of: int = 0
+    max_cost: float | None = None
+    lineage: Lineage | None = None
 
 
 class PublishedVersion(msgspec.Struct, frozen=True):

@@ -6,6 +6,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.cascade import CascadeRow
 from wsaios.kernel.durable import Durable
 from wsaios.kernel.limit import Amounts, Limit
@@ -68,6 +69,12 @@ class Flag:
     """The row is pending, because another batch has the same request in a provider's batch."""
     REUSED: Final = 2048
     """The row is counted among those that have reused an answer."""
+    CAPPED: Final = 4096
+    """It has a `max_cost`, which is stored with its account."""
+    STARTED_WORK: Final = 8192
+    """It has started a task, batch or run."""
+    OUTLIVED: Final = 16384
+    """A call went on after its attempt was over. What it used is stored with the task's account."""
 
 
 class CallOptions(msgspec.Struct, frozen=True):
@@ -250,6 +257,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
         cascade: Set for a row of a batch with a cheap model.
         durable: Set for a durable function and for its children.
         worker_deaths: The workers of remote lanes that died while running it, alone or not, since an attempt ended.
+        lineage: The work that started it. None if there is none, or if that follows from its batch or its `step`.
     """
 
     accepted_us: int
@@ -279,6 +287,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
     worker_deaths: int = 0
     cascade: CascadeRow | None = None
     durable: Durable | None = None
+    lineage: Lineage | None = None
 
 
 class Task(msgspec.Struct, array_like=True, gc=False):
@@ -366,12 +375,15 @@ class NewTask(msgspec.Struct, array_like=True):
     depth: int = 0
     transient: bool = False
     max_cost: float | None = None
+    lineage: Lineage | None = None
 
 
 class Shard(msgspec.Struct, frozen=True, array_like=True):
-    """One queue: the tasks that share a lane, tenant, handler, batch, concurrency key and priority class.
+    """One queue: the tasks that share a lane, tenant, handler, batch, concurrency key, priority class and accounts.
 
     An empty `lane` means the handler's lane, a `batch` of 0 means none, and `grade` is an index into GRADES.
+    `accounts` is `Lineage.accounts`, joined by spaces. It is empty for rows, whose batch has their lineage. Only the
+    ledger's owner reads it.
     """
 
     id: int
@@ -381,6 +393,7 @@ class Shard(msgspec.Struct, frozen=True, array_like=True):
     batch: int
     concurrency_key: str
     grade: int = 1
+    accounts: str = ""
 
 
 class BatchState(IntEnum):

@@ -32,11 +32,11 @@ class Status(msgspec.Struct, frozen=True):
         progress: Reported progress from 0 to 1, or None.
         row: The task's 1-based position in its batch.
         then: The handlers of the remaining pipeline stages.
-        usage: The tokens and cost of all its attempts; None if none were reported.
+        usage: The tokens and cost of all its attempts and of all the work that it started; None if none were reported.
         finish_reason: Why the model's latest answer ended, such as ``stop`` or ``length``.
         truncated: Whether a model's result, in any pipeline stage, was cut off or has an unknown finish reason.
         thinking: What the model wrote before its latest answer.
-        parent: The id of the durable function that started it with `Context.call`, or of its workflow run.
+        parent: The id of the task, workflow run or goal that started it.
     """
 
     id: str
@@ -126,6 +126,7 @@ class BatchView(msgspec.Struct, frozen=True):
         cascade: The progress and results of its `cheap_model`; None if it has no cheap model.
         prompt_start: In a list of batches, the start of its template, or else of its system text. It is None if the
             batch has neither, and for a viewer.
+        parent: The id of the task that started it.
     """
 
     id: str
@@ -146,6 +147,7 @@ class BatchView(msgspec.Struct, frozen=True):
     provider_batches: tuple[ProviderBatchView, ...] = ()
     cascade: CascadeView | None = None
     prompt_start: str | None = None
+    parent: str | None = None
 
     @property
     def done(self) -> int:
@@ -201,6 +203,10 @@ class RunView(msgspec.Struct, frozen=True):
         tries: How many times it was retried.
         failure: Set as soon as it can no longer succeed.
         has_output: Whether it finished with the output that its definition declares.
+        usage: The tokens and cost of its steps and of all the work that they started; None if none were reported.
+        max_cost: Its own cap, or None.
+        stopped: If it has paused at a cap, whose cap that is.
+        parent: The id of the task or goal that started it.
     """
 
     id: str
@@ -215,6 +221,10 @@ class RunView(msgspec.Struct, frozen=True):
     input: Any
     failure: Failure | None = None
     has_output: bool = False
+    usage: Usage | None = None
+    max_cost: float | None = None
+    stopped: str | None = None
+    parent: str | None = None
 
     @property
     def ended(self) -> bool:

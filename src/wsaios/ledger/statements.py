@@ -5,8 +5,18 @@ from importlib.resources import files
 from typing import Final
 
 _MARK: Final = "-- name: "
-_OPTIONAL_FOR_CLIENTS: Final = {("sqlite", 5), ("sqlite", 6), ("postgres", 11), ("postgres", 12)}
-"""Migrations that only add tables and indexes. Clients can use a ledger before an owner has applied them."""
+_OPTIONAL_FOR_CLIENTS: Final = {
+    ("sqlite", 5),
+    ("sqlite", 6),
+    ("sqlite", 7),
+    ("postgres", 11),
+    ("postgres", 12),
+    ("postgres", 13),
+}
+"""Migrations that only add tables, indexes and columns that only an owner reads.
+
+Clients can use a ledger before an owner has applied them.
+"""
 
 
 def statements(database: str, *names: str) -> Mapping[str, str]:

@@ -1,4 +1,4 @@
-"""Give the work that a handler submits in the scheduler's process to the handler's tenant, as on a worker.
+"""Give the work that a handler submits in the scheduler's process the handler's tenant and accounts, as on a worker.
 
 Unlike there, such a handler may name another tenant, and may use the work of all tenants.
 """
@@ -9,7 +9,9 @@ from typing import Any
 import msgspec
 
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.kernel.accounts import LINEAGE
 from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.scheduler.service.accounts import CallOf
 from wsaios.sdk.identifiers import Rows
 
 
@@ -27,12 +29,20 @@ class Subtasks:
         tenant, *others = {attempt.tenant for attempt in call.attempts}
         return "" if others or tenant == DEFAULT_TENANT else tenant
 
+    def with_parent(self, options: dict[str, Any]) -> dict[str, Any]:
+        """Return the options with the current call, if there is one, as the parent of the work."""
+        call = self._wiring.engine.calling()
+        return options if call is None else {**options, LINEAGE: CallOf(tuple(each.task for each in call.attempts))}
+
     def options(self, options: dict[str, Any], data: object = None) -> dict[str, Any]:
-        """Return the options with the call's tenant, unless they name one, and count `data` against its stored bytes.
+        """Return the options with the call as parent, and with its tenant unless they name one.
+
+        `data` is counted against the tenant's stored bytes.
 
         Raises:
             QuotaExceeded: the tenant has no room for the data.
         """
+        options = self.with_parent(options)
         if not (tenant := self.tenant()):
             return options
         if options.get("tenant") is None:

@@ -210,9 +210,8 @@ async def test_an_option_that_a_child_cannot_have_fails_the_parent_at_once(sched
 
 
 async def test_max_cost_is_refused_for_a_handler_that_can_have_no_children(scheduler):
-    scheduler.add_handler("plain", lambda: 1)
-    with pytest.raises(errors.InvalidInput, match="plain cannot have any"):
-        await scheduler.submit("plain", max_cost=1)
+    with pytest.raises(errors.InvalidInput, match="model/chat starts none"):
+        await scheduler.submit("model/chat", {"prompt": "hello"}, max_cost=1)
 
 
 async def test_a_client_can_give_a_max_cost(url):
@@ -325,26 +324,16 @@ async def test_what_a_function_used_before_a_suspension_counts_against_its_max_c
 
 
 @pytest.mark.usefixtures("no_parking")
-async def test_a_function_that_waits_for_room_in_its_budget_is_suspended(scheduler):
+async def test_a_function_with_a_cap_that_waits_for_its_children_is_suspended(scheduler):
     @scheduler.handler(timeout_s=600)
     async def wide(context: Context):
         return await asyncio.gather(*(context.call(str(number), "later") for number in range(5)))
 
     task = await scheduler.submit("wide", max_cost=1)
     await suspended(task)
-    assert len(await scheduler.tasks(handler="later")) == 2
+    assert len(await scheduler.tasks(handler="later")) == 5
     scheduler.add_handler("later", lambda: 1)
     assert await task.result(LIMIT_S) == [1] * 5
-
-
-async def test_a_row_of_a_batch_with_a_cap_may_have_no_children(scheduler, paid):
-    @scheduler.handler()
-    async def row(context: Context):
-        await context.call("paid", "paid", {"number": 1})
-
-    [task] = await scheduler.submit_many("row", [{}], max_cost=1)
-    with pytest.raises(errors.TaskFailed, match="would not bound its children"):
-        await task.result(LIMIT_S)
 
 
 @pytest.mark.parametrize("many", [False, True])

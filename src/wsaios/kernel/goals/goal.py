@@ -114,7 +114,7 @@ class Goal(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Spent(TypedDict):
-    """The run time, tokens and cost of a goal's tasks."""
+    """The run time of a goal's tasks, and their tokens and cost with all the work that they started."""
 
     seconds: float
     tokens: int

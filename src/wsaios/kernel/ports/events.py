@@ -5,6 +5,7 @@ from typing import Any, Literal
 
 import msgspec
 
+from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.alert import Degradation
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.batch_definition import BatchDefinition
@@ -154,7 +155,7 @@ class DefineBatch(msgspec.Struct):
     """Change a sealed batch's definition by validated `options`. With `anew`, all others return to their defaults.
 
     A `restricted` change is a submitter's. It keeps an operator's caps. It is refused during an operator's pause, and
-    if it gives a stopped batch a lower cap than the operator's.
+    if it gives a stopped batch a lower cap than the operator's. With a `lineage`, the batch now belongs to that work.
     """
 
     token: Token
@@ -162,6 +163,7 @@ class DefineBatch(msgspec.Struct):
     options: dict[str, Any]
     anew: bool = False
     restricted: bool = False
+    lineage: Lineage | None = None
 
 
 class ReleaseBatch(msgspec.Struct):
@@ -188,6 +190,14 @@ class StartRun(msgspec.Struct):
     run: NewRun
     client_token: str = ""
     again: bool = False
+
+
+class CapRun(msgspec.Struct):
+    """Change the `max_cost` of a run that has one. The reply is None."""
+
+    token: Token
+    run: int
+    max_cost: float
 
 
 class Publish(msgspec.Struct):
@@ -398,6 +408,7 @@ Event = (
     | IndexEarlier
     | ReleaseBatch
     | StartRun
+    | CapRun
     | Publish
     | Route
     | Signal

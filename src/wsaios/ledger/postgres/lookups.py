@@ -68,7 +68,7 @@ class PostgresLookups:
             if type(query) is not ReadyAfter:
                 found.update([task.shard for task in answer.tasks])
                 found.update([outcome.shard for outcome in answer.outcomes])
-        return records.shards_of(await self._session.rows("shards_by_id", ids=sorted(found))) if found else []
+        return records.shards_of(await self._session.rows("shards_with_accounts", ids=sorted(found))) if found else []
 
     @answer.register
     async def _(self, query: ReadyAfter) -> Answer:

@@ -53,7 +53,7 @@ def _tasks(tasks: Sequence[Task]) -> dict[str, str]:
 
 
 def _shards(batch: Commit) -> list[Write]:
-    names = ("ids", "lanes", "tenants", "handlers", "batches", "concurrency_keys", "grades")
+    names = ("ids", "lanes", "tenants", "handlers", "batches", "concurrency_keys", "grades", "accounts")
     return [Write("shards_add", _columns(names, [msgspec.structs.astuple(shard) for shard in batch.shards]))]
 
 

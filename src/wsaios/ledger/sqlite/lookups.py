@@ -97,7 +97,7 @@ class SqliteLookups:
             if type(query) is not ReadyAfter:
                 found.update([task.shard for task in answer.tasks])
                 found.update([outcome.shard for outcome in answer.outcomes])
-        return _SHARDS.decode(self._one("shards_by_id", {"ids": as_json(sorted(found))})) if found else []
+        return _SHARDS.decode(self._one("shards_with_accounts", {"ids": as_json(sorted(found))})) if found else []
 
     @answer.register
     def _(self, query: ReadyAfter) -> Answer:

@@ -8,6 +8,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
+from msgspec.structs import replace
+
+from wsaios.kernel.accounts import LINEAGE
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import encode
@@ -21,6 +24,7 @@ from wsaios.scheduler.api.requests import (
     AwaitStep,
     BatchAbort,
     BatchOpen,
+    BatchResume,
     BatchRows,
     BatchSeal,
     FollowOpen,
@@ -30,6 +34,7 @@ from wsaios.scheduler.api.requests import (
     SubmitOne,
 )
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.accounts import CallOf
 from wsaios.scheduler.service.receipts import Receipts
 from wsaios.scheduler.service.service import Service
 
@@ -82,7 +87,7 @@ class CallDispatcher:
             Forbidden, WsaiosError: the call may not make this request, or the service refused it.
         """
         caller = self.caller(attempts, holds)
-        allowed = await rule_of(request)(caller, request)
+        allowed = await self._with_lineage(caller, await rule_of(request)(caller, request))
         # The rule may have waited for the ledger.
         self.caller(caller.attempts, holds)
         key = attempts[0].task, attempts[0].fence
@@ -94,6 +99,13 @@ class CallDispatcher:
             answer: A = await self._own.get(key, self._shared).ask(allowed)
         await self._keep_subtask(key, allowed, answer)
         return answer
+
+    async def _with_lineage(self, caller: Caller, request: Any) -> Any:
+        """Make the call the parent of the work that a request submits or takes over."""
+        if not isinstance(request, SubmitOne | BatchOpen | BatchResume | RunStart) or request.options is None:
+            return request
+        options = {**request.options, LINEAGE: CallOf(tuple(attempt.task for attempt in caller.attempts))}
+        return replace(request, options=dict(await self._service.inspector.accounts.resolved(options)))
 
     async def _keep_subtask(self, key: Key, request: Request[Any], answer: Any) -> None:
         """Protect work that a call submitted with an idempotency key from pruning, while the call's task exists."""

@@ -19,6 +19,8 @@ from wsaios.kernel.trigger import TriggerSpec
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.accounts.cancellation import Cancellations
+from wsaios.scheduler.core.accounts.upgrade import Upgrade
 from wsaios.scheduler.core.cascade.cascades import STARTING, Cascades
 from wsaios.scheduler.core.degraded_mode import DegradedMode
 from wsaios.scheduler.core.dispatch.cycle import LOOKING_UP, Cycle
@@ -66,7 +68,7 @@ class Core:
     core and builds a new one from the ledger.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0915  # one statement for each part
         self,
         executor: Executor,
         opening: RecoveryState,
@@ -91,6 +93,8 @@ class Core:
         self.executor = executor
         self.cycle = Cycle(table)
         table.key_freed = table.stage_counts.freed = self.cycle.wake_key
+        self._accounts = self.cycle.caps.above
+        self._upgrade = Upgrade(table, self._accounts.book)
         self._admission = Admission(table)
         self._callbacks = Callbacks(table, self._admission)
         self.reordering = Reordering(table)
@@ -107,11 +111,13 @@ class Core:
         self.reuse = Reuse(table, self.cycle, self._cascades.bypass, self._cascades.holds_looked_up)
         table.cascade_rows, self._reports.record_in_index = self._cascades.rows, self.reuse.answered
         self.cycle.awaits_cascade, self.cycle.looked_up_rows = self._cascades.holds, self.reuse.rows_allowed
-        self.functions = Functions(table, self._admission, self._batches, self._control)
-        self.spending.obsolete = self.functions.add_usage
+        self.functions = Functions(table, self._admission, self._batches, self._control, self._accounts.book)
         self._shard_cleanup = ShardCleanup(table)
         self._catalog = Catalog(table, opening.facts)
         self.runs = Runs(table, self._admission, self._control, serves=recover)
+        self._accounts.runs = self.runs
+        self._cancellations = Cancellations(table, self._control, self._batches, self.runs)
+        self._serves = recover
         self.degraded_mode = DegradedMode(table, self.cycle, self.runs, self._catalog, opening.facts)
         self.changes = components.changes if components is not None else None
         launcher = Launcher(table, self._admission, self._batches, self.runs, PlanCache(table, self._catalog, rng))
@@ -120,7 +126,9 @@ class Core:
         if components is not None:
             workflows, state = PlanCache(table, self._catalog, rng), components.component_set.state
             plans = Plans(table, self._admission, self._control, self.runs, workflows, state)
-            self._goal_loop = GoalLoop(table, plans, components, self.triggers.events.emit)
+            self._goal_loop = goals = GoalLoop(table, plans, components, self.triggers.events.emit)
+            self._accounts.goal_stopped, book = goals.stop_at_budget, self._accounts.book
+            book.goal_budget, book.goal_charged = goals.budgets.budget_of, goals.budgets.charge
         if recover:
             self.triggers.events.listeners.append(self.runs.event_listener)
         else:
@@ -154,6 +162,7 @@ class Core:
             ev.ActOnJob: self.provider_jobs.act,
             ev.Act: self._act,
             ev.StartRun: self.runs.start,
+            ev.CapRun: partial(self.runs.accounts.change_cap, self._accounts.book.forget),
             ev.Publish: self._catalog.publish,
             ev.Route: self._catalog.route,
             ev.Signal: self.runs.signal,
@@ -216,6 +225,8 @@ class Core:
                 table.unanswered.add(token)
             self._handle[type(event)](event)
         self._timers()
+        if self._serves:
+            self._run_accounts()
         self.cycle.emptied, self.cycle.stalled = self._control.cancel_ahead()
         self._run_features()
         self._start()
@@ -230,6 +241,7 @@ class Core:
         self._refill()
         if self.spending.unwritten:
             self.spending.write()
+        self._settle_accounts()
         usage = self.executor.slots.limiters.usage
         if usage.any:
             self.table.commit.facts += usage.kept(self.table.now_us)
@@ -315,6 +327,7 @@ class Core:
         self.handover.take(old.handover, old.executor, [old.table.effects, *failed], unsent, reports)
         self._reports.sizes = self.handover.sizes
         self.executor.slots.inherit(old.executor.slots)
+        self.table.lineages.outliving.update(old.table.lineages.outliving)
         for lane, handler, rows in old.executor.prefetch.all():
             self.executor.prefetch.set_allowance(lane, handler, rows)
 
@@ -329,6 +342,22 @@ class Core:
     def idle(self) -> bool:
         """Return whether nothing is running and no query to the ledger is outstanding."""
         return not self.held() and not self._waiting
+
+    def _run_accounts(self) -> None:
+        """End the work that is below cancelled work, or at a cap that cannot be raised."""
+        lineages = self.table.lineages
+        if lineages.cancelled or self._cancellations.pending:
+            self._cancellations.run()
+        if lineages.admitted or self._accounts.book.loaded or self.runs.accounts.stopped:
+            self._accounts.run()
+
+    def _settle_accounts(self) -> None:
+        if self.table.lineages.cancelled:
+            self._cancellations.store()
+        if self._accounts.book.unwritten:
+            self._accounts.book.write()
+        if self._goal_loop is not None and self._goal_loop.budgets.unwritten:
+            self._goal_loop.budgets.write()
 
     def _run_features(self) -> None:
         """Advance the durable functions, events, workflows, goals and triggers. Each may give work to later ones."""
@@ -400,6 +429,8 @@ class Core:
         # The previous core may have stored a pause without recalling the prefetched attempts from the engine.
         table.effects.recalls |= bool(table.paused)
         self._control.recover()
+        self._cancellations.recover(opening.facts)
+        self._upgrade.recover(opening.facts)
         self.functions.recover(opening.facts)
         self.runs.recover(opening.runs)
         if self._goal_loop is not None:

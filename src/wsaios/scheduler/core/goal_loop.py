@@ -14,6 +14,7 @@ from wsaios.kernel.ports.events import Emit
 from wsaios.kernel.ports.ledger import Answer, RecordsBetween
 from wsaios.kernel.ports.search import Suggestion
 from wsaios.kernel.states import State
+from wsaios.scheduler.core.goals.budgets import GoalBudgets
 from wsaios.scheduler.core.goals.decisions import Decisions
 from wsaios.scheduler.core.goals.metric import Metric
 from wsaios.scheduler.core.goals.plans import GoalPlan, Plans
@@ -44,7 +45,7 @@ class GoalLoop:
         self._decisions = Decisions(table, plans, components, emit)
         self._shares = Shares()
         self._tracked: dict[str, TrackedGoal] = {}
-        self._progress: dict[str, Progress] = {}
+        self.budgets = GoalBudgets(table, self._goals, plans)
         self._to_review: dict[str, None] = {}
         self._stalled: dict[str, None] = {}
         self._readers: dict[str, list[str]] = {}
@@ -56,8 +57,11 @@ class GoalLoop:
 
     def recover(self, facts: Sequence[Fact]) -> None:
         """Resume the plans and the progress that the previous owner stored."""
-        self._progress = {key: msgspec.convert(value, Progress) for part, key, value in facts if part == PROGRESS}
+        self.budgets.progress = {
+            key: msgspec.convert(value, Progress) for part, key, value in facts if part == PROGRESS
+        }
         self._plans.recover(facts)
+        self.budgets.recover()
         self._to_review.update(dict.fromkeys([*(goal.id for goal in self._goals.open()), *self._plans.of]))
 
     def run(self) -> list[Fact]:
@@ -90,6 +94,12 @@ class GoalLoop:
                 busy = True
         self._table.active.goals = bool(self._tracked)
         return changes
+
+    def stop_at_budget(self, goal: str, reason: str) -> None:
+        """Cancel the cycle of a goal whose budget has refused a call. The goal then expires."""
+        if (plan := self._plans.of.get(goal)) is not None and not plan.ended_us:
+            self._plans.cancel(plan, reason)
+        self._to_review[goal] = None
 
     def replan(self) -> None:
         """Review the goals without a feasible strategy, because a handler, a workflow or a component changed."""
@@ -163,7 +173,7 @@ class GoalLoop:
 
     def _update_state(self, tracked: TrackedGoal) -> None:
         goal = tracked.goal
-        state, reason = tracked.state(self._table.now_us)
+        state, reason = tracked.state(self._table.now_us, in_cycle=goal.id in self._plans.of)
         # Do not mark a goal as reached during a cycle, because the metric may move back before the cycle ends.
         if state != goal.state and not (state == "reached" and goal.id in self._plans.of):
             self._goals.mark(goal.id, state, reason)
@@ -181,7 +191,7 @@ class GoalLoop:
             goal.options, self._components.component_set.state, languages.expressions if languages else None
         )
         if tracked is None:
-            progress = self._progress.setdefault(goal.id, Progress())
+            progress = self.budgets.progress.setdefault(goal.id, Progress())
             tracked = self._tracked[goal.id] = TrackedGoal(goal, progress, metric)
             self._goals.report(goal.id, progress)
             if not self._decisions.searches(tracked):

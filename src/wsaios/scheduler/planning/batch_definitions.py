@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from wsaios.kernel.accounts import LINEAGE, STARTED_WORK, put_lineage
 from wsaios.kernel.batch_definition import DEFINITION, STOP, BatchDefinition, put_definition
 from wsaios.kernel.cascade import CASCADE
 from wsaios.kernel.errors import InvalidInput
@@ -57,9 +58,10 @@ def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, s
     Raises:
         InvalidInput: an option could have no effect.
     """
-    own = {DEFINITION, STOP, REUSED, AWAITED_JOBS, PAYS_AGAIN, SHOWN, PACE, MEASURED, CASCADE}
+    own = {DEFINITION, STOP, REUSED, AWAITED_JOBS, PAYS_AGAIN, SHOWN, PACE, MEASURED, CASCADE, LINEAGE, STARTED_WORK}
     kept = {name: value for name, value in meta.items() if name not in own}
     put_definition(kept, new_definition(options, template.handler, template.then, specs))
+    put_lineage(kept, template.lineage)
     return kept
 
 

@@ -8,6 +8,7 @@ from typing import Any, Final, get_args
 
 import msgspec
 
+from wsaios.kernel.accounts import LINEAGE, Lineage
 from wsaios.kernel.codec.json_text import USE_REFERENCE, JsonWriter, without_sets
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.codec.text import storable
@@ -96,11 +97,8 @@ class TaskBuilder:
         options = with_defaults(options, spec)
         if options:
             self.choose(new, options, now_us)
-        if new.max_cost is not None and (
-            new.handler.startswith(MODEL) or (spec is not None and not spec.reports_usage)
-        ):
-            reason = f"it bounds the children of a durable function, and {new.handler} cannot have any"
-            raise InvalidInput("max_cost", reason)
+        if new.max_cost is not None and new.handler.startswith(MODEL):
+            raise InvalidInput("max_cost", f"it bounds the work that a task starts, and {new.handler} starts none")
         return new
 
     def encode(self, arguments: Mapping[str, object] | None, spec: HandlerSpec | None, *, keyed: bool = False) -> bytes:
@@ -216,6 +214,18 @@ def check_name(field: str, value: object) -> str:
         raise InvalidInput(field, f"must be 1 to {NAME_LENGTH} printable characters, not {value!r:.80}")
     # Convert to a plain str: the ledgers cannot store subclasses such as numpy's strings.
     return str.__str__(value)
+
+
+def check_max_cost(value: object) -> float:
+    """Validate and return the `max_cost` of a task or run. Raises `InvalidInput`."""
+    return seconds("max_cost", value, 0.0, 1e9, what="number")
+
+
+def check_lineage(value: object) -> Lineage:
+    """Return the lineage that the scheduler has added to a submission. No caller can send one: raise `InvalidInput`."""
+    if not isinstance(value, Lineage):
+        raise InvalidInput(LINEAGE, "unknown option; work belongs to the handler that submits it")
+    return value
 
 
 def reason_of(value: object) -> str:
@@ -399,7 +409,11 @@ def _set_callback(new: NewTask, value: object, _: int) -> None:
 
 
 def _set_max_cost(new: NewTask, value: object, _: int) -> None:
-    new.max_cost = seconds("max_cost", value, 0.0, 1e9, what="number")
+    new.max_cost = check_max_cost(value)
+
+
+def _set_lineage(new: NewTask, value: object, _: int) -> None:
+    new.lineage = check_lineage(value)
 
 
 def _set_transient(new: NewTask, value: object, _: int) -> None:
@@ -447,6 +461,7 @@ _SETTERS: Final[dict[str, Callable[[NewTask, object, int], None]]] = {
     "max_cost": _set_max_cost,
     # Only for online calls, so it is not in CALL_OPTIONS.
     "transient": _set_transient,
+    LINEAGE: _set_lineage,
 }
 ATTEMPT_CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
     "max_attempts": lambda field, value: check_integer(field, value, 1, 1_000_000),

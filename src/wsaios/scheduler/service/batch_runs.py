@@ -15,6 +15,7 @@ from wsaios.kernel.ports.filters import ID_MAX, BatchFilter, TaskFilter
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
+from wsaios.scheduler.core.accounts.cancellation import CANCELLED_ABOVE
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.control import ControlService
 from wsaios.scheduler.service.inspect import Inspector
@@ -124,7 +125,8 @@ class BatchRunService:
     async def progress(self, number: int, *, explain: bool) -> BatchProgress:
         """Return how far a batch has got; with `explain`, also what its rows wait for. Raises `UnknownBatch`."""
         view = await self._inspector.batch(number)
-        spent, core = await batch_spend(self._records, number), self._loop.core
+        below = (await self._inspector.accounts.statement(view.id)).below
+        spent, core = below + await batch_spend(self._records, number), self._loop.core
         if core is None:
             return BatchProgress(view, spent)
         fault = core.cycle.breakers.holding(number)
@@ -152,10 +154,14 @@ class BatchRunService:
         return max((each for each in batches if each is not None), key=lambda each: each.id, default=None)
 
     async def _replaced_rows(self, batch: Batch) -> list[int]:
-        """Return the rows that were cancelled only because another batch replaced this one."""
+        """Return the rows that were cancelled only because another batch replaced this one, or with its parent."""
         if not batch.ended.get(State.CANCELLED):
             return []
-        return [each.id async for each, _ in self._waits.outcomes(batch.ranges) if each.body.reason == _REPLACED]
+        return [
+            each.id
+            async for each, _ in self._waits.outcomes(batch.ranges)
+            if (each.body.reason or "").startswith((_REPLACED, CANCELLED_ABOVE))
+        ]
 
     async def _replace_others(self, batch: Batch, out: str, *, pause: bool) -> None:
         shared = {name: value for name, value in (("key", batch.meta.get("key")), ("out", out)) if value}

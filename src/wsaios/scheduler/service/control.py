@@ -8,6 +8,7 @@ from collections.abc import (
 from functools import partial
 from typing import Any
 
+from wsaios.kernel.accounts import LINEAGE, NO_LINEAGE
 from wsaios.kernel.ports.events import (
     Act,
     Barrier,
@@ -19,8 +20,9 @@ from wsaios.kernel.ports.events import (
 from wsaios.kernel.run import RunState
 from wsaios.kernel.states import State
 from wsaios.scheduler.planning.batch_options import changes_of
-from wsaios.scheduler.planning.calls import reason_of
+from wsaios.scheduler.planning.calls import check_lineage, reason_of
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.workflows import WorkflowService
 
@@ -35,9 +37,10 @@ class ControlService:
             there. None if the ledger has no intake.
     """
 
-    def __init__(self, loop: Loop, workflows: WorkflowService) -> None:
+    def __init__(self, loop: Loop, workflows: WorkflowService, accounts: AccountReader) -> None:
         self._post = partial(post, loop)
         self._workflows = workflows
+        self._accounts = accounts
         self.act_on_intake: Elsewhere | None = None
 
     async def act(self, verb: Verb, scope: Scope, reason: str = "") -> str | int:
@@ -64,13 +67,19 @@ class ControlService:
     ) -> None:
         """Change options of a batch as a whole. With `anew`, those that are not given return to their defaults.
 
-        A `restricted` change is a submitter's, which cannot override an operator's caps or pause.
+        A `restricted` change is a submitter's, which cannot override an operator's caps or pause. A batch that is
+        run `anew` belongs to the call in the option `LINEAGE` from now on. Without one, it leaves its accounts unless
+        the change is `restricted`.
 
         Raises:
             InvalidInput, NotPossible, UnknownBatch: nothing changed.
         """
-        own = changes_of(options)
-        await self._post(lambda token: DefineBatch(token, batch, own, anew, restricted))
+        given = dict(await self._accounts.resolved(options))
+        lineage = (
+            check_lineage(given.pop(LINEAGE)) if LINEAGE in given else NO_LINEAGE if anew and not restricted else None
+        )
+        own = changes_of(given)
+        await self._post(lambda token: DefineBatch(token, batch, own, anew, restricted, lineage))
 
     async def end_stop(self, batch: int, *, restricted: bool) -> None:
         """Resume a batch. If `restricted`, one that an operator has paused stays paused."""

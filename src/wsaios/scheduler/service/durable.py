@@ -7,7 +7,6 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.durable import (
@@ -28,6 +27,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.ports import durable_events as ev
 from wsaios.kernel.retry import CALL_OUTAGE_S
 from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES, MODEL, NAME_LENGTH, Failure, Flag
+from wsaios.kernel.usage import NOTHING
 from wsaios.kernel.views import moment, moment_or_none
 from wsaios.scheduler.core.tasks.admission import RUN
 from wsaios.scheduler.core.tasks.batch_keys import BATCH
@@ -170,6 +170,9 @@ class DurableService:
                 if len(step.result) > room:
                     step.result = b""
                 room -= len(step.result)
+                if step.started_work:
+                    below = (await self._inspector.accounts.statement(_child_of(step))).below
+                    step.spend = step.spend if below == NOTHING else (step.spend or NOTHING) + below
                 found.append((step.started_us, _view(step, ended=view.outcome is not None)))
         return [step for _, step in sorted(found, key=lambda each: each[0])]
 
@@ -200,28 +203,21 @@ class DurableService:
         for option, reason in _REFUSED.items():
             if option in given and (option, given[option]) != ("tenant", tenant):
                 raise InvalidInput(option, f"not an option of a child: {reason}")
-        batch = core.table.batches.get(core.table.shards[parent.shard].batch)
         if core.cycle.only is not None:
             raise InvalidInput(
                 "call", "this process runs only one batch; run the function in a scheduler or `wsaios work`"
             )
-        if batch is not None and definition_of(batch.meta).cap is not None:
-            reason = (
-                "the cap of this row's batch would not bound its children; submit single tasks with max_cost instead"
-            )
-            raise InvalidInput("call", reason)
         if parent.body.flags & Flag.ONCE and (held := core.table.executor.slots.reservation((task, fence))):
             spec = core.table.executor.handlers.get(handler)
             key = given.get("concurrency_key") or (spec and spec.calls.get("concurrency_key"))
             if key and key == held.shard.concurrency_key:
                 reason = f"an at_most_once function holds {key!r} while it waits, so its child needs another key"
                 raise InvalidInput("concurrency_key", reason)
-        durable = parent.body.durable
-        if "max_cost" in given and durable is not None and (durable.root or durable.budget):
-            raise InvalidInput(
-                "max_cost", "a task above it already has a max_cost, which bounds it; remove one of them"
-            )
         return {"priority": parent.body.priority, "traceparent": parent.body.traceparent, "tenant": tenant, **given}
+
+
+def _child_of(step: StepRecord) -> str:
+    return encode(step.child, "task" if step.kind == "call" else "batch")
 
 
 def _view(step: StepRecord, *, ended: bool) -> TaskStep:
@@ -233,7 +229,7 @@ def _view(step: StepRecord, *, ended: bool) -> TaskStep:
         ended_at=moment_or_none(step.ended_us or None),
         result=msgspec.json.decode(step.result or b"null"),
         error=None if step.error is None else ": ".join(filter(None, (step.error.kind, step.error.message))),
-        child=encode(step.child, "task" if step.kind == "call" else "batch") if step.child else None,
+        child=_child_of(step) if step.child else None,
         usage=None if step.spend is None else step.spend.view(),
         due_at=moment_or_none(step.wake_us),
         show=msgspec.json.decode(step.show or b"null"),

@@ -17,7 +17,8 @@ from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.core.dispatch.caps import RESERVED, USED_UP
+from wsaios.scheduler.core.dispatch.cap_account import RESERVED
+from wsaios.scheduler.core.dispatch.caps import USED_UP
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 from wsaios.scheduler.planning.callbacks import HOW_TO_SIGN
 

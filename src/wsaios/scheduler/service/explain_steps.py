@@ -1,7 +1,10 @@
-"""Explains what a durable function waits for."""
+"""Explains what a durable function waits for, and which cap holds up the work around a task."""
 
+from wsaios.kernel.accounts import LINEAGE, lineage_in
+from wsaios.kernel.batch_definition import stop_of
+from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Task
+from wsaios.kernel.task import Flag, Task
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.durable.functions import describe
 from wsaios.scheduler.service.explain import Blocker, absent
@@ -25,3 +28,19 @@ def waits_of(core: Core | None, task: Task) -> Blocker | None:
             if missing is not None:
                 return Blocker(kind, f"{detail}; {missing.detail}", missing.cause)
     return Blocker(kind, detail)
+
+
+def stop_near(core: Core, task: Task) -> str:
+    """Return why a task's run, or a run or batch that the task has started, has paused by itself; else ""."""
+    accounts, name = core.runs.accounts, encode(task.id)
+    for run in accounts.stopped:
+        terms = accounts.by_run[run]
+        if task.body.step is not None and task.body.step[0] == run:
+            return terms.stop
+        if name in terms.lineage.above:
+            return f"it has started {encode(run, 'run')}, which is paused: {terms.stop}"
+    for batch in core.table.batches.values() if task.body.flags & Flag.STARTED_WORK else ():
+        is_paused = f"batch:{batch.id}" in core.table.paused and LINEAGE in batch.meta
+        if is_paused and name in lineage_in(batch.meta).above and (stop := stop_of(batch.meta)) is not None:
+            return f"it has started {encode(batch.id, 'batch')}, which is paused: {stop}"
+    return ""

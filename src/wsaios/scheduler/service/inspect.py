@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.accounts import LINEAGE, STARTED_WORK, lineage_in
 from wsaios.kernel.batch_definition import (
     DEFINITION,
     DIGEST,
@@ -37,6 +38,7 @@ from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.planning.batch_options import changeable_part
 from wsaios.scheduler.service import explain, explain_steps
+from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.scheduler.service.explain import Blocker
 from wsaios.scheduler.service.task_inputs import NOT_KEPT, arguments_json, rendered_json
@@ -61,6 +63,7 @@ class Inspector:
         self._clock = clock
         self._sealed: Batch | None = None
         self.blobs = BlobReader(reads, read)
+        self.accounts = AccountReader(reads, read, core)
 
     async def view(self, number: int) -> TaskView:
         """Return the ledger's record of a task.
@@ -147,8 +150,11 @@ class Inspector:
         )
 
     async def _usage(self, number: int, body: Body) -> Usage | None:
-        """Return a task's usage, with that of the children which ended after it."""
+        """Return a task's usage, with that of all the work that it started."""
         spend = body.spend
+        if body.flags & (Flag.STARTED_WORK | Flag.OUTLIVED) or body.durable is not None:
+            below = (await self.accounts.statement(encode(number))).below
+            spend = spend if below == NOTHING else (spend or NOTHING) + below
         if body.durable is not None and body.durable.has_waited:
             prefix = prefix_of(number)
             query = RecordsBetween(LATE, prefix, end_of(prefix), _ALL_RECORDS, descending=False, now_us=0)
@@ -193,6 +199,8 @@ class Inspector:
                 else explain.meets_deadline(core, view, task, why.starts_in_s, self._clock.now_us())
             )
             why = msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)
+        if core is not None and (stop := explain_steps.stop_near(core, task)):
+            why = msgspec.structs.replace(why, detail=f"{why.detail}; {stop}", cause="cap")
         if core is not None and core.reordering.busy:
             late = "; the order is being changed, and some waiting tasks have not been re-sorted yet"
             why = msgspec.structs.replace(why, detail=why.detail + late)
@@ -442,7 +450,20 @@ class Inspector:
 def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
     """Build the public view of a batch. `paused` holds the pause keys in effect; a finished batch ignores them."""
     definition = definition_of(batch.meta)
-    internal = {THEN, DEFINITION, DIGEST, STOP, REUSED, AWAITED_JOBS, SHOWN, PACE, CASCADE, PROMPT_START}
+    internal = {
+        THEN,
+        DEFINITION,
+        DIGEST,
+        STOP,
+        REUSED,
+        AWAITED_JOBS,
+        SHOWN,
+        PACE,
+        CASCADE,
+        PROMPT_START,
+        LINEAGE,
+        STARTED_WORK,
+    }
     meta = {name: value for name, value in batch.meta.items() if name not in internal}
     cheap, targets = definition.cheap_model, (definition.agreement, definition.confidence)
     return BatchView(
@@ -464,6 +485,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         stores_columns=definition.renders,
         provider_batches=provider_batch_views(batch.meta, finished=over(batch)),
         cascade=None if cheap is None else view_of(cheap, *targets, cascade_of(batch.meta)),
+        parent=lineage_in(batch.meta).parent,
     )
 
 
@@ -474,6 +496,8 @@ def _prompt_start(batch: Batch) -> str | None:
 
 
 def _parent(body: Body) -> str | None:
+    if body.lineage is not None:
+        return body.lineage.parent
     if body.durable is not None and body.durable.parent:
         return encode(body.durable.parent)
     return None if body.step is None else encode(body.step[0], "run")

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.accounts import Statement, Terms
 from wsaios.kernel.ids import encode
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState
 from wsaios.kernel.states import State
@@ -17,8 +18,9 @@ from wsaios.scheduler.planning.workflow.definition import Step, work_of
 _ENDED: Final = int(StepState.SUCCEEDED)
 
 
-def run_view(run: Run) -> RunView:
+def run_view(run: Run, account: Statement) -> RunView:
     """Build the public view of a run."""
+    terms = account.terms or Terms()
     return RunView(
         id=encode(run.id, "run"),
         workflow=run.name,
@@ -32,6 +34,10 @@ def run_view(run: Run) -> RunView:
         input=msgspec.json.decode(run.input),
         failure=run.failure,
         has_output=run.output is not None,
+        usage=account.below.view() if account.below.calls else None,
+        max_cost=terms.max_cost,
+        stopped=terms.stop or None,
+        parent=terms.lineage.parent,
     )
 
 

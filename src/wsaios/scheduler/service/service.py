@@ -88,14 +88,24 @@ class Service:
         self._reads = reads
         self._read = read
         self.inspector = Inspector(reads, read, lambda: loop.core, clock)
+        accounts = self.inspector.accounts
         self.records = RecordService(loop, reads, read, clock)
         self.blobs = BlobService(reads, read, self.records.write, clock, limits.bytes_for(MODEL))
-        self.submissions = SubmitService(loop, clock, limits, specs, self.blobs.store, signs_callbacks=signs_callbacks)
+        self.submissions = SubmitService(
+            loop, clock, limits, specs, self.blobs.store, accounts, signs_callbacks=signs_callbacks
+        )
         self.waits = WaitService(loop, reads, read, self.inspector)
         self.workflows = WorkflowService(
-            loop, reads, read, clock, expressions, signs_callbacks=signs_callbacks, prepare=importers.for_workflow
+            loop,
+            reads,
+            read,
+            clock,
+            expressions,
+            accounts,
+            signs_callbacks=signs_callbacks,
+            prepare=importers.for_workflow,
         )
-        self.control = ControlService(loop, self.workflows)
+        self.control = ControlService(loop, self.workflows, accounts)
         self.durable = DurableService(loop, self.submissions, self.records, self.inspector)
         self.settings = SettingsService(loop)
         self.component_calls = ComponentCallService(loop, reads, read)

@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from wsaios.kernel.accounts import LINEAGE
 from wsaios.kernel.batch_definition import DIGEST, definition_of, operator_caps, pauses, stop_of
 from wsaios.kernel.blobs import MODEL_BYTES, Blob
 from wsaios.kernel.clock import Clock
@@ -55,6 +56,7 @@ from wsaios.scheduler.planning.cascade_options import cheap_handlers
 from wsaios.scheduler.planning.lanes import check_kind
 from wsaios.scheduler.planning.row_checks import RowCheck
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.large_calls import LargeCalls
 from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.scheduler.service.posting import post
@@ -104,6 +106,7 @@ class SubmitService:
         limits: Limits,
         specs: Mapping[str, HandlerSpec],
         store_blob: Callable[[str, Blob], Awaitable[None]],
+        accounts: AccountReader,
         *,
         signs_callbacks: bool,
     ) -> None:
@@ -117,6 +120,7 @@ class SubmitService:
         # Not the core's specs: it learns of a new handler only at its next step, and has none during a rebuild.
         self._spec = specs.get
         self._signs = signs_callbacks
+        self._accounts = accounts
         self.keyed: Keyed | None = None
         self.check_params: Callable[[str, Mapping[str, Any]], None] = lambda _handler, _params: None
         self._keyed_rows = self._keyed_bytes = 0
@@ -135,6 +139,8 @@ class SubmitService:
             QueueFull: too much work is waiting to be committed; the error says when to retry.
             Unacknowledged: it is unknown whether the task was accepted.
         """
+        if LINEAGE in options:
+            options = await self._accounts.resolved(options)
         ids: list[int] = await self.submitted(handler, arguments, options, sent)
         return ids[0]
 
@@ -217,12 +223,10 @@ class SubmitService:
             InvalidInput: a call is invalid; the error gives its 1-based position.
             QueueFull, Unacknowledged: see `submit`.
         """
-        tasks = []
+        tasks, options = [], await self._accounts.resolved(options or {})
         for position, (handler, arguments) in enumerate(calls, start=1):
             try:
-                tasks.append(
-                    self._calls.build(handler, arguments, options or {}, self._spec(handler), self._clock.now_us())
-                )
+                tasks.append(self._calls.build(handler, arguments, options, self._spec(handler), self._clock.now_us()))
             except InvalidInput as error:
                 raise InvalidInput(f"action {position}, {error.field}", error.reason) from error
         size = sum(len(task.payload) for task in tasks)
@@ -262,7 +266,7 @@ class SubmitService:
             raise InvalidInput("rows", f"must be an iterable of mappings, not {type(rows).__name__}")
         kept = self._calls.plain("name", dict(meta or {}))
         spec = self._spec(handler)
-        own, options = split_options(options)
+        own, options = split_options(await self._accounts.resolved(options))
         template = self._calls.build(handler, {}, with_defaults(options, spec), None, self._clock.now_us())
         self._check_lane(template)
         refuse_unsigned(template.callback, signs=self._signs)

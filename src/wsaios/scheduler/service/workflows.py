@@ -17,18 +17,19 @@ from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerUnavailable, RunFailed, UnknownRun
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.events import Signal, StartRun
+from wsaios.kernel.ports.events import Barrier, CapRun, Signal, StartRun
 from wsaios.kernel.ports.ledger import ById, DefinitionOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.task import Failure, Outcome, Task
 from wsaios.kernel.views import RunView, StepView
 from wsaios.scheduler.core.workflows.steps import NoLanguage
 from wsaios.scheduler.planning.callbacks import refuse_unsigned
-from wsaios.scheduler.planning.calls import check_name
+from wsaios.scheduler.planning.calls import check_max_cost, check_name
 from wsaios.scheduler.planning.workflow.check import check_text
 from wsaios.scheduler.planning.workflow.inputs import bind_input, with_run_options
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.scheduler.service.run_views import (
@@ -67,6 +68,7 @@ class WorkflowService:
         read: Read,
         clock: Clock,
         expressions: Expressions | None,
+        accounts: AccountReader,
         *,
         signs_callbacks: bool,
         prepare: Callable[[WorkflowPlan], None],
@@ -80,6 +82,7 @@ class WorkflowService:
         self._language = expressions or NoLanguage()
         self._signs = signs_callbacks
         self._prepare = prepare
+        self._accounts = accounts
 
     async def start(
         self,
@@ -99,7 +102,9 @@ class WorkflowService:
         """
         values = bind_input(plan.definition, given)
         self._prepare(plan)
-        new = with_run_options(NewRun(plan, msgspec.json.encode(values).decode()), options)
+        new = with_run_options(
+            NewRun(plan, msgspec.json.encode(values).decode()), await self._accounts.resolved(options)
+        )
         new.child_of = child_of
         refuse_unsigned(new.callback, signs=self._signs)
         if new.idempotency_key:
@@ -223,7 +228,23 @@ class WorkflowService:
         Raises:
             UnknownRun: no run has this id.
         """
-        return run_view(await self._run(number))
+        return await self._view(await self._run(number))
+
+    async def change_cap(self, number: int, max_cost: float) -> None:
+        """Change a run's `max_cost`. If it has paused at that cap and now has room, it continues.
+
+        Raises:
+            UnknownRun: no run has this id.
+            InvalidInput: the amount is invalid, or the run was started without a cap.
+        """
+        checked_cost = check_max_cost(max_cost)
+        await self._run(number)
+        await self._post(lambda token: CapRun(token, number, checked_cost))
+        # The account is loaded again with that commit, so the run resumes in the next.
+        await self._post(Barrier)
+
+    async def _view(self, run: Run) -> RunView:
+        return run_view(run, await self._accounts.statement(encode(run.id, "run")))
 
     async def runs(
         self, states: Sequence[str], before: int, limit: int, tenant: str = "", workflow: str = ""
@@ -238,7 +259,7 @@ class WorkflowService:
             if word not in known:
                 raise InvalidInput("states", f"unknown run state {word!r}; the states are {', '.join(known)}")
         asked = RunsBefore(before or _MAX_ID, tuple(known[word] for word in states), limit, tenant, workflow)
-        return [run_view(run) for run in (await self._read(self._reads.asked, asked)).runs]
+        return [await self._view(run) for run in (await self._read(self._reads.asked, asked)).runs]
 
     async def steps(self, number: int) -> list[StepView]:
         """Return all steps of a run, in the plan's order.
@@ -317,7 +338,9 @@ class WorkflowService:
             if not future.done() and not self._loop.running():
                 raise self._loop.not_running()
             run = await future
-            return run_view(run) if isinstance(run, Run) else None
+            return (
+                await read_with_retry(self._loop, self._view, run, until_s=math.inf) if isinstance(run, Run) else None
+            )
         finally:
             waiters.drop_batch(number, future)
 

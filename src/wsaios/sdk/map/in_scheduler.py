@@ -70,6 +70,8 @@ class LocalScheduler(SharedScheduler):
             own = replace(own, key=batch_key_of(self._tenant, own.key))
         elif self._tenant and isinstance(request, PutBlob | AnsweredRequests):
             own = replace(own, tenant=self._tenant)
+        if isinstance(request, BatchResume) and request.options is not None:
+            own = replace(own, options=self._subtasks.with_parent(request.options))
         answer: A = await super().ask(own)
         return answer
 

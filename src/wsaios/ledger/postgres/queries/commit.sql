@@ -29,11 +29,11 @@ DELETE FROM intake WHERE place = ANY (:places::bigint[]);
 
 -- name: shards_add
 -- Insert new, empty shards.
--- Parameters: ids, lanes, tenants, handlers, batches, concurrency_keys, grades
-INSERT INTO shard (id, lane, tenant, handler, batch, concurrency_key, grade)
+-- Parameters: ids, lanes, tenants, handlers, batches, concurrency_keys, grades, accounts
+INSERT INTO shard (id, lane, tenant, handler, batch, concurrency_key, grade, accounts)
 SELECT * FROM unnest(
     :ids::bigint[], :lanes::text[], :tenants::text[], :handlers::text[], :batches::bigint[], :concurrency_keys::text[],
-    :grades::smallint[]
+    :grades::smallint[], :accounts::text[]
 );
 
 -- name: batches_put

@@ -85,7 +85,7 @@ WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 -- name: copy_read_shard
 -- Select a page of the `shard` table in key order.
 -- Parameters: first (the key of the last row read), limit
-SELECT id, lane, tenant, handler, batch, concurrency_key, grade, tasks FROM shard
+SELECT id, lane, tenant, handler, batch, concurrency_key, grade, accounts, tasks FROM shard
 WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: copy_read_live

@@ -214,3 +214,9 @@ SELECT wanted.digest, coalesce(
     (SELECT max(occurrence) FROM answer_entry WHERE batch = :batch::bigint AND digest = wanted.digest AND occurrence > 0),
     (SELECT 0 FROM answer_entry WHERE digest = wanted.digest AND occurrence = 0 AND batch + 0 = :batch::bigint LIMIT 1)
 ) FROM unnest(:digests::text[]) AS wanted (digest);
+
+-- name: shards_with_accounts
+-- Select the shards with the given ids, for an owner. Other readers may find a schema without `accounts`.
+-- Returns: (id, lane, tenant, handler, batch, concurrency_key, grade, accounts)
+-- Parameters: ids
+SELECT id, lane, tenant, handler, batch, concurrency_key, grade, accounts FROM shard WHERE id = ANY (:ids::bigint[]) ORDER BY id;

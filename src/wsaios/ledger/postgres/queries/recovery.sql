@@ -179,9 +179,9 @@ DELETE FROM shard WHERE tasks = 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batc
 -- name: shards_needed
 -- Select the shards that have ready or running tasks or belong to an unfinished batch. The others are left out because
 -- finished tasks may have a million more.
--- Returns: (id, lane, tenant, handler, batch, concurrency_key, grade)
+-- Returns: (id, lane, tenant, handler, batch, concurrency_key, grade, accounts)
 -- Parameters: ready (the result of shards_ready)
-SELECT id, lane, tenant, handler, batch, concurrency_key, grade FROM shard WHERE id IN (
+SELECT id, lane, tenant, handler, batch, concurrency_key, grade, accounts FROM shard WHERE id IN (
     SELECT unnest(:ready::bigint[])
     UNION SELECT shard FROM live WHERE state = 3 AND state <> 2
     UNION SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE batch.unfinished AND shard.batch <> 0

@@ -21,9 +21,10 @@ UPDATE owner SET id_high = max(id_high, :id_high), clock_us = max(clock_us, :now
 
 -- name: shards_add
 -- Insert new, empty shards.
--- Parameters: rows: [[id, lane, tenant, handler, batch, concurrency_key, grade], …]
-INSERT INTO shard (id, lane, tenant, handler, batch, concurrency_key, grade)
-SELECT value ->> 0, value ->> 1, value ->> 2, value ->> 3, value ->> 4, value ->> 5, value ->> 6 FROM jsonb_each(:rows);
+-- Parameters: rows: [[id, lane, tenant, handler, batch, concurrency_key, grade, accounts], …]
+INSERT INTO shard (id, lane, tenant, handler, batch, concurrency_key, grade, accounts)
+SELECT value ->> 0, value ->> 1, value ->> 2, value ->> 3, value ->> 4, value ->> 5, value ->> 6, value ->> 7
+FROM jsonb_each(:rows);
 
 -- name: batches_put
 -- Insert or update batches.

@@ -92,14 +92,14 @@ VALUES (:id, :state, :handler, :tenant, :created_us, :sealed_us, :rows, :keep, C
 -- name: copy_read_shard
 -- Select a page of the `shard` table in key order.
 -- Parameters: first (the key of the last row read), limit
-SELECT id, lane, tenant, handler, batch, concurrency_key, grade, tasks FROM shard
+SELECT id, lane, tenant, handler, batch, concurrency_key, grade, accounts, tasks FROM shard
 WHERE id > :first ORDER BY id LIMIT :limit;
 
 -- name: copy_add_shard
 -- Insert one row into the `shard` table.
--- Parameters: id, lane, tenant, handler, batch, concurrency_key, grade, tasks
-INSERT INTO shard (id, lane, tenant, handler, batch, concurrency_key, grade, tasks)
-VALUES (:id, :lane, :tenant, :handler, :batch, :concurrency_key, :grade, :tasks);
+-- Parameters: id, lane, tenant, handler, batch, concurrency_key, grade, accounts, tasks
+INSERT INTO shard (id, lane, tenant, handler, batch, concurrency_key, grade, accounts, tasks)
+VALUES (:id, :lane, :tenant, :handler, :batch, :concurrency_key, :grade, :accounts, :tasks);
 
 -- name: copy_read_live
 -- Select a page of the `live` table in key order.

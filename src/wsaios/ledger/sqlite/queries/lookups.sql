@@ -278,3 +278,10 @@ SELECT json_group_array(json_array(wanted.value, coalesce(
     (SELECT max(occurrence) FROM answer_entry INDEXED BY answer_repeated WHERE batch = :batch AND digest = wanted.value AND occurrence > 0),
     (SELECT 0 FROM answer_entry INDEXED BY answer_by_request WHERE digest = wanted.value AND occurrence = 0 AND batch = :batch)
 ))) FROM json_each(:digests) AS wanted;
+
+-- name: shards_with_accounts
+-- Select the shards with the given ids, for an owner. Other readers may find a schema without `accounts`.
+-- Returns: [[id, lane, tenant, handler, batch, concurrency_key, grade, accounts], …]
+-- Parameters: ids: [id, …]
+SELECT json_group_array(json_array(id, lane, tenant, handler, batch, concurrency_key, grade, accounts))
+FROM (SELECT * FROM shard WHERE id IN (SELECT value FROM json_each(:ids)) ORDER BY id);

@@ -48,9 +48,9 @@ DELETE FROM shard WHERE tasks = 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batc
 -- name: shards_needed
 -- Select the shards that have ready or running tasks or belong to an unfinished batch. The others are left out because
 -- finished tasks may have a million more.
--- Returns: [[id, lane, tenant, handler, batch, concurrency_key, grade], …]
+-- Returns: [[id, lane, tenant, handler, batch, concurrency_key, grade, accounts], …]
 -- Parameters: ready: [id, …], the result of shards_ready
-SELECT json_group_array(json_array(id, lane, tenant, handler, batch, concurrency_key, grade)) FROM (
+SELECT json_group_array(json_array(id, lane, tenant, handler, batch, concurrency_key, grade, accounts)) FROM (
     SELECT * FROM shard WHERE id IN (
         SELECT value FROM json_each(:ready)
         UNION SELECT shard FROM live INDEXED BY live_by_state WHERE state = 3 AND state <> 2

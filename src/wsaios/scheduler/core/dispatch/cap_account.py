@@ -6,11 +6,15 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.limit import MANY
 from wsaios.kernel.task import MODEL
-from wsaios.kernel.usage import Cap, Spend
+from wsaios.kernel.usage import BILLION, Cap, Spend, format_cost
+from wsaios.kernel.views import amount
 
+RESERVED: Final = "cap"
+"""The reason with which a window is parked while running calls have reserved the remainder of its cap."""
 FIRST_CALLS: Final = 2
 """How many rows of a handler may run at once while their usage is unknown. Each measured row allows this many more."""
 _RECENT_ROWS: Final = 50
@@ -27,7 +31,7 @@ class _Estimate(msgspec.Struct):
 
 
 class CapAccount:
-    """The usage of a batch, or of a tenant in one period.
+    """The usage of a batch or an account, or of a tenant in one period.
 
     Each running row reserves the average usage of its handler's recent rows. A row may start while spent plus reserved
     is below the cap, so with rows of equal size the cap is exceeded by less than one row.
@@ -105,3 +109,13 @@ class CapAccount:
         cap has that many running.
         """
         return self.rows_allowed(cap, handler, dict.fromkeys((handler, *self._estimates), attempts))
+
+
+def reached(work: str, cap: Cap, spent: Spend) -> str:
+    """Say that the cap of some work has been reached. `work` is its id, or words for it."""
+    of_goal = kind_of(work) == "goal"
+    if cap.tokens is not None and spent.tokens >= cap.tokens:
+        option = "budget" if of_goal else "token_budget"
+        return f"{work} has used {amount(spent.tokens, 'token')}, which reaches its {option} of {cap.tokens:,}"
+    option, most = "budget" if of_goal else "max_cost", (cap.nanocost or 0) / BILLION
+    return f"{work} has cost {format_cost(spent.view().cost)}, which reaches its {option} of {most:g}"

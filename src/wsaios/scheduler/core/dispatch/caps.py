@@ -1,4 +1,4 @@
-"""Caps on tokens and cost: a batch's own, and its tenant's quota. Both are checked when a call starts."""
+"""Caps on tokens and cost, checked at dispatch: a batch's own, its tenant's quota, and those of the work above."""
 
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -8,14 +8,15 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.accounts import ACCOUNTS, STARTED_WORK, kind_of, prefix_of, statement_of
 from wsaios.kernel.batch_definition import DEFINITION, Stop, definition_of, handlers_of
+from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.limit import EACH
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.ports.ledger import Answer, RecordsBetween
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Failure, Flag, NewTask, Shard
 from wsaios.kernel.usage import (
-    BILLION,
     BY_BATCH,
     BY_TENANT,
     COST,
@@ -26,18 +27,17 @@ from wsaios.kernel.usage import (
     Cap,
     Spend,
     Subtotal,
-    format_cost,
     period_of,
 )
-from wsaios.kernel.views import amount, moment
+from wsaios.kernel.views import moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.core.dispatch.cap_account import CapAccount
+from wsaios.scheduler.core.accounts.book import records_of
+from wsaios.scheduler.core.accounts.chain import Chain
+from wsaios.scheduler.core.dispatch.cap_account import RESERVED, CapAccount, reached
 from wsaios.scheduler.core.dispatch.online_sizes import OnlineSizes
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-RESERVED: Final = "cap"
-"""The reason with which a window is parked while running calls have reserved the remainder of its cap."""
 USED_UP: Final = "quota"
 """The reason with which a window is parked when its tenant's quota is used up for the current period."""
 SILENT_ROWS: Final = 10
@@ -62,6 +62,7 @@ class Caps:
     Attributes:
         quotas: By tenant, or by ``*`` for each tenant that is not listed. None exempts a tenant.
         accounts: The usage under each cap that has been checked.
+        above: Checks the accounts of the work that started a task.
         reserved: A function that returns the most that the open provider batches of a batch or tenant may still use, or
             None if there are none.
     """
@@ -74,8 +75,14 @@ class Caps:
         self.quotas: Mapping[str, Cap | None] = {}
         self.accounts: dict[Owner, CapAccount] = {}
         self.reserved: Callable[[Owner], Spend | None] = lambda _: None
+        self.above = Chain(table, stops)
         self._online = OnlineSizes(table)
         table.online_call_made = self._note_online_call
+
+    @property
+    def active(self) -> bool:
+        """Whether any cap is being checked."""
+        return bool(self.accounts or self.above.book.loaded)
 
     def set_quotas(self, quotas: Mapping[str, Cap | None]) -> None:
         """Replace the tenants' quotas. If they have changed, the tenants' usage is loaded again."""
@@ -120,7 +127,9 @@ class Caps:
         """
         caps = [(owner, cap) for owner in (shard.tenant, shard.batch) if (cap := self._cap(owner)) is not None]
         accounts = [self._account(owner, cap) for owner, cap in caps]
-        left = []
+        left = self.above.left(shard)
+        if left is None:
+            return None
         for (owner, cap), account in zip(caps, accounts, strict=True):
             if account.spent is None or account.uncounted:
                 return None
@@ -143,6 +152,15 @@ class Caps:
         if cap is not None and (not spend.tokens or (cap.nanocost is not None and spend.unpriced)):
             self.accounts[shard.batch].uncounted = UNCOUNTED
 
+    def record_below(self, names: list[str], handler: str, spend: Spend, *, whole: bool) -> None:
+        """Add a call's usage to the accounts of the work above it."""
+        if not spend.calls:
+            return
+        self.above.record(names, handler, spend, whole=whole)
+        for name in names if self.accounts else ():
+            if kind_of(name) == "batch" and (account := self.accounts.get(decode(name, "batch"))) is not None:
+                account.add(handler, spend, whole=whole)
+
     def record_success(self, report: Ended) -> None:
         """Record that a row has succeeded.
 
@@ -153,7 +171,11 @@ class Caps:
         if reservation is None:
             return
         shard = reservation.shard
-        if self._count_silent(shard) or report.spend is not None:
+        task = self._table.tasks.get(report.task)
+        if report.spend is None:
+            self.above.record(list(self._table.lineages.accounts_of(shard)), shard.handler, NOTHING, whole=True)
+        is_parent = task is not None and task.body.flags & Flag.STARTED_WORK
+        if (not is_parent and self._count_silent(shard)) or report.spend is not None:
             return
         for owner in (shard.tenant, shard.batch):
             account = self.accounts.get(owner)
@@ -175,6 +197,8 @@ class Caps:
 
     def explain(self, window: ShardWindow) -> str:
         """Describe what a window that is parked for a cap waits for."""
+        if (reason := self.above.explain(window.shard)) is not None:
+            return f"{reason}; it waits until that cap is raised"
         tenant = window.shard.tenant
         account, quota = self.accounts.get(tenant), self._cap(tenant)
         if window.parked != USED_UP or account is None or account.spent is None or quota is None:
@@ -231,6 +255,8 @@ class Caps:
         collection = BY_TENANT if isinstance(owner, str) else BY_BATCH
         query = RecordsBetween(collection, low, high, _MAX_SUBTOTALS, descending=False, now_us=table.now_us)
         table.ask(query, partial(_loaded, account))
+        if isinstance(owner, int) and STARTED_WORK in table.batches[owner].meta:
+            table.ask(records_of(ACCOUNTS, prefix_of(encode(owner, "batch"))), partial(_add_below, account))
         return account
 
     def _rows(self, owner: Owner, cap: Cap, handler: str) -> int:
@@ -276,7 +302,15 @@ class Caps:
     def _running(self, owner: Owner) -> Counter[str]:
         # A call that waits for subtasks must reserve none of its tenant's quota, or they might never start.
         shards = self._table.executor.slots.shards(released=isinstance(owner, int))
-        return Counter(shard.handler for shard in shards if owner in (shard.tenant, shard.batch))
+        own = Counter(shard.handler for shard in shards if owner in (shard.tenant, shard.batch))
+        return own | self._spending(owner) if isinstance(owner, int) and self._has_children(owner) else own
+
+    def _has_children(self, batch: int) -> bool:
+        return batch in self._table.batches and STARTED_WORK in self._table.batches[batch].meta
+
+    def _spending(self, batch: int) -> Counter[str]:
+        """Count the running calls of a batch and of the work below it, except those that wait for such work."""
+        return self.above.running(encode(batch, "batch")) if self._has_children(batch) else self._running(batch)
 
     def _check_batch(self, number: int, account: CapAccount) -> None:
         """Stop a batch that has reached its cap. Its running calls finish first, since they are paid for anyway."""
@@ -285,8 +319,8 @@ class Caps:
             del self.accounts[number]
         elif self.reserved(number) is not None:
             return
-        elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._running(number):
-            self._stops.stop(batch, account.uncounted or Stop("cap", _reached(cap, spent)))
+        elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._spending(number):
+            self._stops.stop(batch, account.uncounted or Stop("cap", reached("the batch", cap, spent)))
             del self.accounts[number]
 
     def _forget_tenants(self) -> None:
@@ -326,6 +360,10 @@ def _loaded(account: CapAccount, answer: Answer) -> None:
     account.metered.update(each.handler for each in subtotals)
 
 
+def _add_below(account: CapAccount, answer: Answer) -> None:
+    account.spent = (account.spent or NOTHING) + statement_of(answer.records).below
+
+
 def _online_share(unspent: Cap) -> Spend:
     tokens, nanocost = (int((each or 0) * _ONLINE_SHARE) for each in (unspent.tokens, unspent.nanocost))
     return Spend(tokens=tokens, nanocost=nanocost)
@@ -334,10 +372,3 @@ def _online_share(unspent: Cap) -> Spend:
 def _is_online(window: ShardWindow) -> bool:
     head = window.head()
     return head is not None and bool(head.body.flags & Flag.TRANSIENT)
-
-
-def _reached(cap: Cap, spent: Spend) -> str:
-    if cap.tokens is not None and spent.tokens >= cap.tokens:
-        return f"the batch has used {amount(spent.tokens, 'token')}, which reaches its token_budget of {cap.tokens:,}"
-    most = (cap.nanocost or 0) / BILLION
-    return f"the batch has cost {format_cost(spent.view().cost)}, which reaches its max_cost of {most:g}"

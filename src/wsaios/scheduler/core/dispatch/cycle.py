@@ -74,6 +74,7 @@ class Cycle:
         self.caps = Caps(table, self.stops)
         self.provider_rows = ProviderRows(table, self.stops)
         self.caps.reserved = self.provider_rows.reserved
+        self.caps.above.reserved = self.provider_rows.reserved_below
         self.awaits_cascade: Callable[[Shard], bool] = lambda _: False
         self.looked_up_rows: Callable[[ShardWindow], int] = lambda _: MANY
         self._halted = self._waits = False
@@ -440,6 +441,8 @@ class Cycle:
             window.parked = "degraded"
         elif shard.batch and (self.awaits_cascade(shard) or not (rows := self.looked_up_rows(window))):
             window.parked = LOOKING_UP
+        elif (shard.accounts or shard.batch) and self._account_holds(window):
+            self._waits = True
         elif shard.batch and self._goes_to_provider(window, rows):
             pass
         elif not self._stage_room:
@@ -490,6 +493,15 @@ class Cycle:
         """
         self._stage_room = 0 if self.first_rows.holds(shard) else self.breakers.rows_allowed(shard.id, self._stage_room)
         return not self._stage_room
+
+    def _account_holds(self, window: ShardWindow) -> bool:
+        """Return whether the cap of work above has parked the window. Also lower `_stage_room` to what those allow."""
+        accounts = self._table.lineages.accounts_of(window.shard)
+        if not accounts:
+            return False
+        rows = self.caps.above.rows_allowed(window, accounts, MANY)
+        self._stage_room = min(self._stage_room, rows)
+        return not rows
 
     def _cap_holds(self, window: ShardWindow) -> bool:
         """Return whether a cap has parked the window.

@@ -78,13 +78,11 @@ class ProviderRows:
 
     def reserved(self, owner: int | str) -> Spend | None:
         """Return the most that the open jobs of a batch or a tenant may still use; None if they have no rows left."""
-        if not self.jobs:
-            return None
-        jobs = [job for job in self.jobs.values() if owner in (job.batch, job.tenant) and job.settled < job.rows]
-        if not jobs:
-            return None
-        tokens = sum(job.reserved_tokens + job.margin_tokens for job in jobs)
-        return Spend(tokens=tokens, nanocost=sum(j.reserved_nanocost for j in jobs))
+        return _reserved(job for job in self.jobs.values() if owner in (job.batch, job.tenant)) if self.jobs else None
+
+    def reserved_below(self, account: str) -> Spend | None:
+        """Return the same for the batches below an account."""
+        return _reserved(job for job in self.jobs.values() if account in job.lineage.accounts) if self.jobs else None
 
     def is_live(self, ref: Ref) -> bool:
         """Return whether this is still the task's current attempt, and is in the provider lane."""
@@ -243,3 +241,11 @@ class ProviderRows:
 
 def _is_late(batch: Batch, definition: BatchDefinition) -> bool:
     return definition.finish_within_s is not None and pace_of(batch).online_for_s == definition.finish_within_s
+
+
+def _reserved(jobs: Iterable[Job]) -> Spend | None:
+    unsettled = [job for job in jobs if job.settled < job.rows]
+    if not unsettled:
+        return None
+    tokens = sum(job.reserved_tokens + job.margin_tokens for job in unsettled)
+    return Spend(tokens=tokens, nanocost=sum(job.reserved_nanocost for job in unsettled))

@@ -1,20 +1,17 @@
 """Starting the child task of a ``call`` and the child batch of a ``call_many``."""
 
-from collections.abc import Callable
 from hashlib import blake2b
 from typing import Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import definition_of, handlers_of, put_definition
+from wsaios.kernel.accounts import Lineage, put_lineage
 from wsaios.kernel.durable import KEPT, PARENT, Durable, ParentStep, StepRecord, prefix_of
 from wsaios.kernel.ports.durable_events import WatchStep
 from wsaios.kernel.ports.events import Act, Scope, SealBatch, Submit
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, Outcome, Task
-from wsaios.kernel.usage import BILLION
-from wsaios.scheduler.core.durable import budgets
+from wsaios.kernel.task import Batch, Outcome
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import finished
 from wsaios.scheduler.core.tasks.admission import Admission
@@ -25,77 +22,13 @@ _REPLAYABLE: Final = (State.FAILED, State.LOST, State.CANCELLED)
 
 
 class Children:
-    """Starts child tasks and batches, each in the commit that records its step.
+    """Starts child tasks and batches, each in the commit that records its step."""
 
-    If the parent or one of its ancestors has a `max_cost`, a request may be held until the budget has room.
-
-    A child batch reserves the whole remaining budget, so it runs only while no other child under that budget does.
-    """
-
-    def __init__(
-        self,
-        table: TaskTable,
-        admission: Admission,
-        batches: Batches,
-        control: TaskControl,
-        retry: Callable[[WatchStep], None],
-    ) -> None:
-        """`retry` handles a request again after it has waited for room in a budget."""
+    def __init__(self, table: TaskTable, admission: Admission, batches: Batches, control: TaskControl) -> None:
         self._table = table
         self._admission = admission
         self._batches = batches
         self._control = control
-        self._retry = retry
-        self._held: dict[int, list[WatchStep]] = {}
-
-    def hold(self, request: WatchStep, root: Task) -> bool:
-        """Hold a request if the budget of `root` has no room for it yet, and return whether it was held.
-
-        `release` tries it again when running children have finished and their cost is known.
-        """
-        budget = budgets.budget_of(root)
-        assert budget is not None
-        alone = not (budget.running or budget.reserved)
-        if alone or (request.wait.kind == "call" and budgets.room(root, budget)):
-            return False
-        self._held.setdefault(root.id, []).append(request)
-        return True
-
-    def release(self, root: Task) -> None:
-        """Try again as many held requests as the budget has room for.
-
-        If no child is running, try all of them, because no later event would release them.
-        """
-        held, budget = self._held.pop(root.id, []), budgets.budget_of(root)
-        if budget is not None and (budget.running or budget.reserved):
-            count = budgets.room(root, budget)
-            held, later = held[:count], held[count:]
-            if later:
-                self._held[root.id] = later
-        for request in held:
-            self._retry(request)
-
-    def held_for(self, task: Task) -> list[WatchStep]:
-        """Return the requests of a task that wait for room in a budget."""
-        return [request for request in self._held.get(budgets.root_of(task), ()) if request.task == task.id]
-
-    def dismiss_for(self, task: Task) -> None:
-        """Drop the held requests of one task. Each gets the reply None, which means that its attempt is over."""
-        root = budgets.root_of(task)
-        others = [request for request in self._held.get(root, ()) if request.task != task.id]
-        self._held[root] = self.held_for(task)
-        self.dismiss(root)
-        if others:
-            self._held[root] = others
-
-    def dismiss(self, root: int) -> None:
-        """Drop all requests that are held under the budget of `root`, because that task has ended.
-
-        Each gets the reply None, which means that its attempt is over.
-        """
-        for request in self._held.pop(root, ()):
-            self.discard_upload(request)
-            self._table.reply(request.token)
 
     def discard_upload(self, request: WatchStep) -> None:
         """Discard the batch that a ``call_many`` request has uploaded, because it is not going to be used."""
@@ -103,9 +36,7 @@ class Children:
             self._batches.discard(batch)
         request.batch = 0
 
-    def start_task(
-        self, request: WatchStep, key: str, step: StepRecord, root: Task | None, ended: list[Outcome]
-    ) -> None:
+    def start_task(self, request: WatchStep, key: str, step: StepRecord, ended: list[Outcome]) -> None:
         """Start the child task of a ``call``. Its lane must have been checked already.
 
         `ended` has the outcome of the child that this step started earlier, if any. If that child failed, was lost or
@@ -114,6 +45,7 @@ class Children:
         """
         new, table = request.child, self._table
         assert new is not None
+        new.lineage = self._lineage_below(request)
         digest = blake2b(new.handler.encode() + new.payload, digest_size=8).hexdigest()
         if not (ended and self._replay(ended[0], digest)):
             self._admission.submit(Submit(None, [new]))
@@ -123,58 +55,43 @@ class Children:
         durable = body.durable = body.durable or Durable()
         durable.parent, durable.step, durable.digest, durable.orphaned = request.task, key, digest, False
         durable.arguments = request.wait.arguments
-        if root is not None and (budget := budgets.budget_of(root)) is not None:
-            durable.root, durable.counted = root.id, True
-            budget.running += 1
-            table.touch(root)
+        body.lineage = new.lineage
 
     def _replay(self, outcome: Outcome, digest: str) -> bool:
         durable = outcome.body.durable
         if durable is None or outcome.state not in _REPLAYABLE or not (durable.recorded or durable.digest == digest):
             return False
-        durable.passed, durable.charged = outcome.body.spend, budgets.own_cost(outcome.body)
         self._control.replay(outcome)
         return outcome.id in self._table.tasks
 
-    def start_batch(self, request: WatchStep, key: str, step: StepRecord, root: Task | None) -> bool:
+    def start_batch(self, request: WatchStep, key: str, step: StepRecord) -> bool:
         """Seal the batch of a ``call_many``. If it is no longer open, reply with that error and return False."""
         batch = self._batches.staging(request.token, "seal", request.batch)
         if batch is None:
             return False
         step.child, request.batch = batch.id, 0
-        batch.meta[PARENT] = msgspec.to_builtins(ParentStep(request.task, key, 0 if root is None else root.id))
-        if root is not None and self._may_cost(batch):
-            definition, most = definition_of(batch.meta), self._reserve(step, root) / BILLION
-            own = most if definition.max_cost is None else definition.max_cost
-            put_definition(batch.meta, msgspec.structs.replace(definition, max_cost=min(most, own)))
+        batch.meta[PARENT] = msgspec.to_builtins(ParentStep(request.task, key))
+        put_lineage(batch.meta, self._lineage_below(request))
         self._batches.seal(SealBatch(None, batch.id))
         self._keep(batch.id, request.task)
         return True
 
-    def restart_batch(self, batch: Batch, step: StepRecord, root: Task | None) -> None:
+    def restart_batch(self, request: WatchStep, batch: Batch) -> None:
         """Replay the rows that did not succeed. The others keep their results."""
-        if root is not None and self._may_cost(batch):
-            self._reserve(step, root)
         batch = self._table.batches.setdefault(batch.id, batch)
         self._table.visited.append(batch.id)
+        put_lineage(batch.meta, self._lineage_below(request))
         if finished(batch) and not any(batch.ended.get(each) for each in _REPLAYABLE):
             # There is nothing to replay. Writing the finished batch again makes `Functions.settle` end the step.
             self._table.touch_batch(batch)
         else:
             self._control.act(Act(None, "replay", Scope("batch", batch.id)))
 
-    def _may_cost(self, batch: Batch) -> bool:
-        specs = self._table.executor.handlers
-        return any(
-            name.startswith(MODEL) or name not in specs or specs[name].reports_usage for name in handlers_of(batch)
-        )
-
-    def _reserve(self, step: StepRecord, root: Task) -> int:
-        budget = budgets.budget_of(root)
-        assert budget is not None
-        budget.reserved = step.reserved = budgets.left(root)
-        self._table.touch(root)
-        return step.reserved
+    def _lineage_below(self, request: WatchStep) -> Lineage:
+        lineages = self._table.lineages
+        lineage = lineages.below(self._table.tasks[request.task])
+        lineages.note_child(lineage)
+        return lineage
 
     def _keep(self, child: int, parent: int) -> None:
         self._table.commit.records.append(RecordChange(KEPT, f"{prefix_of(child)}{parent}", b""))

@@ -15,6 +15,7 @@ from wsaios.kernel.ports.ledger import Answer
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, NewTask, Outcome, Task
 from wsaios.scheduler.core.durable.store import Store
+from wsaios.scheduler.core.state.lineages import lineage_of
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
 
@@ -33,6 +34,8 @@ class CleanUps:
         new = NewTask(shard.handler, b'{"cleans_up":"%s"}' % encode(outcome.id).encode(), lane=shard.lane)
         new.tenant, new.concurrency_key = shard.tenant, shard.concurrency_key
         new.priority, new.options, new.traceparent = body.priority, body.options, body.traceparent
+        lineage = lineage_of(body, shard.batch, batch.batches[0].meta if batch.batches else {})
+        new.lineage = lineage if lineage.above else None
         self._admission.submit(Submit(None, [new]))
         if (task := self._table.tasks.get(new.id)) is not None:
             meta = next((each.meta for each in batch.batches if definition_of(each.meta).renders), None)

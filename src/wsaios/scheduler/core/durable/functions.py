@@ -9,7 +9,6 @@ import msgspec
 from wsaios.kernel.durable import (
     DISCARD,
     KEPT,
-    LATE,
     NEVER_US,
     STEPS,
     StepPage,
@@ -29,8 +28,8 @@ from wsaios.kernel.ports.ledger import Answer, BatchById, IdempotencyOf, Records
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, Flag, Outcome, Task, lane_of
-from wsaios.kernel.usage import Spend
 from wsaios.kernel.views import moment
+from wsaios.scheduler.core.accounts.book import Book
 from wsaios.scheduler.core.durable.children import Children
 from wsaios.scheduler.core.durable.clean_ups import CleanUps, steps_of
 from wsaios.scheduler.core.durable.notices import Notices
@@ -53,7 +52,6 @@ PARK_S: Final = 60.0
 """How long a call stays parked while it waits for a child, before it is suspended."""
 _PAGE_STEPS: Final = 200
 _PAGE_BYTES: Final = 2 << 20
-_BUDGET_CHECK_US: Final = 1_000_000
 _NAMED: Final = 3
 
 
@@ -67,16 +65,16 @@ class Functions:
         handlers: The method for each event.
     """
 
-    def __init__(self, table: TaskTable, admission: Admission, batches: Batches, control: TaskControl) -> None:
+    def __init__(
+        self, table: TaskTable, admission: Admission, batches: Batches, control: TaskControl, book: Book
+    ) -> None:
         self._table = table
         self._control = control
         self._seen = 0
-        self._suspended: set[tuple[int, int]] = set()
         self._store = store = Store(table)
         self.watchers = Watchers(table)
-        self._notices = Notices(table, store, self.watchers, control)
-        self._children = Children(table, admission, batches, control, self._watch)
-        self._notices.budget_changed = self._children.release
+        self._notices = Notices(table, store, self.watchers, control, book)
+        self._children = Children(table, admission, batches, control)
         self._clean_ups = CleanUps(table, store, admission)
         self._notices.cancelled_while_waiting = self._clean_ups.start
         self._parked = ParkedCalls(table, store)
@@ -105,7 +103,6 @@ class Functions:
         ends = [each for each in closed[self._seen :] if each.outcome.body.durable is not None]
         self._seen = len(closed)
         for each in ends:
-            self._children.dismiss(each.outcome.id)
             self._notices.task_ended(each)
         for request in self.watchers.due():
             self._watch(request)
@@ -124,18 +121,9 @@ class Functions:
         for batch in self._table.touched_batches():
             if parent_of(batch.meta) is not None:
                 self._notices.batch_changed(batch)
-        if self._suspended:
-            self._suspended = {ref for ref in self._suspended if self._table.executor.slots.reservation(ref)}
         self._seen = 0
         self._store.committed()
-        self._table.active.functions = (
-            bool(self._suspended or self._parked.resuming) or self.watchers.next_us() is not None
-        )
-
-    def add_usage(self, ref: tuple[int, int], spend: Spend) -> None:
-        """Add an obsolete attempt's usage to its task, if the attempt ended because the function was suspended."""
-        if ref in self._suspended:
-            self._notices.add_usage(ref[0], spend)
+        self._table.active.functions = bool(self._parked.resuming) or self.watchers.next_us() is not None
 
     def replay_from(self, event: Act) -> None:
         """Replay a task after deleting the step `event.scope.name` and those that started after it."""
@@ -191,9 +179,6 @@ class Functions:
                 if watcher.requests[0].fence != event.fence:
                     for request in self.watchers.take(task.id, name):
                         self._table.reply(request.token)
-            if task.body.flags & Flag.REPLAYED:
-                late = self._store.under(LATE, prefix_of(task.id))
-                self._table.ask(late, partial(self._notices.take_late_usage, task.id))
         prefix = step_key(*steps_of(task))
         low = f"{event.after}\0" if event.after else prefix
         query = RecordsBetween(STEPS, low, end_of(prefix), _PAGE_STEPS, descending=False, now_us=0)
@@ -266,14 +251,13 @@ class Functions:
     def _suspend(self, event: ev.Suspend) -> None:
         table, watchers = self._table, self.watchers.of(event.task)
         task = self._store.running(event.task, event.fence)
-        held = {} if task is None else {each.wait.name: Watcher([each], None) for each in self._children.held_for(task)}
         if task is None:
             self._clean_ups.if_cancelled(event, partial(self._clean_up_later, event))
             return
-        if not event.names or any(name not in watchers and name not in held for name in event.names):
+        if not event.names or any(name not in watchers for name in event.names):
             table.reply(event.token, value=False)
             return
-        waiting = [watchers.get(name) or held[name] for name in event.names]
+        waiting = [watchers[name] for name in event.names]
         waits = [each.requests[0].wait for each in waiting]
         durable = self._store.enrol(task)
         durable.waiting = describe(waiting)
@@ -283,18 +267,16 @@ class Functions:
         task.body.deaths = task.body.losses = task.body.worker_deaths = 0
         table.move(task, State.PENDING, durable.waiting, fence=True)
         times = [each.wake_us for each in waiting if each.wake_us is not None]
-        if held and not any(each.requests[0].wait.kind.startswith("call") for each in watchers.values()):
-            # The budget is held by the children of other tasks, and their ends do not wake this one. So poll.
-            times.append(table.now_us + _BUDGET_CHECK_US)
         task.due_us = min(times, default=None)
         table.executor.due.add(task)
         self.watchers.dismiss(task.id)
-        self._children.dismiss_for(task)
-        self._suspended.add((event.task, event.fence))
         table.active.functions = True
         table.reply(event.token)
 
     def _keep(self, event: ev.KeepSubtask) -> None:
+        if (parent := self._table.tasks.get(event.parent)) is not None:
+            # A subtask with a key may go through the intake, and so be admitted only after its parent has ended.
+            self._table.lineages.note_child(self._table.lineages.below(parent))
         query = IdempotencyOf(((event.tenant, event.key),), self._table.now_us)
         self._table.ask(query, partial(self._key_loaded, event))
 

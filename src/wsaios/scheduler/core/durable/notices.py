@@ -1,4 +1,4 @@
-"""When a task or batch ends, update its parent and the budget above it, and cancel its unfinished children."""
+"""When a task or batch ends, update its parent and cancel its unfinished children."""
 
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -7,19 +7,17 @@ from typing import Any, Final, Literal
 import msgspec
 
 from wsaios.kernel import blobs
-from wsaios.kernel.batch_definition import stop_of
+from wsaios.kernel.accounts import STARTED_WORK
+from wsaios.kernel.batch_definition import CAP_ABOVE, stop_of
 from wsaios.kernel.durable import (
     APPROVALS,
-    LATE,
     MAX_COST_REACHED,
     STEPS,
     Durable,
-    LateUsage,
     ParentStep,
     StepError,
     StepRecord,
     approval_key,
-    decode_late,
     decode_step,
     name_in,
     parent_of,
@@ -31,9 +29,9 @@ from wsaios.kernel.ports.events import Act, Closed, Scope
 from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Codec, Failure, Outcome, Task
-from wsaios.kernel.usage import BY_BATCH, NOTHING, Spend, Subtotal
-from wsaios.scheduler.core.durable.budgets import budget_of, own_cost
+from wsaios.kernel.task import Batch, Codec, Failure, Flag, Outcome, Task
+from wsaios.kernel.usage import BY_BATCH, Spend, Subtotal
+from wsaios.scheduler.core.accounts.book import Book, total_of
 from wsaios.scheduler.core.durable.clean_ups import needs_clean_up
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers
@@ -42,26 +40,22 @@ from wsaios.scheduler.core.state.working_set import finished
 from wsaios.scheduler.core.tasks.control import TaskControl
 
 _FACT: Final = "durable"
-_decode_subtotal: Final = msgspec.json.Decoder(Subtotal).decode
 
 
 class Notice(msgspec.Struct, omit_defaults=True):
     """An update to apply to the task or batch with the id `number`, which may first have to be loaded from the ledger.
 
     Attributes:
-        kind: What to do. ``child``: add `spend` to the parent task, and wake it if it waits for the step `name`.
-            ``usage``: add `spend`, which the task used before it was suspended. ``budget``: charge `cost` to the task's
-            budget, and subtract `running` and `reserved` from what the budget has in use. ``batch``: end the step of a
-            child batch that has finished. ``ended``: cancel the children and waits of a finished task.
+        kind: What to do. ``child``: wake the parent task if it waits for the step `name`. ``batch``: end the step of a
+            child batch that has finished. ``ended``: cancel the children and waits of a finished task. Only releases up
+            to 0.4.0 wrote the other kinds.
+        spend: Usage that such a release had yet to add to the task.
     """
 
     kind: Literal["child", "usage", "budget", "batch", "ended"]
     number: int
     name: str = ""
     spend: Spend | None = None
-    cost: int = 0
-    running: int = 0
-    reserved: int = 0
 
 
 class Notices:
@@ -70,18 +64,17 @@ class Notices:
     A notice that cannot be applied at once is stored as a fact until it has been applied, so it survives a crash.
 
     Attributes:
-        budget_changed: Called with a task whose budget may have room again.
         cancelled_while_waiting: Called with the outcome and the batch of a function whose clean-up must run.
     """
 
-    def __init__(self, table: TaskTable, store: Store, watchers: Watchers, control: TaskControl) -> None:
+    def __init__(self, table: TaskTable, store: Store, watchers: Watchers, control: TaskControl, book: Book) -> None:
         self._table = table
         self._store = store
         self._watchers = watchers
         self._control = control
+        self._book = book
         self._stored = 0
         self._stopping: set[int] = set()
-        self.budget_changed: Callable[[Task], None] = lambda _: None
         self.cancelled_while_waiting: Callable[[Outcome, Answer], None] = lambda _outcome, _batch: None
 
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
@@ -114,28 +107,6 @@ class Notices:
             self._stopping.add(batch.id)
             self._control.act(Act(None, "cancel", Scope("batch", batch.id), str(stop)))
 
-    def add_usage(self, task: int, spend: Spend) -> None:
-        """Add to a task what an attempt used before it was suspended."""
-        self._send(Notice("usage", task, spend=spend))
-
-    def take_late_usage(self, number: int, answer: Answer) -> None:
-        """Move into a replayed task the usage that reached it while it was finished."""
-        task = self._table.tasks.get(number)
-        if task is None:
-            return
-        body, durable = task.body, self._store.enrol(task)
-        for key, value in self._store.records_in(answer, LATE, number, prefix_of(number)):
-            late = decode_late(value)
-            self._store.put(LATE, number, key, None)
-            self._table.touch(task)
-            if late.spend != NOTHING:
-                body.spend = (body.spend or NOTHING) + late.spend
-                durable.passed = (durable.passed or NOTHING) + late.spend
-                durable.delegated += late.spend.nanocost if late.delegated else 0
-            if (budget := durable.budget) is not None:
-                budget.spent += late.charged
-                budget.paid += late.charged > 0
-
     def wake(self, task: Task, reason: str) -> None:
         """Make a suspended task ready."""
         table = self._table
@@ -159,15 +130,13 @@ class Notices:
             failure = outcome.failure or Failure("", body.reason or "")
             step.state = "cancelled" if durable.orphaned else "failed"
             step.error = StepError(failure.kind, failure.message, failure.traceback, State(outcome.state).word)
-        self._end_step(durable.parent, durable.step, step, _since(body.spend or NOTHING, durable.passed or NOTHING))
-        if durable.root:
-            cost = own_cost(body) - durable.charged
-            self._send(Notice("budget", durable.root, cost=cost, running=durable.counted))
+        step.started_work = bool(body.flags & (Flag.STARTED_WORK | Flag.OUTLIVED))
+        self._end_step(durable.parent, durable.step, step)
 
-    def _end_step(self, parent: int, key: str, step: StepRecord, spend: Spend) -> None:
+    def _end_step(self, parent: int, key: str, step: StepRecord) -> None:
         self._store.put_step(parent, key, step)
         self._watchers.answer(parent, step)
-        self._send(Notice("child", parent, step.name, None if spend == NOTHING else spend))
+        self._send(Notice("child", parent, step.name))
 
     def _send(self, notice: Notice) -> None:
         task = self._table.tasks.get(notice.number)
@@ -197,53 +166,17 @@ class Notices:
 
     def _task_loaded(self, key: str, notice: Notice, answer: Answer) -> None:
         self._done(key)
-        if (task := self._store.live(answer, notice.number)) is not None:
+        task = self._store.live(answer, notice.number)
+        if notice.spend is not None:
+            names = [encode(notice.number)] if task is None else self._table.lineages.below(task).charged
+            self._book.charge(names, notice.spend)
+            self._book.add(names, notice.spend)
+        if task is not None:
             self._apply(notice, task)
-        elif notice.spend is not None or notice.cost:
-            # A task that has ended since the query was answered is among the unfinished ones.
-            ended: list[Task | Outcome] = [*answer.outcomes, *answer.tasks]
-            for each in ended[:1]:
-                self._keep_late_usage(key, notice, each)
-
-    def _keep_late_usage(self, key: str, notice: Notice, ended: Task | Outcome) -> None:
-        """Store usage beside a finished task, whose record cannot change, and pass it on to the task above."""
-        spend = msgspec.structs.replace(notice.spend or NOTHING, truncated=0)
-        late = LateUsage(spend, notice.kind == "child", notice.cost)
-        self._store.put(LATE, ended.id, f"{prefix_of(ended.id)}{key}", msgspec.msgpack.encode(late))
-        if notice.spend is not None and ended.body.durable is not None and ended.body.durable.parent:
-            self._send(Notice("child", ended.body.durable.parent, spend=spend))
-        elif notice.spend is not None and late.delegated:
-            self._pass_over_batch(ended.shard, spend)
-
-    def _pass_over_batch(self, shard_id: int, spend: Spend) -> None:
-        """Add the usage of a row's child to the function that called the batch, whose totals do not include it."""
-        shard = self._table.shards.get(shard_id)
-        batch = None if shard is None else self._table.batches.get(shard.batch)
-        if batch is not None and (parent := parent_of(batch.meta)) is not None:
-            self._send(Notice("child", parent.task, spend=spend))
 
     def _apply(self, notice: Notice, task: Task) -> None:
-        body, durable = task.body, self._store.enrol(task)
-        self._table.touch(task)
-        if notice.kind == "usage":
-            body.spend = (body.spend or NOTHING) + (notice.spend or NOTHING)
-        elif notice.kind == "child":
-            if notice.spend is not None:
-                # Do not pass `truncated` on. It describes a task's own result, and the parent's result is not the
-                # child's answer.
-                added = msgspec.structs.replace(notice.spend, truncated=0)
-                body.spend = (body.spend or NOTHING) + added
-                durable.delegated += added.nanocost
-                self._pass_over_batch(task.shard, added)
-            if any(wait.name == notice.name for wait in durable.waits):
-                self.wake(task, f"step {notice.name!r} has ended")
-        elif (budget := budget_of(task)) is not None:
-            budget.spent += notice.cost
-            budget.paid += notice.cost > 0
-            budget.measured += notice.running
-            budget.running = max(0, budget.running - notice.running)
-            budget.reserved = max(0, budget.reserved - notice.reserved)
-            self.budget_changed(task)
+        if any(wait.name == notice.name for wait in self._store.enrol(task).waits):
+            self.wake(task, f"step {notice.name!r} has ended")
 
     def _batch_loaded(self, key: str, notice: Notice, answer: Answer) -> None:
         parent = parent_of(answer.batches[0].meta) if answer.batches else None
@@ -259,18 +192,16 @@ class Notices:
         step = self._store.step_in(found, parent.task, parent.step)
         if step is None or step.child != batch.id:
             return
-        total = sum((_decode_subtotal(record.value).spend for record in usage.records), NOTHING)
-        added, reserved = _since(total, step.spend or NOTHING), step.reserved
+        total = total_of(usage)
         failed = batch.rows - batch.ended.get(State.SUCCEEDED, 0)
-        step.spend, step.reserved, step.ended_us = total if total.calls else None, 0, self._table.now_us
+        step.spend, step.ended_us = total if total.calls else None, self._table.now_us
+        step.started_work = STARTED_WORK in batch.meta
         if not failed:
             step.state, step.error = "succeeded", None
         elif step.state != "cancelled":
-            kind = MAX_COST_REACHED if stop == "cap" else "RowsFailed"
+            kind = MAX_COST_REACHED if stop in {"cap", CAP_ABOVE} else "RowsFailed"
             step.state, step.error = "failed", StepError(kind, f"{failed} of {batch.rows} rows did not succeed")
-        self._end_step(parent.task, parent.step, step, added)
-        if parent.root:
-            self._send(Notice("budget", parent.root, cost=added.nanocost, reserved=reserved))
+        self._end_step(parent.task, parent.step, step)
 
     def _cancel_steps(self, key: str, number: int, found: Answer, steps: Answer) -> None:
         """Cancel the steps that a finished task was waiting for, unless it has been replayed since."""
@@ -309,11 +240,3 @@ class Notices:
             assert child.body.durable is not None
             child.body.durable.orphaned = True
             self._control.cancel(child, reason)
-
-
-def _since(total: Spend, before: Spend) -> Spend:
-    """Return `total` minus `before`, field by field."""
-    amounts: dict[str, Any] = {
-        name: value for name, value in msgspec.structs.asdict(total).items() if isinstance(value, int)
-    }
-    return Spend(**{name: value - getattr(before, name) for name, value in amounts.items()})

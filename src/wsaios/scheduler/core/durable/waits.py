@@ -28,7 +28,6 @@ from wsaios.kernel.retry import wait_us
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
 from wsaios.kernel.views import moment, moment_or_none
-from wsaios.scheduler.core.durable import budgets
 from wsaios.scheduler.core.durable.children import Children
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers
@@ -72,8 +71,7 @@ class Waits:
         if task is None:
             return
         key = step_key(task.id, len(task.body.then), wait.name)
-        above = 0 if task.body.durable is None else task.body.durable.root
-        queries: list[Query] = [store.one(key), store.tasks([above])]
+        queries: list[Query] = [store.one(key)]
         if wait.kind == "wait_for":
             queries.append(store.under(SIGNALS, _signal_prefix(task.id, wait.subject), 1))
         elif child:
@@ -112,13 +110,14 @@ class Waits:
             self._table.reply(request.token)
         return task
 
-    def _loaded(self, request: WatchStep, key: str, found: Answer, tasks: Answer, more: Answer | None = None) -> None:
+    def _loaded(self, request: WatchStep, key: str, found: Answer, more: Answer | None = None) -> None:
         task, wait = self._holder(request), request.wait
         if task is None:
             return
         durable, step = self._store.enrol(task), self._store.step_in(found, task.id, key)
-        if not durable.has_waited or durable.counted:
-            self._begins_to_wait(task, tasks)
+        if not durable.has_waited:
+            durable.has_waited = True
+            self._table.touch(task)
         if (
             step is not None
             and step.state != "cancelled"
@@ -126,7 +125,7 @@ class Waits:
         ):
             self._children.discard_upload(request)
         else:
-            step = self._start(request, task, key, step, tasks, more)
+            step = self._start(request, key, step, more)
             if step is None:
                 return
             # A function that makes progress is not the cause of the crashes that it has seen.
@@ -145,27 +144,10 @@ class Waits:
         else:
             self._table.reply(request.token, step)
 
-    def _begins_to_wait(self, task: Task, tasks: Answer) -> None:
-        """Record that a task has begun to wait.
-
-        It no longer counts as a running child in its root's budget, because its own children may need that room.
-        """
-        durable = self._store.enrol(task)
-        durable.has_waited = True
-        self._table.touch(task)
-        root = self._store.live(tasks, durable.root) if durable.counted else None
-        durable.counted = False
-        if root is not None and (budget := budgets.budget_of(root)) is not None:
-            budget.running = max(0, budget.running - 1)
-            self._table.touch(root)
-            self._children.release(root)
-
-    def _start(
-        self, request: WatchStep, task: Task, key: str, before: StepRecord | None, tasks: Answer, more: Answer | None
-    ) -> StepRecord | None:
+    def _start(self, request: WatchStep, key: str, before: StepRecord | None, more: Answer | None) -> StepRecord | None:
         """Start a step and return its record.
 
-        Return None if the request has already been answered, or has to wait for a budget or for another query.
+        Return None if the request has already been answered, or has to wait for another query.
         """
         wait, now_us = request.wait, self._table.now_us
         step = StepRecord(wait.name, wait.kind, started_us=now_us, show=wait.show, arguments=wait.arguments)
@@ -174,29 +156,19 @@ class Waits:
             return step
         if before is not None and before.kind == wait.kind:
             step.child, step.spend, step.started_us = before.child, before.spend, before.started_us
-        root = self._store.live(tasks, budgets.root_of(task))
-        if root is not None and (budget := budgets.budget_of(root)) is not None:
-            if budgets.left(root) <= 0:
-                self._children.discard_upload(request)
-                step.state, step.error, step.ended_us = "failed", budgets.reached(root, budget), now_us
-                return step
-            if self._children.hold(request, root):
-                return None
-        return step if self._start_child(request, key, step, root, more) else None
+        return step if self._start_child(request, key, step, more) else None
 
-    def _start_child(
-        self, request: WatchStep, key: str, step: StepRecord, root: Task | None, more: Answer | None
-    ) -> bool:
+    def _start_child(self, request: WatchStep, key: str, step: StepRecord, more: Answer | None) -> bool:
         if step.child and more is None:
             self.watch(request, step.child)
             return False
         if step.kind == "call" and request.child is not None:
-            self._children.start_task(request, key, step, root, [] if more is None else more.outcomes)
+            self._children.start_task(request, key, step, [] if more is None else more.outcomes)
         elif step.child and more is not None and more.batches:
             self._children.discard_upload(request)
-            self._children.restart_batch(more.batches[0], step, root)
+            self._children.restart_batch(request, more.batches[0])
         elif request.batch:
-            return self._children.start_batch(request, key, step, root)
+            return self._children.start_batch(request, key, step)
         else:
             self._table.reply(request.token, value=False)
             return False

@@ -1,12 +1,13 @@
 """Plans: the cycles in progress. A plan runs its actions in sequence, or one workflow."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import pairwise
 from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.accounts import NO_LINEAGE, Lineage
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.ids import encode
@@ -16,7 +17,7 @@ from wsaios.kernel.ports.ledger import Answer, ById
 from wsaios.kernel.run import NewRun, Run, RunState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask, Outcome
-from wsaios.kernel.usage import BILLION
+from wsaios.kernel.usage import Spend
 from wsaios.scheduler.core.goals.arguments import MISSING, Binder, takes
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
@@ -41,6 +42,7 @@ class GoalPlan(msgspec.Struct):
         own: Whether the goal has its own strategies. If so, arguments are not remembered from one cycle to the next.
         ended_us: When its work ended, or 0. After that it may still wait for the metric.
         inputs: The variables `result` and `results`, if the metric reads them.
+        accounted: The goal's progress includes the cycle's tokens and cost. Releases up to 0.4.0 added them at its end.
     """
 
     goal: str
@@ -56,10 +58,29 @@ class GoalPlan(msgspec.Struct):
     own: bool = False
     ended_us: int = 0
     inputs: dict[str, Any] = {}
+    accounted: bool = False
+
+    @property
+    def account(self) -> str:
+        """The name of the cycle's account."""
+        return f"{self.goal}.{self.cycle.number}"
+
+    @property
+    def lineage(self) -> Lineage:
+        """The lineage of its tasks or its run."""
+        return NO_LINEAGE.below(self.goal, capped=True).below(self.account, capped=False)
+
+
+def actions_in(facts: Iterable[tuple[str, str, Any]]) -> dict[int, Lineage]:
+    """Return the lineage of each task that a stored plan waits for."""
+    plans = [msgspec.convert(value, GoalPlan) for component, _, value in facts if component == _PLAN]
+    return {plan.task: plan.lineage for plan in plans if plan.task}
 
 
 class Plans:
     """Runs at most one plan per goal. `ended` is called with the id of a goal whose plan has no work left.
+
+    `charge` is called with usage that no account has counted.
 
     A plan is stored as a fact in the commit that submits its task or run, so a crash neither loses nor repeats it.
     """
@@ -80,6 +101,7 @@ class Plans:
         self._state = state
         self.workflows = workflows
         self.ended: Callable[[str], None] = lambda _: None
+        self.charge: Callable[[str, Spend], None] = lambda _account, _spend: None
         self.of: dict[str, GoalPlan] = {}
         self._by_work: dict[int, GoalPlan] = {}
         self._effects: object = None
@@ -105,7 +127,7 @@ class Plans:
 
     def start(self, plan: GoalPlan) -> None:
         """Submit the first action or the workflow of a new plan."""
-        self.of[plan.goal] = plan
+        self.of[plan.goal], plan.accounted = plan, True
         if plan.cycle.workflow:
             self._start_run(plan)
         else:
@@ -123,11 +145,11 @@ class Plans:
             step = each.outcome.body.step
             plan = self._by_work.get(each.outcome.id if step is None else step[0])
             if plan is not None:
-                _charge(plan.cycle, each.outcome)
+                self._count(plan, each.outcome)
                 if step is None:
                     self._task_ended(plan, each)
                 else:
-                    self._store(plan)
+                    self.store(plan)
         for run in runs:
             if run.id in self._by_work:
                 self._run_ended(self._by_work[run.id], run)
@@ -138,6 +160,7 @@ class Plans:
             self._runs.end(plan.run, reason)
         else:
             self._control.act(Act(None, "cancel", Scope("task", plan.task), reason))
+        self._table.lineages.cancelled[plan.account] = plan.begun_us
         plan.cycle.seconds = (self._table.now_us - plan.begun_us) / 1e6
         self._end(plan, reason)
 
@@ -145,6 +168,16 @@ class Plans:
         """Delete a plan that has ended."""
         del self.of[plan.goal]
         self._table.commit.facts.append((_PLAN, plan.goal, None))
+
+    def _count(self, plan: GoalPlan, outcome: Outcome) -> None:
+        """Add a task's run time to its cycle. Time spent in the queue does not count."""
+        body = outcome.body
+        spans_us = (end[1] - start[1] for start, end in pairwise(body.history) if start[0] == State.RUNNING)
+        plan.cycle.seconds += sum(spans_us) / 1e6
+        if body.lineage is None and body.spend is not None:
+            # Release 0.4.0 or earlier began this cycle.
+            for account in plan.lineage.charged:
+                self.charge(account, body.spend)
 
     def _tasks_found(self, tasks: Sequence[int], answer: Answer) -> None:
         for number in sorted(set(tasks) - {task.id for task in answer.tasks}):
@@ -155,13 +188,14 @@ class Plans:
         try:
             compiled = self.workflows.choose(plan.cycle.workflow)
             new = NewRun(compiled.plan, msgspec.json.encode(plan.cycle.params).decode(), plan.tenant, plan.priority)
+            new.lineage = plan.lineage
             plan.run = self._runs.begin(check_run(new), f"goal {plan.goal} {plan.cycle.number}", compiled)
         except WsaiosError as error:
             self._end(plan, str(error))
             return
         plan.cycle.tasks.append(encode(plan.run, "run"))
         self._by_work[plan.run] = plan
-        self._store(plan)
+        self.store(plan)
 
     def _submit(self, plan: GoalPlan, before: object) -> None:
         """Submit the plan's current action. `before` is the result of the previous action."""
@@ -173,11 +207,12 @@ class Plans:
             return
         arguments = {name: value for name, value in params.items() if spec is not None and takes(spec, name)} | bound
         new = NewTask(action, msgspec.json.encode(arguments), tenant=plan.tenant, priority=plan.priority)
+        new.lineage = plan.lineage
         self._admission.submit(Submit(None, [new]))
         plan.task, plan.bound = new.id, bound
         plan.cycle.tasks.append(encode(new.id))
         self._by_work[new.id] = plan
-        self._store(plan)
+        self.store(plan)
 
     def _task_ended(self, plan: GoalPlan, closed: Closed) -> None:
         outcome, action = closed.outcome, plan.actions[plan.at]
@@ -207,10 +242,11 @@ class Plans:
         self._by_work.pop(plan.task or plan.run, None)
         plan.task = plan.run = 0
         plan.bound, plan.ended_us, plan.cycle.error = {}, self._table.now_us, error[:_MAX_ERROR]
-        self._store(plan)
+        self.store(plan)
         self.ended(plan.goal)
 
-    def _store(self, plan: GoalPlan) -> None:
+    def store(self, plan: GoalPlan) -> None:
+        """Add a plan to the commit."""
         self._table.commit.facts.append((_PLAN, plan.goal, msgspec.to_builtins(plan)))
 
 
@@ -219,12 +255,3 @@ def _keep(plan: GoalPlan, name: str, result: object) -> None:
         plan.inputs["result"] = result
     if "results" in plan.inputs:
         plan.inputs["results"][name] = result
-
-
-def _charge(cycle: Cycle, outcome: Outcome) -> None:
-    """Add a task's run time, tokens and cost to its cycle. Time spent in the queue does not count."""
-    body = outcome.body
-    cycle.seconds += sum(end[1] - start[1] for start, end in pairwise(body.history) if start[0] == State.RUNNING) / 1e6
-    if body.spend is not None:
-        cycle.tokens += body.spend.tokens
-        cycle.cost += body.spend.nanocost / BILLION

@@ -75,14 +75,17 @@ class TrackedGoal:
             if progress.baseline is None:
                 progress.baseline = progress.value
 
-    def state(self, now_us: int) -> tuple[GoalState, str]:
-        """Return the state that an open goal should have now, and the reason."""
+    def state(self, now_us: int, *, in_cycle: bool) -> tuple[GoalState, str]:
+        """Return the state that an open goal should have now, and the reason.
+
+        The budget does not count during a cycle, which may still reach the target with what it has paid for.
+        """
         goal, options, value = self.goal, self.goal.options, self.progress.value
         if value is not None and options.target is not None and options.sign * (value - options.target) >= 0:
             return ("paused", "") if goal.state == "paused" else ("reached", "")
         if self.deadline_us is not None and now_us >= self.deadline_us:
             return "expired", "its deadline has passed"
-        for unit, most in msgspec.structs.asdict(options.budget).items() if options.budget else ():
+        for unit, most in msgspec.structs.asdict(options.budget).items() if options.budget and not in_cycle else ():
             if most is not None and getattr(self.progress, unit) >= most:
                 return "expired", f"its budget is used up: {unit} {getattr(self.progress, unit):g} of {most:g}"
         return ("paused", "") if goal.state == "paused" else ("active", goal.reason if goal.state == "active" else "")
@@ -93,8 +96,6 @@ class TrackedGoal:
         cycle.number = progress.cycles = progress.cycles + 1
         progress.begun_us = cycle.begun_us
         progress.seconds += cycle.seconds
-        progress.tokens += cycle.tokens
-        progress.cost += cycle.cost
         if cycle.value is not None:
             progress.value = cycle.value
             progress.baseline = cycle.value if progress.baseline is None else progress.baseline

@@ -11,7 +11,7 @@ class ActiveFeatures(msgspec.Struct):
         triggers: A trigger exists.
         goals: A goal is being pursued.
         events: An emitted event waits for delivery, or was delivered in the commit under construction.
-        functions: A durable function has a timer or a suspended attempt, or the commit under construction has a step of
+        functions: A durable function has a timer, or the commit under construction has a step of
             one, or ends one, or changes one of its children.
     """
 

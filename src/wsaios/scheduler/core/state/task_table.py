@@ -35,6 +35,7 @@ from wsaios.kernel.task import (
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
+from wsaios.scheduler.core.state.lineages import Lineages
 from wsaios.scheduler.core.state.stage_counts import Key, StageCounts
 from wsaios.scheduler.core.state.working_set import WorkingSet, finished
 
@@ -45,6 +46,7 @@ _PAUSED: Final = int(State.PAUSED)
 _RUNNING: Final = int(State.RUNNING)
 _STARTED: Final = Flag.STARTED
 _TRANSIENT: Final = Flag.TRANSIENT
+_STARTED_WORK: Final = Flag.STARTED_WORK
 
 
 class CascadeHooks(Protocol):
@@ -75,6 +77,7 @@ class TaskTable(WorkingSet):
     def __init__(self, executor: Executor, opening: RecoveryState) -> None:
         super().__init__(executor, opening)
         self.stage_counts = StageCounts(self)
+        self.lineages = Lineages(self)
         self.online_call_made: Callable[[NewTask], None] = lambda _: None
 
     def add(self, task: Task, payload: Payload) -> None:
@@ -293,6 +296,8 @@ class TaskTable(WorkingSet):
             self.commit.releases.append(task.id)
             if task.id in self.commit.releases_done:
                 self.commit.releases_done.remove(task.id)
+        if body.flags & _STARTED_WORK and state == State.CANCELLED:
+            self.lineages.cancelled[encode(task.id)] = body.accepted_us
         if shard.batch:
             self._count(shard, state, ran=was == _RUNNING)
 
@@ -322,6 +327,7 @@ class TaskTable(WorkingSet):
         if task.body.history[-1][1] >= self._begun_us and self._withdraw(ref):
             return True
         self.effects.cancels.append(ref)
+        self.lineages.note_outliving(task)
         if task.body.reason == AT_PROVIDER:
             task.body.flags |= Flag.LEFT_AT_PROVIDER
         reservation = self.executor.slots.reservation(ref)
@@ -354,6 +360,8 @@ class TaskTable(WorkingSet):
         reservation = executor.slots.leave(ref, self.now_us if begun else None, ran_us)
         if executor.suspended:
             executor.suspended.leave(ref)
+        if self.lineages.outliving:
+            self.lineages.outliving.pop(ref, None)
         if reservation is not None and reservation.key:
             self.key_freed(reservation.key)
         if reservation is not None and reservation.size > 1:

@@ -110,7 +110,8 @@ class WorkingSet:
 
     def shard(self, new: NewTask, batch: int) -> Shard:
         """Return the shard that a new task belongs to, creating it if necessary."""
-        key = (new.lane, new.tenant, new.handler, batch, new.concurrency_key, grade_of(new.priority))
+        accounts = "" if new.lineage is None or batch else " ".join(new.lineage.accounts)
+        key = (new.lane, new.tenant, new.handler, batch, new.concurrency_key, grade_of(new.priority), accounts)
         number = self.shard_ids.get(key)
         if number is not None:
             return self.shards[number]
@@ -258,9 +259,9 @@ class WorkingSet:
         return batch is not None and batch.state != _SEALED
 
 
-def shard_key(shard: Shard) -> tuple[str, str, str, int, str, int]:
+def shard_key(shard: Shard) -> tuple[str, str, str, int, str, int, str]:
     """Return the fields that identify a shard."""
-    return shard.lane, shard.tenant, shard.handler, shard.batch, shard.concurrency_key, shard.grade
+    return shard.lane, shard.tenant, shard.handler, shard.batch, shard.concurrency_key, shard.grade, shard.accounts
 
 
 def finished(batch: Batch) -> bool:

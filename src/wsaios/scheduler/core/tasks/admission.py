@@ -3,7 +3,6 @@
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from wsaios.kernel.durable import Budget, Durable
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownLane, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.intake import LANE_OF, NOT_ADMITTED
@@ -11,7 +10,6 @@ from wsaios.kernel.ports.events import AdmitBatch, AdmitTasks, Scope, Submit
 from wsaios.kernel.ports.ledger import Answer, ById, IdempotencyOf, IdempotencyRow, Payload
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Failure, Flag, NewTask, Options, Task, clamp_priority, lane_of
-from wsaios.kernel.usage import BILLION
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _READY: Final = int(State.READY)
@@ -278,15 +276,26 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
     if new.transient and not batch:
         body.flags = Flag.TRANSIENT
         table.online_call_made(new)
-    if new.max_cost is not None and not batch:
-        body.durable = Durable(budget=Budget(round(new.max_cost * BILLION)))
     if new.path_us:
         body.path_us, body.elapsed_us = new.path_us, new.elapsed_us
     if new.then:
         body.then = tuple(stage.handler for stage in new.then)
     table.id_high = max(table.id_high, new.id)
     key = table.executor.place(shard, body, now)
-    return Task(new.id, shard.id, state, 1, key, due, new.expires_us, body)
+    task = Task(new.id, shard.id, state, 1, key, due, new.expires_us, body)
+    if not batch and (new.lineage is not None or new.max_cost is not None):
+        _account_for(table, task, new)
+    return task
+
+
+def _account_for(table: TaskTable, task: Task, new: NewTask) -> None:
+    if new.max_cost is not None:
+        table.lineages.open_account(task, new.max_cost)
+    if new.lineage is not None:
+        task.body.lineage = new.lineage
+        table.lineages.note_child(new.lineage)
+        if new.lineage.accounts:
+            table.lineages.admitted.add(task.shard)
 
 
 def _refused(

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.kernel.accounts import LINEAGE, lineage_in, put_lineage
 from wsaios.kernel.batch_definition import (
     CAPS,
     OPERATOR_CAPS,
@@ -57,6 +58,8 @@ class Batches:
         self._table.id_high = max(self._table.id_high, batch.id)
         self._table.batches[batch.id] = batch
         self._table.touch_batch(batch)
+        if LINEAGE in batch.meta:
+            self._table.lineages.note_child(lineage_in(batch.meta))
         self._table.reply(event.token, batch.id)
 
     def stage(self, event: StageRows) -> None:
@@ -134,6 +137,9 @@ class Batches:
                     raise NotPossible("resume", encode(batch.id, "batch"), state, "give that value, or none")
             before = replace(fixed_part(before), **kept) if event.anew else before
             put_definition(meta, changed(before, event.options | kept, handlers_of(batch), table.executor.handlers.get))
+            if event.lineage is not None:
+                put_lineage(meta, event.lineage)
+                table.lineages.note_child(event.lineage)
             if not event.restricted:
                 earlier = meta.pop(OPERATOR_CAPS, ())
                 if names := [name for name in CAPS if name in event.options or (name in earlier and not event.anew)]:

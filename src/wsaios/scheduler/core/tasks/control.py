@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.accounts import STARTED_WORK
 from wsaios.kernel.batch_definition import OPERATOR_PAUSE, STOP
 from wsaios.kernel.cascade import is_held
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
@@ -132,7 +133,7 @@ class TaskControl:
             if task.shard not in covering:
                 covering[task.shard] = self._sweeps_covering(task.shard)
             for sweep in covering[task.shard]:
-                if not sweep.ahead(task.id) or _replayed_since(task, sweep):
+                if not sweep.ahead(task.id) or replayed_since(task, sweep.asked_us):
                     continue
                 if room:
                     room -= 1
@@ -340,9 +341,6 @@ class TaskControl:
         if outcome.id in table.tasks or table.shards.get(outcome.shard) is None:
             return State.READY
         task = table.replay(outcome)
-        if (durable := task.body.durable) is not None and durable.budget is not None:
-            # Its children were cancelled when it ended.
-            durable.budget.running = durable.budget.reserved = 0
         if task.state == State.READY:
             table.executor.offer(task, table.shards[task.shard])
         table.executor.due.add(task)
@@ -380,6 +378,8 @@ class TaskControl:
         if scope.kind == "batch":
             batch = self._table.batches.get(scope.number)
             spans = [(first, IdRange(first, length).last) for first, length in batch.ranges] if batch else []
+            if batch is not None and verb == "cancel" and STARTED_WORK in batch.meta:
+                self._table.lineages.cancelled[encode(batch.id, "batch")] = batch.created_us
             if batch is not None and verb == "cancel" and of_ledger(batch.id) and not finished(batch):
                 # Some of its rows may still be in the intake. They are cancelled when they are admitted.
                 stored_reason = self._table.cancelled_batches[batch.id] = reason or "cancelled"
@@ -444,7 +444,7 @@ class TaskControl:
 
     def _cancel_chunk(self, sweep: Sweep, answer: Answer) -> None:
         for task in self._table.adopt(answer.tasks):
-            if self._covers(sweep, task.shard) and not _replayed_since(task, sweep):
+            if self._covers(sweep, task.shard) and not replayed_since(task, sweep.asked_us):
                 self._cancel_for(sweep, task)
         self._advance(sweep, [task.id for task in answer.tasks])
 
@@ -513,6 +513,7 @@ def _has_unmet_dependencies(outcome: Outcome) -> bool:
     return outcome.body.dependencies_left > 0
 
 
-def _replayed_since(task: Task, sweep: Sweep) -> bool:
+def replayed_since(task: Task, at_us: int) -> bool:
+    """Return whether a task was replayed after this time. A time of 0 is unknown, so the answer is no."""
     lines = pairwise(task.body.history) if task.body.flags & Flag.REPLAYED else ()
-    return any(one[0] in ENDED and sweep.before(then[1]) for one, then in lines)
+    return any(one[0] in ENDED and 0 < at_us < then[1] for one, then in lines)

@@ -7,6 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.kernel import provider_batch as pb
+from wsaios.kernel.accounts import lineage_in
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.cascade import CASCADE
@@ -97,7 +98,7 @@ class ProviderJobs:
         is_first = job.handler == batch.handler and CASCADE not in batch.meta
         if left and is_first and any(rows[at].output_tokens is None for at in live):
             cycle.stops.stop(batch, _NO_LIMIT)
-        if spec is None or not cycle.may_send(job.batch, job.tenant, job.handler):
+        if spec is None or not cycle.may_send(job.batch, job.tenant, job.handler) or cycle.caps.above.explain(shard):
             self._give_back(rows[at].ref for at in live)
             return Admission(None, [], [])
         count, total, margin = (0, NOTHING, 0) if left is None else self._fitting(job, [rows[at] for at in live], left)
@@ -110,6 +111,7 @@ class ProviderJobs:
             reserved_tokens=total.tokens - margin if left or rows[live[0]].output_tokens is not None else 0,
             reserved_nanocost=total.nanocost,
             margin_tokens=margin,
+            lineage=lineage_in(batch.meta),
             attachments=max(rows[at].attachments for at in live[:count]),
             attached_bytes=max(rows[at].attached_bytes for at in live[:count]),
         )
@@ -160,7 +162,9 @@ class ProviderJobs:
         for report in reports:
             if type(report) is Ended and not self._rows.is_live((report.task, report.fence)):
                 # Its task was cancelled or paused, but the answer was paid for.
-                spend = report.spend and self._reports.spending.record_obsolete(_shard_of(job), report, report.spend)
+                spend = report.spend and self._reports.spending.record_obsolete(
+                    _shard_of(job), job.lineage, report, report.spend
+                )
                 if report.verdict == Verdict.SUCCEEDED:
                     self._kept.keep(job.handler, report, spend)
                     self._table.commit.entries.append(answered_entry(job.batch, job.handler, report, is_result=False))

@@ -123,7 +123,7 @@ class Reports:
             if report.spend is not None or report.thinking:
                 self._record_answer(report)
             if report.verdict == _SUCCEEDED:
-                if self._caps.accounts:
+                if self._caps.active:
                     self._caps.record_success(report)
                 ref = (report.task, report.fence)
                 if report.freed:
@@ -220,7 +220,7 @@ class Reports:
             assert type(report) is Started
             self._table.counts["started"] += 1
 
-    def _ended(self, report: Ended) -> None:  # noqa: C901  # one branch per verdict
+    def _ended(self, report: Ended) -> None:  # noqa: C901, PLR0912  # one branch per verdict
         ref = (report.task, report.fence)
         reservation = (
             self._table.free(ref, report.ran_us) if report.freed else self._table.executor.slots.reservation(ref)
@@ -228,6 +228,8 @@ class Reports:
         task = self._holder(ref)
         if task is None:
             return
+        if not report.freed:
+            self._table.lineages.note_outliving(task)
         # The owner survived this attempt, so reset the task's crash count.
         suspect, task.body.deaths = task.body.deaths >= SUSPECT_DEATHS, 0
         task.body.worker_deaths = 0

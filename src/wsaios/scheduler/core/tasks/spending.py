@@ -1,19 +1,22 @@
-"""Price the tokens of finished attempts, and add them to their tasks, to the ledger's totals and to the caps."""
+"""Price the tokens of finished attempts, and add them to their tasks, their accounts, the totals and the caps."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
 
+from wsaios.kernel.accounts import LINEAGE, NO_LINEAGE, Lineage
+from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MILLION, REQUESTS
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.prices import PriceList, charges_of, priced
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Shard
+from wsaios.kernel.task import MODEL, Shard, Task
 from wsaios.kernel.usage import BY_BATCH, BY_TENANT, DAY_US, NOTHING, TOKENS, Charge, Spend, Subtotal
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.dispatch.caps import Caps
+from wsaios.scheduler.core.state.lineages import is_capped
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _MAX_OPEN: Final = 10_000
@@ -29,7 +32,6 @@ class Spending:
 
     Attributes:
         watched: What the batch that was passed to `watch` has used in this process.
-        obsolete: Called with the usage of an attempt that has lost its fence.
     """
 
     def __init__(self, table: TaskTable, caps: Caps) -> None:
@@ -40,7 +42,6 @@ class Spending:
         self._batch = 0
         self.unwritten: dict[_Group, None] = {}
         self.watched = NOTHING
-        self.obsolete: Callable[[tuple[int, int], Spend], None] = lambda _ref, _spend: None
 
     def watch(self, batch: int) -> None:
         """Add up this batch's usage in `watched` from now on."""
@@ -57,26 +58,43 @@ class Spending:
             shard = table.shards[task.shard]
             spend = self._priced(shard.handler, report, spend)
             task.body.spend = (task.body.spend or NOTHING) + spend
+            lineage = table.lineages.of(task) if self._has_lineage(task, shard) else NO_LINEAGE
+            if is_capped(task.body):
+                self._caps.above.book.charge_own(task, spend)
         elif reservation is not None and report.freed:
             # Its task was cancelled or paused, but the call was paid for.
             shard = reservation.shard
             spend = msgspec.structs.replace(self._priced(shard.handler, report, spend), truncated=0)
-            self.obsolete((report.task, report.fence), spend)
+            lineage = table.lineages.outliving.get((report.task, report.fence), NO_LINEAGE)
         else:
             return
-        self._book(shard, reservation, report, spend)
+        self._book(shard, lineage, reservation, report, spend)
 
-    def record_obsolete(self, shard: Shard, report: Ended, spend: Spend) -> Spend:
+    def record_obsolete(self, shard: Shard, lineage: Lineage, report: Ended, spend: Spend) -> Spend:
         """Record the usage of a row at a provider's batch API whose task was cancelled or paused. Return it, priced."""
         spend = self._priced(shard.handler, report, spend)
-        self._book(shard, None, report, msgspec.structs.replace(spend, truncated=0))
+        self._book(shard, lineage, None, report, msgspec.structs.replace(spend, truncated=0))
         return spend
 
-    def _book(self, shard: Shard, reservation: Reservation | None, report: Ended, spend: Spend) -> None:
+    def _has_lineage(self, task: Task, shard: Shard) -> bool:
+        if shard.batch:
+            return LINEAGE in self._table.batches[shard.batch].meta
+        return task.body.lineage is not None or task.body.step is not None
+
+    def _book(
+        self, shard: Shard, lineage: Lineage, reservation: Reservation | None, report: Ended, spend: Spend
+    ) -> None:
         day = self._table.now_us // DAY_US
         self._add((shard.tenant, day, shard.handler, None), spend)
         self._add((shard.tenant, day, shard.handler, shard.batch), spend)
-        self._enforce(shard, reservation, spend, whole=not spend.estimated or report.verdict == Verdict.SUCCEEDED)
+        whole = not spend.estimated or report.verdict == Verdict.SUCCEEDED
+        self._enforce(shard, reservation, spend, whole=whole)
+        if lineage.above:
+            # The subtotals above already count a row for its own batch.
+            own_batch = encode(shard.batch, "batch") if shard.batch else ""
+            names = [name for name in lineage.charged if name != own_batch]
+            self._caps.above.book.charge(names, spend)
+            self._caps.record_below(names, shard.handler, spend, whole=whole)
 
     def write(self) -> None:
         """Add the changed subtotals to the commit."""
@@ -127,5 +145,5 @@ class Spending:
             reservation.spent = {TOKENS: before.get(TOKENS, 0) + spend.tokens * MILLION, REQUESTS: requests}
         if self._batch and shard.batch == self._batch:
             self.watched += spend
-        if self._caps.accounts:
+        if self._caps.active:
             self._caps.record(shard, spend, whole=whole)

@@ -22,7 +22,7 @@ class Stages:
     def pass_on(self, task: Task, result: bytes) -> None:
         """Pass the result of a handler that is not the last to the next one."""
         table, before, handler = self._table, self._table.shards[task.shard], task.body.then[0]
-        template = NewTask(handler, b"", tenant=before.tenant, priority=task.body.priority)
+        template = NewTask(handler, b"", tenant=before.tenant, priority=task.body.priority, lineage=task.body.lineage)
         template.concurrency_key = self._key(before, handler)
         shard = table.shard(template, before.batch)
         queue = queue_of(table.batches[shard.batch].meta, handler) if shard.batch else None

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from wsaios.kernel.batch_definition import BatchDefinition, put_definition
 from wsaios.kernel.errors import (
     ExpressionFailed,
     InvalidInput,
@@ -113,6 +114,7 @@ class Launcher:
 
     def _batch(self, template: NewTask, rows: list[bytes], moment: Occurrence, name: str) -> str:
         meta = move_callback_to_batch(template, {"name": name})
+        put_definition(meta, BatchDefinition(max_cost=template.max_cost))
         batch = Batch(0, 0, template.handler, template.tenant, 0, key=f"trigger {moment.key}", meta=meta)
         self._batches.open(OpenBatch(None, batch))
         if rows:

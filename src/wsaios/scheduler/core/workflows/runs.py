@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.errors import (
     IdempotencyConflict,
     InvalidInput,
@@ -70,6 +71,8 @@ class Runs:
         self.matcher = self._waits.matcher
         self.event_listener = RunEventListener(self._waits, lambda: bool(self._deferred))
         self._touched = self._steps.touched
+        self.accounts = self._steps.accounts
+        table.lineages.run_started_work = self._note_started_work
         self._definitions: dict[str, StoredDefinition] = {}
         self._loading: deque[Run] = deque()
         self._recovered: dict[int, Run] = {}
@@ -128,6 +131,47 @@ class Runs:
         """Return whether a run is unfinished."""
         return number in self._live_runs or number in self._recovered
 
+    @property
+    def loading(self) -> bool:
+        """Whether some unfinished runs have yet to be loaded."""
+        return bool(self._deferred)
+
+    def lineages(self) -> list[tuple[Run, Lineage]]:
+        """Return the loaded runs that other work has started, each with its lineage."""
+        terms = [(self._live_runs.get(number), each) for number, each in self.accounts.by_run.items()]
+        return [(live_run.run, each.lineage) for live_run, each in terms if live_run is not None and each.lineage.above]
+
+    def can_continue(self, number: int) -> bool:
+        """Return whether a run is neither finished, nor failing or being cancelled."""
+        run = self._live_runs[number].run if number in self._live_runs else self._recovered.get(number)
+        return run is not None and not run.stopping
+
+    def stop_at_cap(self, number: int, account: str, reason: str) -> None:
+        """Pause a run at the cap of this account, unless it is paused or cannot continue."""
+        live_run = self._live_runs.get(number)
+        if live_run is not None and not (live_run.paused or live_run.stopping):
+            self.accounts.set_stop(number, account, reason)
+            self._table.warn("a run has paused at a cap", run=live_run.name, reason=reason)
+            self._pause_or_resume(Act(None, "pause", Scope("run", number)), live_run)
+
+    def stopped(self) -> list[tuple[int, str]]:
+        """Return each loaded run that has paused at a cap, with the account."""
+        return [each for each in self.accounts.stopped.items() if each[0] in self._live_runs]
+
+    def end_stop(self, number: int) -> None:
+        """Resume a run that has paused at a cap."""
+        self.accounts.set_stop(number)
+        self._pause_or_resume(Act(None, "resume", Scope("run", number)), self._live_runs[number])
+
+    def _note_started_work(self, number: int) -> None:
+        if self.is_unfinished(number):
+            self.accounts.note_started_work(number, loaded=number in self._live_runs)
+
+    def _cancel_started_work(self, run: Run) -> None:
+        terms = self.accounts.by_run.get(run.id)
+        if run.id not in self._live_runs or (terms is not None and terms.started_work):
+            self._table.lineages.cancelled[encode(run.id, "run")] = run.created_us
+
     def end(self, number: int, reason: str) -> None:
         """Cancel an unfinished run in the current commit."""
         run, live_run = self._recovered.get(number), self._live_runs.get(number)
@@ -137,6 +181,7 @@ class Runs:
                     StepsOf(number, -1, -1, _ALL), lambda answer: self._cancel_unreadable(run, answer.steps, reason)
                 )
             run.state = int(RunState.CANCELLING)
+            self._cancel_started_work(run)
             self._touched[number] = run
         elif live_run is not None and live_run.run.state != RunState.CANCELLING:
             self._cancel(Act(None, "cancel", Scope("run", number), reason), live_run)
@@ -158,6 +203,8 @@ class Runs:
             self._refuse(event, live_run.run, "it has not ended")
         elif event.verb == "cancel":
             self._cancel(event, live_run)
+        elif event.verb == "resume" and number in self.accounts.stopped:
+            self._refuse(event, live_run.run, f"{self.accounts.by_run[number].stop}; raise that cap")
         else:
             self._pause_or_resume(event, live_run)
 
@@ -274,6 +321,7 @@ class Runs:
         elif task is None or task.state != State.RUNNING:
             self._table.reply(event.token, error=NotPossible("start a child of", encode(number), "not running", ""))
         else:
+            event.run.lineage = self._table.lineages.below(task)
             self._begin(event, [], [])
 
     def _keys_found(self, event: StartRun, pairs: list[Pair], sent: list[Pair], answer: Answer) -> None:
@@ -325,6 +373,7 @@ class Runs:
         run = Run(number, int(RunState.RUNNING), plan.version, plan.name, new.tenant, new.priority, now)
         run.input, run.callback = new.input, new.callback
         self._steps.traces.begin(number, new.traceparent)
+        self.accounts.begin(number, new)
         return run
 
     def _open(self, run: Run, compiled: CompiledWorkflow, rows: list[StepRow]) -> None:
@@ -382,6 +431,7 @@ class Runs:
         if version not in compiled_workflows:
             self._table.ask(DefinitionOf(version), defined)
         self._steps.traces.load(run.id)
+        self.accounts.load(run.id)
         self._table.ask(StepsOf(run.id, -1, -1, _ALL), steps_found)
 
     def _loaded(self, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]) -> None:
@@ -511,6 +561,8 @@ class Runs:
             self._refuse(event, live_run.run, "it is already being cancelled")
             return
         self._set_state(live_run, RunState.CANCELLING)
+        self.accounts.set_stop(live_run.run.id)
+        self._cancel_started_work(live_run.run)
         live_run.held.clear()
         self._steps.stop(live_run, event.reason or f"{live_run.name} was cancelled", running=True)
         self._steps.finish_if_done(live_run)
@@ -598,6 +650,7 @@ class Runs:
         self._touched[run.id] = run
         self._table.effects.runs.append(run)
         self._steps.traces.end(run.id)
+        self.accounts.end(run.id)
         if run.callback:
             self._table.callbacks_due.append(run)
 

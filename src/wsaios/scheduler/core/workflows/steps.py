@@ -20,6 +20,7 @@ from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun, ResultCache
+from wsaios.scheduler.core.workflows.run_accounts import RunAccounts
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom, RunQuotas
 from wsaios.scheduler.core.workflows.run_traces import RunTraces
 from wsaios.scheduler.planning.workflow.budget import Budget
@@ -81,6 +82,7 @@ class Steps:
         self.cache = ResultCache()
         self.quotas = RunQuotas(table)
         self.traces = RunTraces(table)
+        self.accounts = RunAccounts(table)
         self.waits: Callable[[LiveRun, int], None]
         self.rows: dict[tuple[int, int, int], StepRow] = {}
         self.gone: list[tuple[int, int, int]] = []
@@ -445,7 +447,7 @@ class Steps:
         priority = defaults.get("priority", 0) if step.priority is None else step.priority
         new = NewTask(name, payload, 0, step.lane, run.tenant, run.priority + priority)
         new.options, new.concurrency_key = step.options, step.concurrency_key or defaults.get("concurrency_key", "")
-        new.traceparent = self.traces.by_run.get(run.id)
+        new.traceparent, new.lineage = self.traces.by_run.get(run.id), self.accounts.lineage_of_steps(run.id)
         if step.deadline_s is not None:
             new.deadline_us = run.created_us + round(step.deadline_s * 1e6)
         if step.then:

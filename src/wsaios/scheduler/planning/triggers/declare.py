@@ -23,7 +23,7 @@ from wsaios.kernel.trigger import (
 from wsaios.scheduler.planning.calls import ATTEMPT_OPTIONS, CALL_OPTIONS, check_name, instant_us, stages_of
 
 _CRON: Final = ("catch_up", "catch_up_limit")
-_OPTIONS: Final = {"deadline_after_s", "expires_after_s", *CALL_OPTIONS, *ATTEMPT_OPTIONS}
+_OPTIONS: Final = {"deadline_after_s", "expires_after_s", "max_cost", *CALL_OPTIONS, *ATTEMPT_OPTIONS}
 Arguments = Mapping[str, object] | None
 
 

@@ -31,7 +31,7 @@ MAX_ROWS: Final = 10_000
 """A firing is a single commit, so its size is limited to avoid delaying other commits."""
 _AFTER: Final = ("deadline_after_s", "expires_after_s")
 _UNSUPPORTED_OPTIONS: Final = ("run_at", "deadline", "expires_at", "idempotency_key", "depends_on", "traceparent")
-_RUN_OPTIONS: Final = ("priority", "tenant", "callback")
+_RUN_OPTIONS: Final = ("priority", "tenant", "callback", "max_cost")
 _BUILDER: Final = TaskBuilder(MAX_PAYLOAD_BYTES)
 _encode: Final = msgspec.json.Encoder().encode
 
@@ -216,7 +216,7 @@ def _call(
 ) -> NewTask:
     for option in _UNSUPPORTED_OPTIONS:
         if options.get(option) is not None:
-            known = ", ".join(sorted({*CALL_OPTIONS, *ATTEMPT_OPTIONS, *_AFTER} - {*_UNSUPPORTED_OPTIONS}))
+            known = ", ".join(sorted({*CALL_OPTIONS, *ATTEMPT_OPTIONS, *_AFTER, "max_cost"} - {*_UNSUPPORTED_OPTIONS}))
             raise InvalidInput(option, f"not supported for triggered tasks; valid options: {known}")
     plain = {key: value for key, value in options.items() if key not in _AFTER}
     new = _BUILDER.build(handler, arguments, plain, spec, now_us)

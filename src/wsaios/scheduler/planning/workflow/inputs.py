@@ -5,18 +5,19 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.accounts import LINEAGE
 from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.run import NewRun
 from wsaios.kernel.task import DEFAULT_TENANT
 from wsaios.scheduler.planning.callbacks import address
-from wsaios.scheduler.planning.calls import check_integer, check_name
+from wsaios.scheduler.planning.calls import check_integer, check_lineage, check_max_cost, check_name
 from wsaios.scheduler.planning.workflow.definition import Definition
 from wsaios.scheduler.planning.workflow.finding import Finding, Findings
 from wsaios.scheduler.planning.workflow.shape import validator
 
 Declarations = Mapping[str, Mapping[str, Any]]
-OPTIONS: Final = ("priority", "tenant", "idempotency_key", "callback", "traceparent")
+OPTIONS: Final = ("priority", "tenant", "idempotency_key", "callback", "traceparent", "max_cost")
 _MAX_COMPARISONS: Final = 200_000_000
 _MAX_EXPLAINED: Final = 5_000_000
 """Errors are listed one by one only while the declaration's size times the value's size is within this limit.
@@ -72,7 +73,7 @@ def with_run_options(new: NewRun, options: Mapping[str, Any]) -> NewRun:
         InvalidInput: an option is unknown or invalid.
     """
     for key, value in options.items():
-        if key not in OPTIONS:
+        if key not in OPTIONS and key != LINEAGE:
             raise InvalidInput(key, f"unknown run option; valid options: {', '.join(OPTIONS)}")
         if value is None:
             continue
@@ -82,6 +83,10 @@ def with_run_options(new: NewRun, options: Mapping[str, Any]) -> NewRun:
             new.tenant = check_name(key, value) or DEFAULT_TENANT
         elif key == "traceparent":
             new.traceparent = check_name(key, value)
+        elif key == "max_cost":
+            new.max_cost = check_max_cost(value)
+        elif key == LINEAGE:
+            new.lineage = check_lineage(value)
         elif key == "callback":
             new.callback = address(key, value)
         else:

@@ -1,0 +1,138 @@
+"""Accounts: which work started a task, batch or run, and whose caps bound it.
+
+An account is named by the id of its work, such as ``run_01hx…``. A cycle of a goal is named ``GOAL.NUMBER``.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.record import Record, RecordChange
+from wsaios.kernel.usage import NOTHING, Spend
+
+ACCOUNTS: Final = "accounts"
+"""The record collection with each account's `Terms` and the subtotals of its usage. Keys begin with `prefix_of`."""
+LINEAGE: Final = "started_by"
+"""The key of `Lineage` in the metadata of a batch, and in the options of a submission."""
+STARTED_WORK: Final = "started_work"
+"""Is set in the metadata of a batch once one of its rows has started other work."""
+MAX_CAPS: Final = 100
+"""How many accounts with a cap may be nested."""
+_TERMS: Final = "terms"
+_OWN: Final = "own"
+_KEPT_ANCESTORS: Final = 16
+"""A lineage keeps this many of the first ancestors, and of the last. Handlers may submit each other without end."""
+
+
+class Lineage(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Where a piece of work comes from. Both lists begin with the outermost work.
+
+    Attributes:
+        above: The work that started it, and the work that started that. The last is its parent.
+        accounts: Those of them that have a cap, or can still be given one.
+    """
+
+    above: tuple[str, ...] = ()
+    accounts: tuple[str, ...] = ()
+
+    def below(self, name: str, *, capped: bool) -> "Lineage":
+        """Return the lineage of what the work `name` starts, if this is the lineage of that work."""
+        above = (*self.above, name)
+        if len(above) > 2 * _KEPT_ANCESTORS:
+            above = above[:_KEPT_ANCESTORS] + above[-_KEPT_ANCESTORS:]
+        return Lineage(above, (*self.accounts, name) if capped else self.accounts)
+
+    @property
+    def charged(self) -> tuple[str, ...]:
+        """All accounts in whose usage the work counts."""
+        return tuple(dict.fromkeys(self.above + self.accounts)) if self.accounts else self.above
+
+    @property
+    def parent(self) -> str | None:
+        """The id of the task, batch, run or goal that started the work."""
+        return self.above[-1].partition(".")[0] if self.above else None
+
+
+NO_LINEAGE: Final = Lineage()
+
+
+class Terms(msgspec.Struct, omit_defaults=True):
+    """The stored part of a task's or run's account that is not usage. All but `max_cost` is only for runs.
+
+    Attributes:
+        stopped_by: The account at whose cap the run has paused.
+        stop: The same in a sentence.
+        started_work: One of its steps has started other work.
+    """
+
+    max_cost: float | None = None
+    lineage: Lineage = NO_LINEAGE
+    stopped_by: str = ""
+    stop: str = ""
+    started_work: bool = False
+
+
+class Statement(msgspec.Struct):
+    """The records of one account, decoded.
+
+    Attributes:
+        below: The usage of the work that it started, and of its own attempts that were cancelled or suspended.
+        own: For a task with a cap, a copy of the usage in its own record, which may be pruned before its subtasks end.
+    """
+
+    terms: Terms | None = None
+    below: Spend = NOTHING
+    own: Spend = NOTHING
+
+
+def statement_of(records: Iterable[Record]) -> Statement:
+    """Decode the records of one account."""
+    found = Statement()
+    for record in records:
+        part = record.key.partition("/")[2]
+        if part == _TERMS:
+            found.terms = msgspec.json.decode(record.value, type=Terms)
+        elif part == _OWN:
+            found.own = msgspec.json.decode(record.value, type=Spend)
+        else:
+            found.below += msgspec.json.decode(record.value, type=Spend)
+    return found
+
+
+def prefix_of(name: str) -> str:
+    """Return how the keys of an account's records begin."""
+    return f"{name}/"
+
+
+def terms_key(name: str) -> str:
+    """Return the key of an account's terms."""
+    return prefix_of(name) + _TERMS
+
+
+def storing_terms(name: str, terms: Terms) -> RecordChange:
+    """Return the change that stores an account's terms."""
+    return RecordChange(ACCOUNTS, terms_key(name), msgspec.json.encode(terms))
+
+
+def storing_own(name: str, spend: Spend) -> RecordChange:
+    """Return the change that stores `Statement.own`."""
+    return RecordChange(ACCOUNTS, prefix_of(name) + _OWN, msgspec.json.encode(spend))
+
+
+def kind_of(name: str) -> str:
+    """Return ``task``, ``batch``, ``run`` or ``goal``."""
+    return name.partition("_")[0]
+
+
+def lineage_in(meta: Mapping[str, Any]) -> Lineage:
+    """Return the lineage of a batch, from its metadata."""
+    return msgspec.convert(meta[LINEAGE], Lineage) if LINEAGE in meta else NO_LINEAGE
+
+
+def put_lineage(meta: dict[str, Any], lineage: Lineage | None) -> None:
+    """Store the lineage of a batch in its metadata, or remove it."""
+    if lineage is None or lineage == NO_LINEAGE:
+        meta.pop(LINEAGE, None)
+    else:
+        meta[LINEAGE] = [list(lineage.above), list(lineage.accounts)]

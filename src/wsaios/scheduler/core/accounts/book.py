@@ -1,0 +1,127 @@
+"""Stores the usage of accounts, and holds in memory those whose caps are being checked."""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.accounts import ACCOUNTS, kind_of, prefix_of, statement_of, storing_own
+from wsaios.kernel.batch_definition import definition_of
+from wsaios.kernel.durable import end_of
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.ledger import Answer, BatchById, RecordsBetween
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.task import Task
+from wsaios.kernel.usage import BY_BATCH, NOTHING, Cap, Spend, Subtotal
+from wsaios.scheduler.core.dispatch.cap_account import CapAccount
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+_MAX_OPEN: Final = 10_000
+_ALL: Final = 1_000_000
+_CLOSED: Final = Cap(nanocost=0)
+_decode_subtotal: Final = msgspec.json.Decoder(Subtotal).decode
+
+
+def records_of(collection: str, prefix: str) -> RecordsBetween:
+    """Return the query for all records whose keys start with `prefix`."""
+    return RecordsBetween(collection, prefix, end_of(prefix), _ALL, descending=False, now_us=0)
+
+
+def total_of(subtotals: Answer) -> Spend:
+    """Return the sum of a batch's or tenant's subtotals."""
+    return sum((_decode_subtotal(record.value).spend for record in subtotals.records), NOTHING)
+
+
+class Book:
+    """The usage and the cap of each account. Usage is stored in subtotals, as in `Spending`.
+
+    Attributes:
+        loaded: The accounts in memory. An account's `spent` is None until the ledger has answered.
+        goal_budget: Returns a goal's cap and usage, which the goal stores with its progress.
+        goal_charged: Called with each charge to a goal or to one of its cycles.
+    """
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self._open: dict[str, tuple[str, Spend]] = {}
+        self._opened = 0
+        self._caps: dict[str, Cap | None] = {}
+        self.unwritten: dict[str, None] = {}
+        self.loaded: dict[str, CapAccount] = {}
+        self.goal_budget: Callable[[str], tuple[Cap | None, Spend]] = lambda _: (None, NOTHING)
+        self.goal_charged: Callable[[str, Spend], None] = lambda _name, _spend: None
+
+    def charge(self, names: Iterable[str], spend: Spend) -> None:
+        """Store usage in these accounts. The caller adds it to those that are loaded."""
+        # `truncated` describes a task's own result, and the result of the work above is not that answer.
+        spend = msgspec.structs.replace(spend, truncated=0, finish_reason=None, cut_prompts=0)
+        for name in names:
+            if kind_of(name) == "goal":
+                self.goal_charged(name, spend)
+                continue
+            key, before = self._open.get(name) or (self._new_key(name), NOTHING)
+            self._open[name] = key, before + spend
+            self.unwritten[name] = None
+
+    def charge_own(self, task: Task, spend: Spend) -> None:
+        """Charge a task's cap with usage that has just been added to the task's own record."""
+        name = encode(task.id)
+        self._table.commit.records.append(storing_own(name, task.body.spend or NOTHING))
+        self.add([name], spend)
+
+    def add(self, names: Iterable[str], spend: Spend) -> None:
+        """Add usage that is typical of no handler to those of these accounts that are loaded."""
+        for account in filter(None, map(self.loaded.get, names)):
+            account.add("", spend, whole=False)
+
+    def write(self) -> None:
+        """Add the changed subtotals to the commit."""
+        for name in self.unwritten:
+            key, spend = self._open[name]
+            self._table.commit.records.append(RecordChange(ACCOUNTS, key, msgspec.json.encode(spend)))
+        self.unwritten = {}
+        if len(self._open) > _MAX_OPEN:
+            self._open = {}
+
+    def look_up(self, name: str) -> tuple[CapAccount, Cap | None]:
+        """Return an account and its cap. Query the ledger if it is not in memory."""
+        account, kind = self.loaded.get(name), kind_of(name)
+        if account is None:
+            account = self.loaded[name] = CapAccount(None)
+            self._load(name, account)
+        if kind == "goal":
+            self._caps[name], account.spent = self.goal_budget(name)
+        elif kind == "batch" and (batch := self._table.batches.get(decode(name, "batch"))) is not None:
+            self._caps[name] = definition_of(batch.meta).cap
+        return account, self._caps.get(name)
+
+    def forget(self, name: str) -> None:
+        """Remove an account from memory, so that its cap and usage are loaded again when they are needed."""
+        self.loaded.pop(name, None)
+        self._caps.pop(name, None)
+
+    def _new_key(self, name: str) -> str:
+        self._opened += 1
+        return f"{prefix_of(name)}{self._table.now_us:x}.{self._table.epoch}.{self._opened}"
+
+    def _load(self, name: str, account: CapAccount) -> None:
+        table, kind = self._table, kind_of(name)
+        of_batch: list[Answer] = []
+        if kind == "batch":
+            table.ask(BatchById(decode(name, "batch")), of_batch.append)
+            table.ask(records_of(BY_BATCH, Subtotal.prefix(decode(name, "batch"))), of_batch.append)
+        if kind != "goal":
+            table.ask(records_of(ACCOUNTS, prefix_of(name)), partial(self._loaded, name, account, of_batch))
+
+    def _loaded(self, name: str, account: CapAccount, of_batch: list[Answer], answer: Answer) -> None:
+        if self.loaded.get(name) is not account:
+            return
+        statement = statement_of(answer.records)
+        account.spent = statement.below + statement.own
+        if of_batch:
+            self._caps[name] = next((definition_of(batch.meta).cap for batch in of_batch[0].batches), None)
+            account.spent += total_of(of_batch[1])
+        else:
+            # The terms are pruned long after their work. What is left of the cap is then unknown, so nothing is.
+            self._caps[name] = _CLOSED if statement.terms is None else Cap.of(None, statement.terms.max_cost)

@@ -1,0 +1,243 @@
+"""Checks the accounts above a task when it is about to start, and stops the work that is at one of their caps."""
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Final, NamedTuple, Protocol
+
+from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.batch_definition import CAP_ABOVE, Stop
+from wsaios.kernel.durable import MAX_COST_REACHED
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.ledger import ById
+from wsaios.kernel.states import State
+from wsaios.kernel.task import COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
+from wsaios.kernel.usage import NOTHING, Cap, Spend
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.accounts.book import Book
+from wsaios.scheduler.core.dispatch.cap_account import RESERVED, CapAccount, reached
+from wsaios.scheduler.core.dispatch.stops import Stops
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.state.working_set import over
+
+_KEPT: Final = 64
+"""Unused accounts leave memory when there are more than this many, and twice as many as after the last time."""
+_UNPRICED: Final = "a model has no price, so its calls do not count towards the cap of the work that started them"
+
+
+class PausableRuns(Protocol):
+    """What the accounts need of the workflow runs."""
+
+    def can_continue(self, number: int) -> bool:
+        """Return whether a run is neither finished, nor failing or being cancelled."""
+
+    def stop_at_cap(self, number: int, account: str, reason: str) -> None:
+        """Pause a run at the cap of this account, unless it is paused or cannot continue."""
+
+    def stopped(self) -> list[tuple[int, str]]:
+        """Return each run that has paused at a cap, with the account."""
+
+    def end_stop(self, number: int) -> None:
+        """Resume a run that has paused at a cap."""
+
+
+class Reached(NamedTuple):
+    """An account whose cap lets no call start. It is `final` unless its work can pause until the cap is raised."""
+
+    account: str
+    reason: str
+    final: bool
+
+
+class Chain:
+    """Lets a task start only while all accounts above it have room. Each works like the cap of a batch.
+
+    The cap of an unfinished batch or run can be raised, so that work pauses at it, and the tasks below it wait. At any
+    other cap they fail.
+
+    Attributes:
+        reserved: Returns the most that the open provider batches below an account may still use, or None.
+        goal_stopped: Called with a goal and the reason, before work fails at its budget.
+    """
+
+    runs: PausableRuns
+
+    def __init__(self, table: TaskTable, stops: Stops) -> None:
+        self._table = table
+        self._stops = stops
+        self._waiting: set[int] = set()
+        self._most_loaded = _KEPT
+        self._warned: set[str] = set()
+        self.book = Book(table)
+        self.reserved: Callable[[str], Spend | None] = lambda _: None
+        self.goal_stopped: Callable[[str, str], None] = lambda _goal, _reason: None
+
+    def rows_allowed(self, window: ShardWindow, accounts: tuple[str, ...], most: int) -> int:
+        """Return how many of `most` rows of a window may start under these accounts. If none may, park it."""
+        shard, found = window.shard, self._look_up(accounts)
+        if found is None:
+            most = 0
+        elif (stop := self._reached(shard.handler, found)) is not None:
+            most = self._rows_at_cap(window, stop)
+        elif self._may_spend(shard.handler):
+            most = min([most, *(self._rows(name, account, cap, shard.handler) for name, account, cap in found)])
+        if not most:
+            window.parked = RESERVED
+            self._waiting.add(shard.id)
+        return most
+
+    def left(self, shard: Shard) -> list[Cap] | None:
+        """Return what is left of each cap above a shard, or None while an account is being loaded."""
+        found = self._look_up(self._table.lineages.accounts_of(shard))
+        if found is None:
+            return None
+        return [
+            cap.minus((each.spent or NOTHING) + (self.reserved(name) or NOTHING) + each.reserved_by(self.running(name)))
+            for name, each, cap in found
+        ]
+
+    def record(self, names: list[str], handler: str, spend: Spend, *, whole: bool) -> None:
+        """Add a call's usage to those of these accounts that are in memory."""
+        for name in filter(self.book.loaded.__contains__, names):
+            self.book.loaded[name].add(handler, spend, whole=whole)
+            if spend.unpriced and handler.startswith(MODEL) and handler not in self._warned:
+                _, cap = self.book.look_up(name)
+                if cap is not None and cap.nanocost is not None:
+                    self._warned.add(handler)
+                    self._table.warn(_UNPRICED, model=handler.removeprefix(MODEL), capped=name)
+
+    def run(self) -> None:
+        """Fail the tasks that no cap will let start, and let the others and the paused runs try again.
+
+        Call this before the runs and goals advance, so that they see those failures.
+        """
+        table = self._table
+        numbers, self._waiting, table.lineages.admitted = self._waiting | table.lineages.admitted, set(), set()
+        for window in filter(None, map(table.executor.windows.get, sorted(numbers))):
+            found = self._look_up(table.lineages.accounts_of(window.shard))
+            if found is None:
+                self._waiting.add(window.shard.id)
+                continue
+            if (stop := self._reached(window.shard.handler, found)) is not None and stop.final:
+                self._fail(window, stop)
+            if window.parked == RESERVED:
+                table.executor.unpark(window)
+        for number, name in self.runs.stopped():
+            found = self._look_up((name,))
+            if found is not None and ((stop := self._reached(None, found)) is None or stop.final):
+                self.runs.end_stop(number)
+        if len(self.book.loaded) > self._most_loaded:
+            self._evict()
+
+    def explain(self, shard: Shard) -> str | None:
+        """Return the reason if a shard's tasks wait because a cap above them has been reached."""
+        accounts = self._table.lineages.accounts_of(shard)
+        stop = self._reached(shard.handler, self._look_up(tuple(filter(self.book.loaded.get, accounts))) or [])
+        return None if stop is None else stop.reason
+
+    def running(self, name: str) -> Counter[str]:
+        """Count the running calls below an account, by handler.
+
+        A call that has started other work is left out. It must reserve nothing, or that work might never start.
+        """
+        table, counted = self._table, Counter[str]()
+        slots, below = table.executor.slots, dict[int, bool]()
+        for ref in slots:
+            held = slots.reservation(ref)
+            if held is None or held.away or held.blocked:
+                continue
+            shard = held.shard
+            if shard.id not in below:
+                own = bool(shard.batch) and encode(shard.batch, "batch") == name
+                below[shard.id] = own or name in table.lineages.accounts_of(shard)
+            if below[shard.id] and not ((task := table.tasks.get(ref[0])) and task.body.flags & Flag.STARTED_WORK):
+                counted[shard.handler] += 1
+        return counted
+
+    def _look_up(self, accounts: tuple[str, ...]) -> list[tuple[str, CapAccount, Cap]] | None:
+        """Return those of these accounts that have a cap, innermost first, or None while any is being loaded."""
+        found = [(name, *self.book.look_up(name)) for name in reversed(accounts)]
+        if any(account.spent is None for _, account, _ in found):
+            return None
+        return [(name, account, cap) for name, account, cap in found if cap is not None]
+
+    def _reached(self, handler: str | None, found: list[tuple[str, CapAccount, Cap]]) -> Reached | None:
+        """Return an account that stops the calls of this handler, or of any. A final one is preferred.
+
+        The cap of a task stops all work below it. The other caps let a handler run that can spend nothing.
+        """
+        stops = [
+            Reached(name, reached(name, cap, account.spent or NOTHING), not self._can_pause(name))
+            for name, account, cap in found
+            if cap.reached(account.spent or NOTHING)
+            and (handler is None or kind_of(name) == "task" or self._may_spend(handler))
+        ]
+        return max(stops, key=lambda stop: stop.final, default=None)
+
+    def _can_pause(self, name: str) -> bool:
+        if kind_of(name) == "batch":
+            batch = self._table.batches.get(decode(name, "batch"))
+            return batch is not None and not over(batch)
+        return kind_of(name) == "run" and self.runs.can_continue(decode(name, "run"))
+
+    def _may_spend(self, handler: str) -> bool:
+        spec = self._table.executor.handlers.get(handler)
+        return handler not in {COMMAND_HANDLER, WORKFLOW_HANDLER} and (spec is None or spec.reports_usage)
+
+    def _rows(self, name: str, account: CapAccount, cap: Cap, handler: str) -> int:
+        executor, cap = self._table.executor, cap.minus(self.reserved(name) or NOTHING)
+        # Counting the running calls takes a pass over all slots, which is needless far from the cap.
+        rows = account.rows_surely_allowed(cap, handler, executor.slots.attempts())
+        if rows >= executor.handlers[handler].batch_size:
+            return rows
+        return account.rows_allowed(cap, handler, self.running(name))
+
+    def _rows_at_cap(self, window: ShardWindow, stop: Reached) -> int:
+        table, head = self._table, window.head()
+        table.executor.touch(window)
+        if head is None:
+            return 0
+        if not stop.final:
+            self._pause(head, stop)
+        elif _continues(head):
+            return 1
+        else:
+            # An empty query forces another step, in which `run` fails the task.
+            table.ask(ById(()), lambda _: None)
+        return 0
+
+    def _pause(self, task: Task, stop: Reached) -> None:
+        """Pause the work whose cap was reached, and the runs between it and a task that waits."""
+        table, above = self._table, self._table.lineages.of(task).above
+        if kind_of(stop.account) == "batch" and not self.running(stop.account):
+            self._stops.stop(table.batches[decode(stop.account, "batch")], Stop("cap", stop.reason))
+        between = above[above.index(stop.account) :] if stop.account in above else (stop.account,)
+        for name in between:
+            if kind_of(name) == "run":
+                self.runs.stop_at_cap(decode(name, "run"), stop.account, stop.reason)
+
+    def _fail(self, window: ShardWindow, stop: Reached) -> None:
+        table = self._table
+        while (head := window.head()) is not None and not _continues(head):
+            if kind_of(stop.account) == "goal":
+                self.goal_stopped(stop.account, stop.reason)
+            if window.shard.batch:
+                self._stops.stop(table.batches[window.shard.batch], Stop(CAP_ABOVE, stop.reason))
+                return
+            if head.state == State.READY:
+                window.take(1, table.now_us)
+                table.close(head, State.FAILED, stop.reason, failure=Failure(MAX_COST_REACHED, stop.reason))
+            table.executor.touch(window)
+
+    def _evict(self) -> None:
+        table, slots = self._table, self._table.executor.slots
+        waiting = [window.shard for window in table.executor.windows.values() if window.head() is not None]
+        used = {name for shard in (*waiting, *slots.shards()) for name in table.lineages.accounts_of(shard)}
+        used.update(name for _, name in self.runs.stopped())
+        for name in [name for name, account in self.book.loaded.items() if account.spent and name not in used]:
+            self.book.forget(name)
+        self._most_loaded = max(_KEPT, 2 * len(self.book.loaded))
+
+
+def _continues(task: Task) -> bool:
+    """Return whether a task is a durable function that has begun. It may go on, to use the answers that it has."""
+    return task.body.durable is not None and task.body.durable.recorded

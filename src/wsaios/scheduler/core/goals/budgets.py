@@ -1,0 +1,65 @@
+"""The accounts of goals. Their usage is stored with a goal's progress and with its current cycle."""
+
+import msgspec
+
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import Progress
+from wsaios.kernel.ports.components import PROGRESS, Goals
+from wsaios.kernel.usage import BILLION, Cap, Spend
+from wsaios.scheduler.core.goals.plans import Plans
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+
+class GoalBudgets:
+    """Gives the accounts a goal's cap and usage, and stores what they charge to it.
+
+    Attributes:
+        progress: The progress of every goal, finished or not.
+        unwritten: The goals that have been charged since the last commit.
+    """
+
+    def __init__(self, table: TaskTable, goals: Goals, plans: Plans) -> None:
+        self._table = table
+        self._goals = goals
+        self._plans = plans
+        self.progress: dict[str, Progress] = {}
+        self.unwritten: dict[str, None] = {}
+        plans.charge = self.charge
+
+    def recover(self) -> None:
+        """Charge the goals with what an earlier release counted only for their unfinished cycles."""
+        for plan in self._plans.of.values():
+            if not plan.accounted:
+                plan.accounted = True
+                self.charge(plan.goal, Spend(tokens=plan.cycle.tokens, nanocost=round(plan.cycle.cost * BILLION)))
+
+    def budget_of(self, name: str) -> tuple[Cap | None, Spend]:
+        """Return a goal's cap and usage."""
+        goal, progress = self._goals.find(name), self.progress.get(name) or Progress()
+        budget = None if goal is None else goal.options.budget
+        cap = None if budget is None else Cap.of(budget.tokens, budget.cost)
+        return cap, Spend(tokens=progress.tokens, nanocost=round(progress.cost * BILLION))
+
+    def charge(self, account: str, spend: Spend) -> None:
+        """Add usage to a goal, or to a cycle unless that has already been recorded."""
+        goal = account.partition(".")[0]
+        if account == goal:
+            _add(self.progress.setdefault(goal, Progress()), spend)
+        elif (plan := self._plans.of.get(goal)) is not None and plan.account == account:
+            _add(plan.cycle, spend)
+        self.unwritten[goal] = None
+
+    def write(self) -> None:
+        """Add the progress and the plans of the charged goals to the commit."""
+        for goal in self.unwritten:
+            progress = self.progress.setdefault(goal, Progress())
+            self._goals.report(goal, progress)
+            self._table.commit.facts.append((PROGRESS, goal, msgspec.to_builtins(progress)))
+            if goal in self._plans.of:
+                self._plans.store(self._plans.of[goal])
+        self.unwritten = {}
+
+
+def _add(total: Progress | Cycle, spend: Spend) -> None:
+    total.tokens += spend.tokens
+    total.cost = (round(total.cost * BILLION) + spend.nanocost) / BILLION

@@ -1,0 +1,89 @@
+"""Which work started the tasks and batches that the core holds, and what it has started itself."""
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from wsaios.kernel.accounts import LINEAGE, NO_LINEAGE, STARTED_WORK, Lineage, Terms, kind_of, lineage_in, storing_terms
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.task import Body, Flag, Shard, Task
+from wsaios.scheduler.components.executor.values import Ref
+from wsaios.scheduler.core.state.working_set import WorkingSet
+
+
+def lineage_of(body: Body, batch: int, meta: Mapping[str, Any]) -> Lineage:
+    """Return the lineage of a task. `meta` is the metadata of its batch, if it has one."""
+    if batch:
+        return lineage_in(meta).below(encode(batch, "batch"), capped=True)
+    if body.lineage is None and body.step is not None:
+        return Lineage((encode(body.step[0], "run"),))
+    return body.lineage or NO_LINEAGE
+
+
+def is_capped(body: Body) -> bool:
+    """Return whether a task has a `max_cost`, from this release or from an earlier one."""
+    return bool(body.flags & Flag.CAPPED) or (body.durable is not None and body.durable.budget is not None)
+
+
+class Lineages:
+    """Gives the lineages of tasks, and notes which work has started other work and which of that was cancelled.
+
+    Attributes:
+        outliving: For each call that goes on after its attempt is over, the lineage of what it starts and uses.
+        cancelled: The cancelled work whose descendants have yet to be cancelled, with the time of its creation.
+        admitted: The shards with accounts that have got tasks, and that the accounts have yet to look at.
+        run_started_work: Called with the id of a run in which a step has started other work.
+        adopt_budget: Called with a task that starts other work, if release 0.4.0 or earlier stored its `max_cost`.
+    """
+
+    def __init__(self, table: WorkingSet) -> None:
+        self._table = table
+        self.outliving: dict[Ref, Lineage] = {}
+        self.cancelled: dict[str, int] = {}
+        self.admitted: set[int] = set()
+        self.run_started_work: Callable[[int], None] = lambda _: None
+        self.adopt_budget: Callable[[Task], None] = lambda _: None
+
+    def of(self, task: Task) -> Lineage:
+        """Return the lineage of a task."""
+        number = self._table.shards[task.shard].batch
+        return lineage_of(task.body, number, self._table.batches[number].meta if number else {})
+
+    def below(self, task: Task) -> Lineage:
+        """Return the lineage of what a task starts."""
+        return self.of(task).below(encode(task.id), capped=is_capped(task.body))
+
+    def accounts_of(self, shard: Shard) -> tuple[str, ...]:
+        """Return the accounts that bound a shard's tasks, apart from that of their own batch. Usually there is none."""
+        if not shard.batch:
+            return tuple(shard.accounts.split()) if shard.accounts else ()
+        batch = self._table.batches.get(shard.batch)
+        return lineage_in(batch.meta).accounts if batch is not None and LINEAGE in batch.meta else ()
+
+    def open_account(self, task: Task, max_cost: float) -> None:
+        """Store the cap of a task."""
+        task.body.flags |= Flag.CAPPED
+        self._table.commit.records.append(storing_terms(encode(task.id), Terms(max_cost)))
+
+    def note_child(self, lineage: Lineage) -> None:
+        """Note on the parent in `lineage` that it has started other work, and on its batch or run if it has one."""
+        table = self._table
+        for name in lineage.above[-2:]:
+            kind = kind_of(name)
+            if kind == "task" and (task := table.tasks.get(decode(name))) is not None:
+                if task.body.durable is not None and task.body.durable.budget is not None:
+                    self.adopt_budget(task)
+                if not task.body.flags & Flag.STARTED_WORK:
+                    task.body.flags |= Flag.STARTED_WORK
+                    table.touch(task)
+            elif kind == "batch" and (batch := table.batches.get(decode(name, "batch"))) is not None:
+                if STARTED_WORK not in batch.meta:
+                    batch.meta[STARTED_WORK] = True
+                    table.touch_batch(batch)
+            elif kind == "run":
+                self.run_started_work(decode(name, "run"))
+
+    def note_outliving(self, task: Task) -> None:
+        """Note that the current attempt of a task is about to end, although its call may go on."""
+        if self._table.executor.slots.reservation((task.id, task.fence)) is not None:
+            task.body.flags |= Flag.OUTLIVED
+            self.outliving[task.id, task.fence] = self.below(task)

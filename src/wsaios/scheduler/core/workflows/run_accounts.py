@@ -1,0 +1,96 @@
+"""The accounts of workflow runs: their lineages and caps, and which of them have paused at a cap."""
+
+from collections.abc import Callable
+from functools import partial
+
+from wsaios.kernel.accounts import ACCOUNTS, NO_LINEAGE, Lineage, Terms, statement_of, storing_terms, terms_key
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import CapRun
+from wsaios.kernel.ports.ledger import Answer, RecordsByKey
+from wsaios.kernel.run import NewRun
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+
+class RunAccounts:
+    """Holds the terms of the unfinished runs, in `by_run`. Most runs have none, and then none are stored.
+
+    Attributes:
+        stopped: The account at whose cap each paused run waits.
+    """
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self.by_run: dict[int, Terms] = {}
+        self.stopped: dict[int, str] = {}
+
+    def begin(self, run: int, new: NewRun) -> None:
+        """Store the terms of a new run."""
+        if new.lineage is not None or new.max_cost is not None:
+            self.by_run[run] = Terms(new.max_cost, new.lineage or NO_LINEAGE)
+            self.store(run)
+            self._table.lineages.note_child(new.lineage or NO_LINEAGE)
+
+    def load(self, run: int) -> None:
+        """Query the terms of a run. They arrive before the answers of later queries."""
+
+        def found(answer: Answer) -> None:
+            terms, early = statement_of(answer.records).terms, self.by_run.pop(run, None)
+            if terms is not None:
+                self.by_run[run] = terms
+                self.stopped.update({run: terms.stopped_by} if terms.stopped_by else {})
+            if early is not None and early.started_work:
+                self.note_started_work(run)
+
+        self._table.ask(RecordsByKey(ACCOUNTS, (terms_key(encode(run, "run")),), 0), found)
+
+    def change_cap(self, changed: Callable[[str], None], event: CapRun) -> None:
+        """Change the cap of a run, finished or not, and call `changed` with the name of its account."""
+        query = RecordsByKey(ACCOUNTS, (terms_key(encode(event.run, "run")),), 0)
+        self._table.ask(query, partial(self._change_cap, changed, event))
+
+    def _change_cap(self, changed: Callable[[str], None], event: CapRun, answer: Answer) -> None:
+        name, stored = encode(event.run, "run"), statement_of(answer.records).terms
+        if stored is None or stored.max_cost is None:
+            self._table.reply(event.token, error=InvalidInput("max_cost", f"{name} was started without one"))
+            return
+        held = self.by_run.get(event.run)
+        terms = stored if held is None or held.max_cost is None else held
+        terms.max_cost = event.max_cost
+        self._table.commit.records.append(storing_terms(name, terms))
+        changed(name)
+        self._table.reply(event.token)
+
+    def lineage_of_steps(self, run: int) -> Lineage | None:
+        """Return the lineage of a run's tasks, or None if it is only the run."""
+        terms = self.by_run.get(run)
+        if terms is None or (terms.max_cost is None and not terms.lineage.above):
+            return None
+        return terms.lineage.below(encode(run, "run"), capped=terms.max_cost is not None)
+
+    def note_started_work(self, run: int, *, loaded: bool = True) -> None:
+        """Note that a step has started other work. Unless the run is `loaded`, that is only stored once it is."""
+        terms = self.by_run.setdefault(run, Terms())
+        if not terms.started_work:
+            terms.started_work = True
+            if loaded:
+                self.store(run)
+
+    def set_stop(self, run: int, account: str = "", reason: str = "") -> None:
+        """Store at which account's cap a run has paused or, without one, that it no longer waits for any."""
+        if account:
+            self.stopped[run] = account
+        elif self.stopped.pop(run, None) is None:
+            return
+        terms = self.by_run.setdefault(run, Terms())
+        terms.stopped_by, terms.stop = account, reason
+        self.store(run)
+
+    def store(self, run: int) -> None:
+        """Add a run's terms to the commit."""
+        self._table.commit.records.append(storing_terms(encode(run, "run"), self.by_run[run]))
+
+    def end(self, run: int) -> None:
+        """Forget a finished run."""
+        self.set_stop(run)
+        self.by_run.pop(run, None)

@@ -1,0 +1,60 @@
+"""The lineage of the work that a running call submits, and the usage of accounts."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, NamedTuple
+
+from wsaios.kernel.accounts import ACCOUNTS, LINEAGE, MAX_CAPS, Lineage, Statement, prefix_of, statement_of
+from wsaios.kernel.errors import InvalidInput, UnknownTask
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.ledger import Reads
+from wsaios.scheduler.core.accounts.book import records_of
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.state.lineages import is_capped, lineage_of
+
+
+class CallOf(NamedTuple):
+    """The tasks of a running call. As the option `LINEAGE`, it stands for the lineage of what that call starts."""
+
+    tasks: tuple[int, ...]
+
+
+class AccountReader:
+    """Reads lineages and accounts, from the core where it has them and otherwise from the ledger."""
+
+    def __init__(self, reads: Reads, read: Callable[..., Awaitable[Any]], core: Callable[[], Core | None]) -> None:
+        self._reads = reads
+        self._read = read
+        self._core = core
+
+    async def statement(self, name: str) -> Statement:
+        """Return what the ledger has about an account."""
+        return statement_of((await self._read(self._reads.asked, records_of(ACCOUNTS, prefix_of(name)))).records)
+
+    async def resolved(self, options: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Return the options of a submission, with a `Lineage` in place of a `CallOf`.
+
+        The work that a micro-batch starts belongs to what its rows have in common, and is bound by the caps of all.
+
+        Raises:
+            InvalidInput: the submission would nest too many caps.
+        """
+        call = options.get(LINEAGE)
+        if not isinstance(call, CallOf):
+            return options
+        lineages = [await self._below(number) for number in call.tasks]
+        accounts = tuple(dict.fromkeys(name for each in lineages for name in each.accounts))
+        if len(lineages[0].accounts) >= MAX_CAPS and options.get("max_cost") is not None:
+            raise InvalidInput("max_cost", f"{MAX_CAPS} caps already bound the work that submits this; omit it")
+        above = tuple(name for name in lineages[0].above if all(name in each.above for each in lineages))
+        return {**options, LINEAGE: Lineage(above, accounts)}
+
+    async def _below(self, number: int) -> Lineage:
+        core = self._core()
+        if core is not None and (task := core.table.tasks.get(number)) is not None:
+            return core.table.lineages.below(task)
+        view = await self._read(self._reads.task_view, number)
+        if view is None:
+            raise UnknownTask(encode(number))
+        batch = await self._read(self._reads.batch, view.shard.batch) if view.shard.batch else None
+        lineage = lineage_of(view.row.body, view.shard.batch, {} if batch is None else batch.meta)
+        return lineage.below(encode(number), capped=is_capped(view.row.body))
