@@ -9,7 +9,7 @@ from functools import partial
 from multiprocessing import get_context
 from types import ModuleType
 
-from tests.simulation import holds, run
+from tests.simulation import holds, run, trees
 from tests.simulation.remote import history
 from tests.simulation.run import Result
 
@@ -25,13 +25,30 @@ def main() -> int:
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
     parser.add_argument("--remote", action="store_true", help="the seeds of a remote lane, with workers and leaders")
     parser.add_argument("--holds", action="store_true", help="the seeds of batches with outages, caps and quotas")
+    parser.add_argument("--trees", action="store_true", help="the seeds of work that starts other work, under caps")
     asked = parser.parse_args()
     family = history if asked.remote else run
     turns = family.TURNS if asked.steps is None else asked.steps
     alone = asked.seed is not None and "--seeds" not in sys.argv
     first = 1 if asked.seed is None else asked.seed
     seeds = range(first, first + (1 if alone else asked.seeds))
+    if asked.trees:
+        return _run_trees(seeds)
     return _run_holds(seeds) if asked.holds else _run(family, seeds, turns, asked.jobs)
+
+
+def _run_trees(seeds: range) -> int:
+    met: Counter[str] = Counter()
+    for seed in seeds:
+        try:
+            met += trees.run(seed)
+        except AssertionError as error:
+            error.add_note(f"to run it again: python -m tests.simulation --trees --seed {seed}")
+            raise
+    print(
+        f"{len(seeds)} seeds: every total equals its bill;", ", ".join(f"{n} {what}" for what, n in sorted(met.items()))
+    )
+    return 0
 
 
 def _run_holds(seeds: range) -> int:

@@ -184,6 +184,7 @@ def task_fields(status: Status, arguments: dict[str, Any] | None = None) -> Iter
             ("batch", status.batch),
             ("attempt", status.attempt),
             ("losses", status.losses or None),
+            ("parent", status.parent),
             ("usage", None if status.usage is None else format_usage(status.usage)),
             ("finish reason", status.finish_reason),
             ("truncated", status.truncated or None),

@@ -30,7 +30,7 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.api.requests import A, Request, TimedWait
 from wsaios.scheduler.planning.batch_options import changes_of
-from wsaios.scheduler.planning.calls import check_name
+from wsaios.scheduler.planning.calls import check_max_cost, check_name
 from wsaios.sdk.definitions import Definition, plan_from
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
 from wsaios.sdk.task_signals import receipt_of, signal_request
@@ -402,6 +402,14 @@ class Operations(ABC):
     async def run_status(self, run_id: str | Handle) -> RunView:
         """Return the current status of a run."""
         return await self._send(requests.RunStatus(number_of(run_id, "run")))
+
+    async def update_run(self, run_id: str | Handle, /, *, max_cost: float) -> None:
+        """Change a run's `max_cost`. If the run has paused at that cap and now has room, it continues.
+
+        Raises:
+            InvalidInput: the amount is invalid, or the run was started without a `max_cost`.
+        """
+        await self._send(requests.RunCap(number_of(run_id, "run"), check_max_cost(max_cost)))
 
     async def run_steps(self, run_id: str | Handle) -> list[StepView]:
         """Return the status of a run's steps, each after its dependencies."""

@@ -13,7 +13,7 @@ import typer
 from wsaios.bootstrap.settings import Settings
 from wsaios.cli.connect import warn_if_unowned
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.exit_codes import OK, SOME_FAILED
+from wsaios.cli.exit_codes import OK, SOME_FAILED, TRY_AGAIN
 from wsaios.cli.terminal.output import only_json, print_json, print_lines
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.workflow.views import path_lines, run_fields, run_json, step_json, step_lines
@@ -67,18 +67,28 @@ def run_and_follow(
         print_lines(lines)
         if "result" in shown:
             print_json(shown["result"])
+    if view.stopped and not detach:
+        _exit_at_cap(view)
     raise typer.Exit(SOME_FAILED if view.ended and view.state != "succeeded" else OK)
 
 
 def watch_run(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> NoReturn:
-    """Follow an existing run until it finishes, and exit."""
+    """Follow an existing run until it finishes or pauses at a cap, and exit."""
     with reporting_errors(as_json=as_json):
         view, lines, shown = run_loop(_follow_remote(ledger, attach_to(run_id), limit, as_json=as_json))
     if as_json:
         print_json(shown)
     else:
         print_lines(lines)
+    if view.stopped:
+        _exit_at_cap(view)
     raise typer.Exit(SOME_FAILED if view.state != "succeeded" else OK)
+
+
+def _exit_at_cap(view: RunView) -> NoReturn:
+    how = "raise that cap" if view.parent else f"wsaios workflow run {view.id} --max-cost AMOUNT"
+    print_stderr(f"paused: {view.stopped}; to continue: {how}")
+    raise typer.Exit(TRY_AGAIN)
 
 
 def run_loop(work: Coroutine[Any, Any, T]) -> T:
@@ -89,11 +99,13 @@ def run_loop(work: Coroutine[Any, Any, T]) -> T:
         return runner.run(work)
 
 
-def attach_to(run_id: str) -> Begin:
-    """Return a `Begin` that attaches to an existing run."""
+def attach_to(run_id: str, max_cost: float | None = None) -> Begin:
+    """Return a `Begin` that attaches to an existing run, and gives it this cap if there is one."""
 
     async def begin(operations: Any) -> Run:
         await operations.run_status(run_id)
+        if max_cost is not None:
+            await operations.update_run(run_id, max_cost=max_cost)
         return handle(operations, run_id)
 
     return begin
@@ -155,6 +167,9 @@ async def _run_embedded(scheduler: Scheduler, begin: Begin, limit: int, *, as_js
     except asyncio.CancelledError:
         print_stderr(f"stopped; nothing is lost, continue with: wsaios workflow run {run.id}")
         raise
+    if shown[0].stopped:
+        # Its running steps may be waiting for work that the cap holds back.
+        return shown
     drained = asyncio.ensure_future(scheduler.drain())
     try:
         await asyncio.wait((drained,), timeout=_DRAIN_NOTICE_S)
@@ -186,13 +201,13 @@ async def _follow_remote(
 
 
 async def _follow(operations: Operations, run_id: str, limit: int, *, quiet: bool) -> Report:
-    end = asyncio.ensure_future(operations.run_end(run_id))
+    end = asyncio.ensure_future(_end_or_stop(operations, run_id))
     try:
         if not quiet and sys.stderr.isatty():
             await _draw_live(operations, run_id, end)
         else:
             with suppress(LedgerUnavailable):
-                if (await operations.run_status(run_id)).state == "paused":
+                if (view := await operations.run_status(run_id)).state == "paused" and view.max_cost is None:
                     print_stderr(f"{run_id} is paused; resume it with: wsaios workflow resume {run_id}")
         view = await end
     finally:
@@ -203,6 +218,22 @@ async def _follow(operations: Operations, run_id: str, limit: int, *, quiet: boo
     if view.state == "succeeded":
         shown["result"] = await operations.run_result(run_id)
     return view, lines, shown
+
+
+async def _end_or_stop(operations: Operations, run_id: str) -> RunView:
+    """Wait until a run has finished or has paused at a cap."""
+    end = asyncio.ensure_future(operations.run_end(run_id))
+    try:
+        while not (await asyncio.wait((end,), timeout=_FRAME_S))[0]:
+            with suppress(LedgerUnavailable):
+                view = await operations.run_status(run_id)
+                if view.stopped:
+                    return view
+                if view.max_cost is None and view.parent is None:
+                    break
+        return await end
+    finally:
+        end.cancel()
 
 
 async def _draw_live(operations: Operations, run_id: str, end: "asyncio.Future[RunView]") -> None:

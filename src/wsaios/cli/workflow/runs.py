@@ -22,6 +22,12 @@ if TYPE_CHECKING:
 
 RunArgument = Annotated[str, typer.Argument(metavar="RUN", help="The id of a run, such as run_0s9vgx7540800.")]
 StepsOption = Annotated[int, typer.Option("--limit", min=1, max=10_000, help="Maximum steps to show.")]
+MaxCostOption = Annotated[
+    float | None,
+    typer.Option(
+        "--max-cost", metavar="AMOUNT", help="Pause the run when it and all that it starts have cost this much."
+    ),
+]
 _SHOWN: Final = 50
 
 runs = typer.Typer()
@@ -46,6 +52,7 @@ class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
     callback: Annotated[
         str | None, typer.Option("--callback", metavar="URL", help="URL to notify when the run finishes.")
     ] = None
+    max_cost: MaxCostOption = None
     ledger: LedgerOption = None
     config: ConfigOption = None
     detach: Annotated[bool, typer.Option("--detach", help="Submit the run and exit; a scheduler executes it.")] = False
@@ -61,7 +68,8 @@ def _run(request: RunOptions) -> None:
     If no scheduler is running, this command runs one until the workflow finishes.
     In that case it resumes an unfinished run with the same definition and input, if there is one.
 
-    Exit status: 0 (success), 1 (the run failed or was cancelled), 2 (bad usage or input), 130 (stopped by SIGINT).
+    Exit status: 0 (success), 1 (the run failed or was cancelled), 2 (bad usage or input), 75 (paused at a cap),
+    130 (stopped by SIGINT).
     """
     from wsaios.cli.workflow.follow import attach_to, run_and_follow
     from wsaios.sdk.admin.find_run import require_models
@@ -71,7 +79,11 @@ def _run(request: RunOptions) -> None:
         config, models = _configured(request.config, origin)
         if RUN_ID.fullmatch(request.file) and not request.detach:
             require_models(request.ledger, request.file, models)
-        begin = attach_to(request.file) if RUN_ID.fullmatch(request.file) else _starter(request, origin, models)
+        begin = (
+            attach_to(request.file, request.max_cost)
+            if RUN_ID.fullmatch(request.file)
+            else _starter(request, origin, models)
+        )
     run_and_follow(
         request.ledger, origin, begin, config=config, limit=_SHOWN, as_json=request.as_json, detach=request.detach
     )
@@ -138,7 +150,7 @@ def cancel(
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Cancel a run and all its tasks."""
+    """Cancel a run, its tasks and all the work that they have started."""
     with open_client(ledger, as_json=as_json) as client:
         client.run_status(run_id)
         _print_state(run_id, client.cancel(run_id, reason=reason), as_json=as_json)
@@ -153,10 +165,19 @@ def pause(run_id: RunArgument, ledger: LedgerOption = None, *, as_json: JsonOpti
 
 
 @runs.command()
-def resume(run_id: RunArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Resume a paused run."""
+def resume(
+    run_id: RunArgument, ledger: LedgerOption = None, *, max_cost: MaxCostOption = None, as_json: JsonOption = False
+) -> None:
+    """Resume a paused run. One that has paused at its cap needs a higher --max-cost."""
     with open_client(ledger, as_json=as_json) as client:
-        client.run_status(run_id)
+        before = client.run_status(run_id)
+        if max_cost is not None:
+            client.update_run(run_id, max_cost=max_cost)
+            view = client.run_status(run_id)
+            if before.stopped and not view.stopped:
+                _print_state(run_id, view.state, as_json=as_json)
+                warn_if_unowned(ledger, view)
+                return
         _print_state(run_id, client.resume(run_id), as_json=as_json)
 
 
@@ -248,13 +269,16 @@ def _starter(request: RunOptions, origin: Path, models: list[str]) -> Any:
     plan = None if name_in(request.file) else read_plan(request.file, find=find)
     declared = plan or (_published(request) if request.given else None)
     values = dict(parse_input(declared, each) for each in request.given or ())
-    options = {"priority": request.priority, "tenant": request.tenant, "callback": request.callback}
+    options: dict[str, Any] = {"priority": request.priority, "tenant": request.tenant, "callback": request.callback}
+    if request.max_cost is not None:
+        options["max_cost"] = request.max_cost
     ledger = ledger_from(origin, request.ledger)
     if here and not request.fresh and (left := unfinished_run(ledger, plan or request.file, values, request.tenant)):
         require_models(ledger, left, models)
         fresh = "use --fresh to start a separate run, which pays again"
-        print_stderr(f"resuming unfinished {left} with its original options; {fresh}")
-        return attach_to(left)
+        but = "" if request.max_cost is None else " and this --max-cost"
+        print_stderr(f"resuming unfinished {left} with its original options{but}; {fresh}")
+        return attach_to(left, request.max_cost)
 
     async def begin(operations: Any) -> "Run":
         made: Run = await operations.run_workflow(plan or request.file, input=values, **options)

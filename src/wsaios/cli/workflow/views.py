@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from wsaios.cli.terminal.output import fields, plain, printable, table
+from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import RunView, StepView, amount
 from wsaios.sdk.progress.eta import span
 
@@ -47,10 +48,14 @@ def run_fields(view: RunView, steps: Sequence[StepView]) -> Iterator[str]:
             ("workflow", view.workflow),
             ("version", view.version[:12]),
             ("state", view.state),
+            ("stopped", view.stopped),
             ("tenant", view.tenant),
+            ("parent", view.parent),
             ("created", f"{view.created_at:%Y-%m-%d %H:%M:%S} UTC"),
             ("took" if view.ended else "elapsed", _took(view)),
             ("steps", f"{ended:,} of {len(steps):,} finished"),
+            ("usage", None if view.usage is None else format_usage(view.usage)),
+            ("max cost", view.max_cost),
             ("tries", view.tries + 1 if view.tries else None),
             ("why", view.failure.message if view.failure is not None else None),
         ]

@@ -429,6 +429,13 @@ class RunStatus(Read[RunView], frozen=True, tag="run_status"):
     run: Number
 
 
+class RunCap(Write[None], frozen=True, tag="run_cap"):
+    """Change the `max_cost` of a run that has one."""
+
+    run: Number
+    max_cost: float
+
+
 class RunSteps(Read[list[StepView]], frozen=True, tag="run_steps"):
     """Return the status of every step of a run."""
 

@@ -1,17 +1,33 @@
-"""Delete the steps, events and logs of pruned tasks, and allow their children and keys to be pruned too."""
+"""Delete the steps, events, logs and accounts of pruned work, and allow its children and keys to be pruned too."""
 
 from collections.abc import Iterator
 from typing import Final
 
 import msgspec
 
+from wsaios.kernel import accounts
 from wsaios.kernel.durable import FUNCTIONS, KEPT, LATE, SIGNALS, STEPS, end_of, prefix_of
-from wsaios.kernel.ports.ledger import Answer, ById, Commit, IdempotencyRow, Ledger, Query, RecordsBetween
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.ledger import (
+    Answer,
+    BatchById,
+    ById,
+    Commit,
+    IdempotencyRow,
+    Ledger,
+    Query,
+    RecordsBetween,
+    RecordsByKey,
+    RunsById,
+)
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.task_log import LOGGED, LOGS, log_keys, task_in
+from wsaios.kernel.usage import DAY_US
 
 _PAGE: Final = 1000
 _TASKS_PER_STEP: Final = 100
+_CAP_KEPT_US: Final = 90 * DAY_US
+"""How long an account with a cap outlasts its work, because work that it started may still be unfinished."""
 
 
 class StepSweep:
@@ -46,6 +62,37 @@ class StepSweep:
             parents = self._gone({_parent(record) for record in page})
             self._release([record for record in page if _parent(record) in parents])
             yield True
+        for page in self._pages(accounts.ACCOUNTS, ""):
+            self._delete_accounts(page)
+            yield True
+
+    def _delete_accounts(self, page: list[Record]) -> None:
+        """Delete those of these records whose work has been pruned, or let them expire if that work had a cap."""
+        owners = {record: record.key.partition("/")[0] for record in page if not record.expires_us}
+        gone = self._gone_work(set(owners.values()))
+        if not gone:
+            return
+        terms = self._ask(RecordsByKey(accounts.ACCOUNTS, tuple(map(accounts.terms_key, sorted(gone))), 0)).records
+        capped = {
+            each.key for each in terms if msgspec.json.decode(each.value, type=accounts.Terms).max_cost is not None
+        }
+        changes = [
+            RecordChange(accounts.ACCOUNTS, record.key, record.value, self._now_us + _CAP_KEPT_US)
+            if accounts.terms_key(name) in capped
+            else RecordChange(accounts.ACCOUNTS, record.key, None)
+            for record, name in owners.items()
+            if name in gone
+        ]
+        self._write(Commit(self._epoch, self._now_us, records=changes))
+
+    def _gone_work(self, names: set[str]) -> set[str]:
+        """Return those of these tasks, runs and batches that the ledger no longer has."""
+        tasks = {decode(name) for name in names if accounts.kind_of(name) == "task"}
+        runs = {decode(name, "run") for name in names if accounts.kind_of(name) == "run"}
+        runs -= {run.id for run in self._ask(RunsById(tuple(runs))).runs}
+        batches = [name for name in names if accounts.kind_of(name) == "batch"]
+        gone = {name for name in batches if not self._ask(BatchById(decode(name, "batch"))).batches}
+        return gone | set(map(encode, self._gone(tasks))) | {encode(number, "run") for number in runs}
 
     def _delete_functions(self, tasks: list[int]) -> None:
         changes = [

@@ -63,6 +63,9 @@ class GoalService:
             raise UnknownGoal(goal[:NAME_LENGTH])
         after = cycle_key(goal, check_integer("before", before, 0, _MAX_NUMBER)) if before else ""
         limit = check_integer("limit", limit, 1, _MAX_PAGE)
+        if self.queue is not None and self._loop.running():
+            # The goal's view is ahead of the ledger, and may already count a cycle that is being committed.
+            await post(self._loop, Barrier)
         records = await self._records.scan(CYCLES, f"{goal}/", after, limit, descending=True)
         return [msgspec.json.decode(record.value, type=Cycle) for record in records]
 

@@ -11,6 +11,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Outcome, Task
+from wsaios.kernel.usage import Cap
 from wsaios.kernel.views import RunView, StepView, moment
 from wsaios.scheduler.core.workflows.recovery import state_of
 from wsaios.scheduler.planning.workflow.definition import Step, work_of
@@ -21,6 +22,9 @@ _ENDED: Final = int(StepState.SUCCEEDED)
 def run_view(run: Run, account: Statement) -> RunView:
     """Build the public view of a run."""
     terms = account.terms or Terms()
+    # If the cap was raised while no scheduler ran, the stop is still stored.
+    cap = Cap.of(None, terms.max_cost) if terms.stopped_by == encode(run.id, "run") else None
+    has_room = cap is not None and not cap.reached(account.below)
     return RunView(
         id=encode(run.id, "run"),
         workflow=run.name,
@@ -36,7 +40,7 @@ def run_view(run: Run, account: Statement) -> RunView:
         has_output=run.output is not None,
         usage=account.below.view() if account.below.calls else None,
         max_cost=terms.max_cost,
-        stopped=terms.stop or None,
+        stopped=None if has_room else terms.stop or None,
         parent=terms.lineage.parent,
     )
 

@@ -450,8 +450,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         - `traceparent`: the W3C trace context to continue. Defaults to the current OpenTelemetry span.
         - `then`: further handlers to call in order, each with the result of the previous one.
         - `callback`: a URL that is notified when the task finishes.
-        - `max_cost`: for a durable function, the most that it and all its descendants should cost. Once that is
-          reached, no more child tasks start.
+        - `max_cost`: the most that the task and all the work that it starts should cost. Once that is reached, the
+          tasks below it fail with ``MaxCostReached`` instead of starting.
 
         Raises:
             InvalidInput, UnknownLane, IdempotencyConflict: nothing was submitted.
@@ -613,7 +613,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         """Start a workflow run from a file, a `Workflow`, a dict or a published name; it is durable on return.
 
         Options: `priority` (added to that of each step), and `tenant`, `idempotency_key`, `callback` and
-        `traceparent` as for `submit`.
+        `traceparent` as for `submit`. At `max_cost`, which covers the steps and all the work that they start, the run
+        pauses until `update_run` raises it.
 
         Raises:
             InvalidDefinition: lists every flaw.

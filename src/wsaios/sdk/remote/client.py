@@ -473,6 +473,7 @@ class Client(Blocking[AsyncClient]):
     run_result = blocking(AsyncClient.run_result)
     run_end = blocking(AsyncClient.run_end)
     run_status = blocking(AsyncClient.run_status)
+    update_run = blocking(AsyncClient.update_run)
     run_steps = blocking(AsyncClient.run_steps)
     run_definition = blocking(AsyncClient.run_definition)
     runs = blocking(AsyncClient.runs)

@@ -146,6 +146,10 @@ def _defined(request: requests.BatchDefine) -> tuple[str, str]:
     return tasks.batch_change(request.batch, request.options)
 
 
+def _capped(request: requests.RunCap) -> tuple[str, str]:
+    return "change run", f"{encode(request.run, 'run')} max_cost={request.max_cost}"
+
+
 def _ordered(request: requests.OrderBy) -> tuple[str, str] | None:
     given = f"policy={request.policy!r} fair_share={request.fair_share!r}"
     return ("set policy", given) if settings.changes_order(request) else None
@@ -208,6 +212,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchDefinitionOf: Rule(Role.SUBMITTER, owned("batch")),
     requests.ListBatches: Rule(Role.VIEWER, _batches),
     requests.RunStart: Rule(Role.SUBMITTER, workflows.start),
+    requests.RunCap: Rule(Role.OPERATOR, owned("run"), _capped),
     requests.RunStatus: Rule(Role.VIEWER, workflows.run_status),
     requests.RunEnd: Rule(Role.VIEWER, workflows.run_end),
     requests.RunResult: Rule(Role.VIEWER, owned("run")),

@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from wsaios.kernel.batch_definition import BatchDefinition, put_definition
 from wsaios.kernel.errors import (
     ExpressionFailed,
     InvalidInput,
@@ -26,6 +25,7 @@ from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom
 from wsaios.scheduler.core.workflows.runs import Runs
+from wsaios.scheduler.planning.batch_definitions import with_definition
 from wsaios.scheduler.planning.callbacks import move_callback_to_batch
 from wsaios.scheduler.planning.triggers.targets import PreparedTarget, call_of, check_run, rows_of, run_of
 from wsaios.scheduler.planning.workflow.budget import Budget
@@ -114,7 +114,8 @@ class Launcher:
 
     def _batch(self, template: NewTask, rows: list[bytes], moment: Occurrence, name: str) -> str:
         meta = move_callback_to_batch(template, {"name": name})
-        put_definition(meta, BatchDefinition(max_cost=template.max_cost))
+        if template.max_cost is not None:
+            meta = with_definition(meta, {"max_cost": template.max_cost}, template, self._table.executor.handlers.get)
         batch = Batch(0, 0, template.handler, template.tenant, 0, key=f"trigger {moment.key}", meta=meta)
         self._batches.open(OpenBatch(None, batch))
         if rows:

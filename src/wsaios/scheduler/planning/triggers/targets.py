@@ -13,6 +13,7 @@ from wsaios.kernel.signature import check_names as check_arguments
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, HandlerSpec, NewTask
 from wsaios.kernel.trigger import Occurrence, OnCron, OnTime, Start, StartBatch, StartTask, StartWorkflow, TriggerSpec
 from wsaios.kernel.views import moment as utc
+from wsaios.scheduler.planning.batch_options import check_options
 from wsaios.scheduler.planning.calls import (
     ATTEMPT_OPTIONS,
     CALL_OPTIONS,
@@ -92,6 +93,8 @@ def prepare(start: Start, compiled: Callable[[str], Expression], roots: tuple[st
             _check_rows(given)
     if isinstance(start, StartWorkflow):
         _check_run(start)
+    elif isinstance(start, StartBatch):
+        _template(start.handler, start.options, 0)
     else:
         _call(start.handler, {}, start.options, None, 0)
     return PreparedTarget(start, ready)
@@ -151,7 +154,7 @@ def rows_of(
     assert isinstance(start, StartBatch)  # checked by the caller
     rows = _check_rows(filled(ready.given, context_of(name, moment), budget))
     options = with_defaults(start.options, spec)
-    template = _call(start.handler, {}, options, None, now_us)
+    template = _template(start.handler, options, now_us)
     encoded = []
     for number, row in enumerate(rows, start=1):
         try:
@@ -209,6 +212,13 @@ def _check_run(start: StartWorkflow) -> None:
         if option not in _RUN_OPTIONS:
             raise InvalidInput(option, f"unknown option for a triggered run; valid options: {', '.join(_RUN_OPTIONS)}")
     with_run_options(NewRun(None, ""), start.options)
+
+
+def _template(handler: str, options: Mapping[str, Any], now_us: int) -> NewTask:
+    """Return the task that the rows of a batch are copies of. Its `max_cost` is that of the whole batch."""
+    template = _call(handler, {}, {**options, "max_cost": None}, None, now_us)
+    template.max_cost = check_options({"max_cost": options.get("max_cost")}).get("max_cost")
+    return template
 
 
 def _call(

@@ -36,6 +36,7 @@ from wsaios.server.rest.routing import Call, Routes
 routes: Final = Routes("workflows")
 RunState = Literal["running", "paused", "cancelling", "succeeded", "failed", "cancelled"]
 Version = Annotated[int, msgspec.Meta(ge=1, le=1 << 31)]
+MaxCost = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 _DEFINITION: Final = {"type": "object", "description": "A workflow definition; see `wsaios workflow schema`."}
 
 
@@ -63,6 +64,13 @@ class NewRun(Body):
     tenant: Name | None = None
     idempotency_key: Name | None = None
     callback: str | None = None
+    max_cost: MaxCost | None = None
+
+
+class RunChanges(Body):
+    """The new cap on the cost of a run and of all the work that it starts."""
+
+    max_cost: MaxCost
 
 
 @routes.add(
@@ -152,6 +160,14 @@ async def get_run(call: Call, run_id: str, wait: WaitSeconds = 0) -> Run:
         return run_of(view)
     result = await call.guard.ask(requests.RunResult(number))
     return run_of(view, result)
+
+
+@routes.add("PATCH", "/runs/{run_id}", Role.OPERATOR)
+async def update_run(call: Call, run_id: str, body: RunChanges) -> Run:
+    """Change the cap of a run that has one. If the run has paused at that cap and now has room, it continues."""
+    number = number_in_path(run_id, "run")
+    await call.guard.ask(requests.RunCap(number, body.max_cost))
+    return run_of(await call.guard.ask(requests.RunStatus(number)))
 
 
 @routes.add("GET", "/runs/{run_id}/steps", Role.VIEWER)

@@ -301,6 +301,7 @@ export const CHINESE = {
   "This month (UTC)": "本月（UTC）",
   "This no longer waits for an answer.": "该事项已不再等待答复。",
   "The key's role does not allow it.": "此密钥的角色没有这项权限。",
+  "The work that started it has reached its cap.": "启动它的工作已达到费用上限。",
   "This page cannot be shown.": "无法显示此页面。",
   "Thresholds and responses are set under [alerts] in wsaios.toml.": "阈值和应对措施在 wsaios.toml 的 [alerts] 下设置。",
   "Throughput": "吞吐量",

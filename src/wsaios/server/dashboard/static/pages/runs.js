@@ -1,15 +1,19 @@
 // The list of workflow runs, and one run.
-import { get, items } from "../lib/api.js";
-import { h, update } from "../lib/dom.js";
-import { duration, failure, moment, secondsBetween, shortened, text } from "../lib/format.js";
+import { get, items, patch } from "../lib/api.js";
+import { h, refresh, update } from "../lib/dom.js";
+import { field, numbersIn } from "../lib/fields.js";
+import { duration, failure, moment, number, secondsBetween, shortened, text } from "../lib/format.js";
 import { inbox, stepWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
+import { hasRole } from "../lib/roles.js";
 import { graph, timeline } from "../lib/run_diagrams.js";
+import { cost, currencyOf, money } from "../lib/usage.js";
 import {
   action,
   badge,
+  busy,
   card,
   controls,
   empty,
@@ -20,6 +24,8 @@ import {
   link,
   table,
 } from "../lib/widgets.js";
+import { costLabel } from "./batch/caps.js";
+import { workLink } from "./task_details.js";
 
 const STATES = ["running", "paused", "cancelling", "succeeded", "failed", "cancelled"];
 const lengthOf = (run) => duration(secondsBetween(run.created_at, run.ended_at ?? Date.now()));
@@ -46,6 +52,7 @@ export const runList = (page) =>
       [t("Tenant"), (run) => run.tenant],
       [t("Submitted"), (run) => moment(run.created_at)],
       [t("Duration"), lengthOf, "number"],
+      [t("Cost"), (run) => run.usage && cost(run.usage), "number"],
     ],
     otherwise: empty(t("No workflow runs yet"), t("Start one with “wsaios workflow run”, or through the API.")),
   });
@@ -66,6 +73,22 @@ function waitOf(run, step, definition) {
   });
 }
 
+/** Return which cap has paused a run. If it has a cap of its own, an operator gets a form to raise that. */
+function stopCard(run) {
+  const onsubmit = busy(async () => {
+    await patch(`/runs/${run.id}`, numbersIn(new FormData(form), "max_cost"));
+    refresh();
+  });
+  const input = { type: "number", name: "max_cost", min: 0, step: "any", value: run.max_cost, required: true };
+  const form = h(
+    "form",
+    { class: "caps", onsubmit },
+    field(costLabel(currencyOf()), "input", input),
+    h("button", { class: "primary" }, t("Save and resume")),
+  );
+  return card(t("Why it stopped"), h("pre", {}, run.stopped), run.max_cost !== null && hasRole("operator") && form);
+}
+
 export function runPage({ root, id, signal }) {
   const path = `/runs/${id}`;
   const [top, approvals, rest] = [h("div"), inbox(), h("div")];
@@ -82,6 +105,7 @@ export function runPage({ root, id, signal }) {
     update(
       top,
       itemHeading("runs", t("Workflow runs"), run.workflow, run.state, actions),
+      run.stopped && stopCard(run),
       card(
         null,
         facts(
@@ -90,6 +114,10 @@ export function runPage({ root, id, signal }) {
           [t("Submitted"), moment(run.created_at)],
           [t("Duration"), lengthOf(run)],
           [t("Retries"), run.tries],
+          [t("Parent"), workLink(run.parent)],
+          [t("Tokens"), run.usage && number(run.usage.tokens)],
+          [t("Cost"), run.usage && cost(run.usage)],
+          [t("Maximum cost"), run.max_cost !== null && money(run.max_cost)],
           [t("Input"), Object.keys(run.input ?? {}).length > 0 && shortened(text(run.input))],
         ),
       ),

@@ -6,10 +6,10 @@ import { cost } from "../lib/usage.js";
 import { valueView } from "../lib/values.js";
 import { badge, card, link, note, table } from "../lib/widgets.js";
 
-const SECTIONS = { task: "tasks", batch: "batches", run: "runs" };
+const SECTIONS = { task: "tasks", batch: "batches", run: "runs", goal: "goals" };
 const FORBIDDEN = Symbol("forbidden");
 
-/** Return a link to a task, a batch or a run. */
+/** Return a link to a task, a batch, a run or a goal. */
 export const workLink = (id) => id && link(SECTIONS[id.split("_")[0]], id);
 
 /** Return the answer of a request that needs the role submitter, or a mark that the cards understand. */

@@ -14,6 +14,7 @@ const exactPercent = (share) => `${number(share * 100)}%`;
 
 const stopReasons = () => ({
   cap: t("It has reached its cap. Raise the cap to go on; finished rows are not paid for again."),
+  cap_above: t("The work that started it has reached its cap."),
   uncounted: t("The provider reports no usage, so the cap cannot be applied."),
   outage: t("The provider was down for too long."),
   account: t("The provider rejects every call. Check the key, the credit and the model."),
