@@ -17,8 +17,8 @@ from wsaios.kernel.ports.engine import Ended, SlotReleased, Verdict
 from wsaios.kernel.run import NewRun, RunState
 from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
 from wsaios.kernel.usage import BILLION, BY_BATCH, Spend, Subtotal
-from wsaios.scheduler.core.accounts.book import records_of, total_of
 from wsaios.scheduler.core.assemble import assemble
+from wsaios.scheduler.core.dispatch.account_book import records_of, total_of
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.planning.batch_definitions import with_definition
 from wsaios.sdk.workflows import plan_in

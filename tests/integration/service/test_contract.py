@@ -99,6 +99,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "publish_workflow": (waiting_workflow("mine"), {201}),
         "route_workflow": ({"shares": {"1": 100}}, {404}),
         "start_run": ({"workflow": name}, {404}),
+        "update_run": ({"max_cost": 1}, {404}),
         "emit_event": ({"name": name}, {201}),
         "signal_runs": ({"event": name}, {200}),
         "signal_task": ({"event": name}, {404}),

@@ -348,7 +348,7 @@ class Core:
         lineages = self.table.lineages
         if lineages.cancelled or self._cancellations.pending:
             self._cancellations.run()
-        if lineages.admitted or self._accounts.book.loaded or self.runs.accounts.stopped:
+        if lineages.admitted or self._accounts.waiting or self.runs.accounts.stopped:
             self._accounts.run()
 
     def _settle_accounts(self) -> None:

@@ -7,8 +7,8 @@ from wsaios.kernel.accounts import ACCOUNTS, LINEAGE, MAX_CAPS, Lineage, Stateme
 from wsaios.kernel.errors import InvalidInput, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import Reads
-from wsaios.scheduler.core.accounts.book import records_of
 from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.dispatch.account_book import records_of
 from wsaios.scheduler.core.state.lineages import is_capped, lineage_of
 
 

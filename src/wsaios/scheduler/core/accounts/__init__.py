@@ -1,1 +1,1 @@
-"""Accounts: one budget for a piece of work and all that it starts. See docs/adr/0068."""
+"""Work and all that it has started: its cancellation, and its upgrade. The caps are checked in `dispatch`."""

@@ -17,7 +17,7 @@ from wsaios.kernel.ports.ledger import Answer, ById, RecordsByKey
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.task import Batch, Outcome, Task
 from wsaios.kernel.usage import BILLION, BY_BATCH, NOTHING, Spend, Subtotal
-from wsaios.scheduler.core.accounts.book import Book, records_of, total_of
+from wsaios.scheduler.core.dispatch.account_book import Book, records_of, total_of
 from wsaios.scheduler.core.goals.plans import actions_in
 from wsaios.scheduler.core.state.task_table import TaskTable
 

@@ -31,8 +31,8 @@ from wsaios.kernel.usage import (
 )
 from wsaios.kernel.views import moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.core.accounts.book import records_of
-from wsaios.scheduler.core.accounts.chain import Chain
+from wsaios.scheduler.core.dispatch.account_book import records_of
+from wsaios.scheduler.core.dispatch.account_chain import Chain
 from wsaios.scheduler.core.dispatch.cap_account import RESERVED, CapAccount, reached
 from wsaios.scheduler.core.dispatch.online_sizes import OnlineSizes
 from wsaios.scheduler.core.dispatch.stops import Stops

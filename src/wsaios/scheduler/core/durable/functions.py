@@ -29,7 +29,7 @@ from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, Flag, Outcome, Task, lane_of
 from wsaios.kernel.views import moment
-from wsaios.scheduler.core.accounts.book import Book
+from wsaios.scheduler.core.dispatch.account_book import Book
 from wsaios.scheduler.core.durable.children import Children
 from wsaios.scheduler.core.durable.clean_ups import CleanUps, steps_of
 from wsaios.scheduler.core.durable.notices import Notices

@@ -31,7 +31,7 @@ from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Codec, Failure, Flag, Outcome, Task
 from wsaios.kernel.usage import BY_BATCH, Spend, Subtotal
-from wsaios.scheduler.core.accounts.book import Book, total_of
+from wsaios.scheduler.core.dispatch.account_book import Book, total_of
 from wsaios.scheduler.core.durable.clean_ups import needs_clean_up
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers

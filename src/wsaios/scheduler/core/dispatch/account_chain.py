@@ -13,7 +13,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
 from wsaios.kernel.usage import NOTHING, Cap, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.core.accounts.book import Book
+from wsaios.scheduler.core.dispatch.account_book import Book
 from wsaios.scheduler.core.dispatch.cap_account import RESERVED, CapAccount, reached
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -55,6 +55,7 @@ class Chain:
     other cap they fail.
 
     Attributes:
+        waiting: The ids of the shards whose windows are parked for an account.
         reserved: Returns the most that the open provider batches below an account may still use, or None.
         goal_stopped: Called with a goal and the reason, before work fails at its budget.
     """
@@ -64,7 +65,7 @@ class Chain:
     def __init__(self, table: TaskTable, stops: Stops) -> None:
         self._table = table
         self._stops = stops
-        self._waiting: set[int] = set()
+        self.waiting: set[int] = set()
         self._most_loaded = _KEPT
         self._warned: set[str] = set()
         self.book = Book(table)
@@ -82,7 +83,7 @@ class Chain:
             most = min([most, *(self._rows(name, account, cap, shard.handler) for name, account, cap in found)])
         if not most:
             window.parked = RESERVED
-            self._waiting.add(shard.id)
+            self.waiting.add(shard.id)
         return most
 
     def left(self, shard: Shard) -> list[Cap] | None:
@@ -111,11 +112,13 @@ class Chain:
         Call this before the runs and goals advance, so that they see those failures.
         """
         table = self._table
-        numbers, self._waiting, table.lineages.admitted = self._waiting | table.lineages.admitted, set(), set()
-        for window in filter(None, map(table.executor.windows.get, sorted(numbers))):
+        numbers, self.waiting, table.lineages.admitted = self.waiting | table.lineages.admitted, set(), set()
+        for window in map(table.executor.windows.get, sorted(numbers)):
+            if window is None:
+                continue
             found = self._look_up(table.lineages.accounts_of(window.shard))
             if found is None:
-                self._waiting.add(window.shard.id)
+                self.waiting.add(window.shard.id)
                 continue
             if (stop := self._reached(window.shard.handler, found)) is not None and stop.final:
                 self._fail(window, stop)
