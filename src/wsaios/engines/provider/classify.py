@@ -55,6 +55,11 @@ _BY_AWS_CODE: Final = {
     "unrecognizedclientexception": Cause.ACCOUNT,
 }
 """AWS reports many of these with status 400, or inside a stream."""
+_BAD_INPUT: Final = _any_of(
+    r"context_length_exceeded|maximum context length|exceeds the available context size|request too large",
+    r"content_filter|content_policy_violation|data_inspection_failed|requires moderation",
+    r"input (\(\d+ tokens\) )?is too large to process",  # llama.cpp, with status 500
+)
 _BY_TEXT: Final = (
     # Qwen gives its per-minute token limit the code that OpenAI uses for an empty account, so this comes first.
     (Cause.RATE_LIMIT, _any_of(r"error-code#token-limit", r"(?<!free )allocated quota exceeded")),
@@ -71,14 +76,7 @@ _BY_TEXT: Final = (
             r"""\bmodels?[ /]\S+ (does not exist|(is )?not found)|not_found_error.{0,20}['"]model: """,
         ),
     ),
-    (
-        Cause.REQUEST,
-        _any_of(
-            r"context_length_exceeded|maximum context length|exceeds the available context size|request too large",
-            r"content_filter|content_policy_violation|data_inspection_failed|requires moderation",
-            r"input (\(\d+ tokens\) )?is too large to process",  # llama.cpp, with status 500
-        ),
-    ),
+    (Cause.REQUEST, _BAD_INPUT),
 )
 """Phrases that overrule the status: providers report an empty account as 400 or 429, and a content filter as 403."""
 _IN_STREAM: Final = (
@@ -136,6 +134,11 @@ def cause_of(error: BaseException) -> Cause:
     """Return only the cause that `classify` finds, or `Cause.NONE`."""
     found = classify(error)
     return Cause.NONE if found is None else found.cause
+
+
+def blames_input(error: BaseException) -> bool:
+    """Return whether a provider's error says that the input is too long, or not allowed."""
+    return _BAD_INPUT.search(str(error)) is not None
 
 
 def _classify_response(error: BaseException, response: Response) -> ProviderError | None:

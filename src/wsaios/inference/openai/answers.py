@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from wsaios.inference.formats.endings import Ending, ending_of_reason, worst_reason
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.token_counts import counted
-from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
 
 T = TypeVar("T")
 _FLOAT32_BYTES: Final = 4
@@ -93,13 +93,14 @@ def has_content(value: object) -> bool:
     return any(map(has_content, value)) if isinstance(value, list) else bool(value)
 
 
-def rejected_answer(error: ApiError, given: ModelInput) -> ModelOutput | None:
-    """Return the answer in Groq's error for invalid JSON, if we check it against a schema ourselves; else None."""
-    if given.schema is None or not (isinstance(error.body, dict) and error.body.get("code") == "json_validate_failed"):
+def rejected_answer(error: ApiError, schema: object) -> dict[str, Any] | None:
+    """Return as a chat response the answer in Groq's error for invalid JSON, if there is a `schema` to check it by."""
+    if schema is None or not (isinstance(error.body, dict) and error.body.get("code") == "json_validate_failed"):
         return None
     text = _text(error.body.get("failed_generation")).strip()
+    reason = "length" if text.startswith("max completion tokens reached") else "stop"
     # An empty text would not be asked again.
-    return ModelOutput(text or "(nothing)", "length" if text.startswith("max completion tokens reached") else "stop")
+    return {"choices": [{"message": {"content": text or "(nothing)"}, "finish_reason": reason}]}
 
 
 def whole_response(document: dict[str, Any]) -> ModelOutput:

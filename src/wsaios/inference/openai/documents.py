@@ -12,6 +12,7 @@ from wsaios.inference.openai.errors import (
     ApiError,
     ConnectionDropped,
 )
+from wsaios.inference.openai.pdf_parts import with_way_round
 from wsaios.inference.openai.server import Server
 from wsaios.kernel.ports.model import UnusableAnswer
 
@@ -96,9 +97,8 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, document: objec
     text = f"{server.label} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
     if response.status in _WRONG_URL:
         text += "; check the model's name and the base URL, which usually ends in /v1"
-    return ApiError(
-        text, response.status if response.status >= NOT_SUCCESSFUL else _status_of(body, response.status), headers, body
-    )
+    status_code = response.status if response.status >= NOT_SUCCESSFUL else _status_of(body, response.status)
+    return with_way_round(ApiError(text, status_code, headers, body))
 
 
 def _decode(data: bytes) -> Any:

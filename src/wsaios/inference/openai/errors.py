@@ -32,6 +32,13 @@ class Unsupported(ApiError):
     """
 
 
+class UnsupportedAttachment(Unsupported):
+    """The server takes no attachment of this form. A batch stops at once, even if its other rows have answers.
+
+    The scheduler recognizes it by its name, which is `kernel.ports.model.UNSUPPORTED_ATTACHMENT`.
+    """
+
+
 class ConnectionFailed(ConnectionError):
     """No connection could be made, so the request was not sent."""
 

@@ -15,7 +15,7 @@ from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
 from wsaios.inference.formats.model_rules import EFFORT, UNKNOWN, apply_rules, will_reason
 from wsaios.inference.formats.requests import plain_request
 from wsaios.inference.openai.adapter import Adapters, Body
-from wsaios.inference.openai.answers import piece_of, vectors_of
+from wsaios.inference.openai.answers import piece_of, rejected_answer, vectors_of
 from wsaios.inference.openai.cut_prompts import CutPrompts
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.failover import CauseOf, Failover, Warn, answered_by, origin_of
@@ -197,11 +197,16 @@ class OpenAiModel(Backend):
         return self._cut_prompts.check(given, answered_by(output, server))
 
     async def _ask(self, given: ModelInput, server: Server, path: str, body: Body) -> ModelOutput:
-        if not given.params.get("stream"):
-            return delivered(_piece_of(await self._client.post(server, path, body), server), given, server)
-        answer = StreamedAnswer()
-        async for _ in self._pieces(given, server, path, body, answer):
-            pass
+        try:
+            if not given.params.get("stream"):
+                return delivered(_piece_of(await self._client.post(server, path, body), server), given, server)
+            answer = StreamedAnswer()
+            async for _ in self._pieces(given, server, path, body, answer):
+                pass
+        except ApiError as error:
+            if (response := rejected_answer(error, given.schema)) is None:
+                raise
+            return piece_of(response)
         return delivered(answer.output(), given, server)
 
     async def _pieces(
@@ -213,7 +218,7 @@ class OpenAiModel(Backend):
             async with aclosing(self._streams.events(server, path, body)) as events:
                 async for event in events:
                     complete = event is None
-                    answer.add(piece := _piece_of(event or {}, server))
+                    answer.add(piece := _piece_of(answer.without_repeats(event or {}), server))
                     text, held = server.key.split(held + piece.value)
                     if text:
                         yield ModelOutput(text)

@@ -5,6 +5,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, Final
 
+from wsaios.inference.openai.errors import ApiError, UnsupportedAttachment
+
 _GEMINI_URL: Final = re.compile(r"(/v1(beta|alpha)|googleapis\.com/v1)/openai/?(\?|$)")
 FILE_PART_REFUSED: Final = b"Invalid content part type: file"
 """Gemini's refusal, by which it is recognized under any other URL."""
@@ -43,10 +45,12 @@ def _part(part: Any) -> Any:
     return part
 
 
-def way_round(message: str) -> str:
-    """Return what to do if a server's error says that it takes no PDF in this form; empty for any other error."""
-    if _NO_PDFS.search(message):
-        return "this server's chat API takes no PDFs, so send their text, or attach their pages as images"
-    if _NO_URLS.search(message):
-        return "this server takes no PDF by URL, so download the files and attach them by their paths"
-    return ""
+def with_way_round(error: ApiError) -> ApiError:
+    """Return an `UnsupportedAttachment` if a server says that it takes no PDF in this form, and otherwise the error."""
+    if _NO_PDFS.search(str(error)):
+        way_round = "this server's chat API takes no PDFs, so send their text, or attach their pages as images"
+    elif _NO_URLS.search(str(error)):
+        way_round = "this server takes no PDF by URL, so download the files and attach them by their paths"
+    else:
+        return error
+    return UnsupportedAttachment(f"{error}; {way_round}", error.status_code, error.headers, error.body)

@@ -6,6 +6,7 @@ from typing import IO, Any, Final, NamedTuple, Protocol
 import msgspec
 
 from wsaios.inference.openai.errors import ApiError
+from wsaios.inference.openai.pdf_parts import with_way_round
 from wsaios.inference.openai.server import Server
 from wsaios.kernel.provider_batch import Job
 
@@ -109,4 +110,6 @@ def error_of(server: Server, status_code: int, error: object) -> ApiError:
     fields = body if isinstance(body, dict) else {"message": body}
     code = fields.get("code") or fields.get("type")
     message = f"{fields.get('message') or 'no message'!s:.1000}" + (f" ({code})" if code else "")
-    return ApiError(f"{server.label} answered {status_code} in a batch: {message}", status_code, {}, body)
+    return with_way_round(
+        ApiError(f"{server.label} answered {status_code} in a batch: {message}", status_code, {}, body)
+    )

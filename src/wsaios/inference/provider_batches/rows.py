@@ -1,5 +1,6 @@
 """Turn an attempt into a line of a provider's batch, and the line's result into the reports of an online call."""
 
+import re
 from collections.abc import Sequence
 from typing import Any, Final, cast
 
@@ -9,11 +10,12 @@ from msgspec.structs import replace
 from wsaios.engines.invoke.outcomes import raised, returned
 from wsaios.engines.invoke.usage import add_charges
 from wsaios.engines.invoke.verdicts import RetryAfter
+from wsaios.engines.provider.classify import blames_input
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.requests import RESPONSES
 from wsaios.inference.formats.response_format import response_formats
-from wsaios.inference.openai.answers import piece_of, vectors_of, whole_response
-from wsaios.inference.openai.errors import ApiError
+from wsaios.inference.openai.answers import piece_of, rejected_answer, vectors_of, whole_response
+from wsaios.inference.openai.errors import ApiError, UnsupportedAttachment
 from wsaios.inference.openai.model import delivered
 from wsaios.inference.provider_batches.api import BatchApi
 from wsaios.inference.serving.cache import shared
@@ -59,6 +61,7 @@ class Reading(msgspec.Struct, frozen=True):
     asked: int
     response_format: int
     has_simpler_format: bool
+    param_names: list[str] = []
 
 
 class SentRow(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -107,6 +110,7 @@ def line_for(attempt: Attempt, given: ModelInput, api: BatchApi, kind: str, sche
         saved.asked,
         saved.response_format,
         len(formats) > 1,
+        sorted(given.params),
     )
     limit = 0 if path == _EMBEDDINGS else _answer_limit(request.get("body") or request["params"])
     # The model reads the schema too.
@@ -149,7 +153,8 @@ class AnswerReader:
         try:
             response = self._api.response(line)
         except ApiError as error:
-            return self._failed(row, reading, error)
+            if (response := rejected_answer(error, reading.schema)) is None:
+                return self._failed(row, reading, error)
         if response is None:
             return Outcome([Returned(*row.ref)])
         self._answered, self._charges, given = True, [], _input_of(reading)
@@ -195,7 +200,8 @@ class AnswerReader:
         (end,) = raised([attempt_of(row.ref)], error)
         if end.cause == Cause.ACCOUNT and self._holds:
             return Outcome([Returned(*row.ref)], account_error=error)
-        if reading.has_simpler_format and may_refuse_format(error, proven=self._answered):
+        proven = self._answered or _is_about_the_rest(error, reading)
+        if reading.has_simpler_format and may_refuse_format(error, proven=proven):
             saved = Checkpoint(reading.asked, [], reading.response_format + 1)
             return Outcome(_again(row.ref, saved, "the server refuses the response_format"))
         # The batch has ended, so this says nothing about whether the provider is down now.
@@ -205,6 +211,13 @@ class AnswerReader:
 def attempt_of(ref: Ref) -> Attempt:
     """Return an attempt that has only its identity, to build its outcome."""
     return Attempt(*ref, 0, 0, b"", "")
+
+
+def _is_about_the_rest(error: ApiError, reading: Reading) -> bool:
+    """Return whether a refusal blames a line's messages or one of its own parameters. A wrong guess may cost a day."""
+    if isinstance(error, UnsupportedAttachment) or blames_input(error):
+        return True
+    return not set(re.findall(r"\w+", str(error))).isdisjoint(reading.param_names)
 
 
 def _again(ref: Ref, saved: Checkpoint, reason: str) -> list[Report]:

@@ -11,6 +11,8 @@ RESPONSE_LABEL: Final = "Response: "
 """Starts the stored traceback of an `ErrorResponse`, which is ``[status, body]`` as JSON. Do not reword."""
 UNSUPPORTED: Final = "Unsupported"
 """The kind of a failure that shows that the model would refuse the other rows of the batch too."""
+UNSUPPORTED_ATTACHMENT: Final = "UnsupportedAttachment"
+"""The kind of a failure that shows that the server would refuse every attachment of the same form."""
 
 
 class ApiRequest(msgspec.Struct, frozen=True):

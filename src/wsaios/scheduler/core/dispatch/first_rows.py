@@ -7,9 +7,9 @@ import msgspec
 
 from wsaios.kernel.batch_definition import Stop, definition_of
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
-from wsaios.kernel.ports.model import UNSUPPORTED, UnusableAnswer
+from wsaios.kernel.ports.model import UNSUPPORTED, UNSUPPORTED_ATTACHMENT, UnusableAnswer
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Failure, Shard, Task
+from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -36,6 +36,8 @@ class FirstRows:
     no more rows start, but the batch stops only if the calls that are still running fail too. One failure is enough
     if it says that the model lacks what was asked for. The counts are not stored, and start from zero after a stop.
 
+    A refused form of attachment stops a batch at any time, since the rows before it may have had none.
+
     Attributes:
         series: By batch and handler, the failures so far.
     """
@@ -55,7 +57,9 @@ class FirstRows:
         if task.state != State.FAILED or not shard.batch:
             return
         batch, key = self._table.batches[shard.batch], (shard.batch, shard.handler)
-        if not shard.handler.startswith(MODEL) or key in self._cleared or batch.ended.get(State.SUCCEEDED):
+        if failure.kind == UNSUPPORTED_ATTACHMENT and definition_of(batch.meta).holds(shard.handler):
+            self._stops.stop(batch, Stop("attachment", str(failure)))
+        if not self.is_judging(batch, shard.handler):
             return
         if report.cause == Cause.REQUEST:
             new = _Series(Stop("refused", str(failure)), _VARYING.sub("#", str(failure)))
@@ -63,11 +67,16 @@ class FirstRows:
             new = _Series(Stop("unusable", str(failure)), "")
         else:
             return
-        if definition_of(batch.meta).holds(shard.handler) and not self._stops.stopped(batch):
+        if not self._stops.stopped(batch):
             series = self.series.setdefault(key, new)
             series.rows += FIRST_ROWS if failure.kind == UNSUPPORTED else 1
             if series.likeness != new.likeness:
                 self.clear(shard)
+
+    def is_judging(self, batch: Batch, handler: str) -> bool:
+        """Return whether a batch's model would still be stopped if its next rows all failed alike."""
+        is_open = (batch.id, handler) not in self._cleared and not batch.ended.get(State.SUCCEEDED)
+        return is_open and handler.startswith(MODEL) and definition_of(batch.meta).holds(handler)
 
     def clear(self, shard: Shard) -> None:
         """Stop counting for the shard's batch and model, because a row succeeded or failed differently."""
