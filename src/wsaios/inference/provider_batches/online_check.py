@@ -1,6 +1,7 @@
-"""Check that a model takes online calls, which a batch with a time limit needs when its provider is too slow."""
+"""Check whether a provider's batch needs online calls for its first rows, and whether its model takes them."""
 
 import re
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
@@ -13,9 +14,21 @@ from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.openai.server import for_online_calls, server_of
 from wsaios.inference.provider_batches.host import Host
 from wsaios.inference.provider_batches.openai_api import AZURE_URL
+from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.ports.engine import Cause
+from wsaios.kernel.ports.model import ModelInput
+from wsaios.scheduler.planning.provider_batch_options import ANSWER_LIMITS
 
 _URLS: Final = {"chat": CHAT, "completions": COMPLETIONS, "embeddings": EMBEDDINGS}
+
+
+def reasoning_may_use_up_limit(model: ServedModel, inputs: Iterable[ModelInput]) -> bool:
+    """Return whether the model may reason about the first of these inputs that has a token limit."""
+    for given in inputs:
+        params = given.params if given.request is None else given.request.body
+        if any(params.get(name) for name in ANSWER_LIMITS):
+            return model.backend.reasons(params) is not False
+    return False
 
 
 async def online_refusal(host: Host, handler: str, *, always_ask: bool) -> str:

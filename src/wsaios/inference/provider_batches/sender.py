@@ -20,17 +20,19 @@ from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.provider_batches.host import BACKOFF, FIRST_POLL_S, LAST_POLL_S, Account, Failures, Host
 from wsaios.inference.provider_batches.job import RunningJob
-from wsaios.inference.provider_batches.online_check import online_refusal
+from wsaios.inference.provider_batches.online_check import online_refusal, reasoning_may_use_up_limit
 from wsaios.inference.provider_batches.queue_quota import QueueQuota, is_queue_full
 from wsaios.inference.provider_batches.rows import Line, line_for
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.results import result_of, with_thinking
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.errors import InvalidInput, MissingExtra, ModelUnavailable, NotRunning
+from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt, Cause, Report, Returned
-from wsaios.kernel.ports.job_actions import Admission, OpenJob, ReportRows, StopSending, WantRows
+from wsaios.kernel.ports.job_actions import Admission, OpenJob, ReportRows, StartOnline, StopSending, WantRows
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.provider_batch import Job, Ref
+from wsaios.scheduler.core.dispatch.first_rows import FIRST_ROWS
 
 LINGER_S: Final = 0.2
 """How long to wait for more rows when none is ready. Retries and later stages wait longer: they arrive one by one."""
@@ -67,6 +69,8 @@ class Sender:
         self._cache_keys: set[str] = set()
         self._repeats: list[Ref] = []
         self._step_rows = 1
+        self._may_run_out = False
+        self._sends_trial_job = False
         self._linger_s = LINGER_S
         self._wait_s = FIRST_POLL_S / 10
         self.refs: set[Ref] = set()
@@ -109,6 +113,8 @@ class Sender:
         while True:
             while self._inbox:
                 await self._prepare(model, account)
+            if self._may_run_out and not self._sends_trial_job and self._needs_trial():
+                await self._begin_trial()
             is_full = len(self._lines) >= limits.lines or self._size_bytes >= limits.size_bytes
             if not is_full and await self._gets_more():
                 continue
@@ -118,6 +124,22 @@ class Sender:
                 await self._release_repeats()
             else:
                 return
+
+    def _needs_trial(self) -> bool:
+        core = self._host.loop.core
+        return core is not None and core.cycle.provider_rows.is_untried(self._batch, self._handler.name)
+
+    async def _begin_trial(self) -> None:
+        """Have a few rows answered before the others are sent: online if possible, and otherwise in a small job."""
+        host, name = self._host, self._handler.name
+        if refusal := await online_refusal(host, name, always_ask=True):
+            self._sends_trial_job = True
+            message = f"reasoning may use up the token limit, so {FIRST_ROWS} rows go to the provider before the others"
+            host.log.warning(message, batch=encode(self._batch, "batch"), reason=refusal)
+            return
+        await host.act(StartOnline(self._batch, name))
+        self._inbox, self._lines, self._size_bytes, self._cache_keys, self._repeats = [], [], 0, set(), []
+        await self._report([Returned(*ref) for ref in self.refs])
 
     async def _gets_more(self) -> bool:
         host, name = self._host, self._handler.name
@@ -147,6 +169,7 @@ class Sender:
                 inputs.append((attempt, replace(given, at_most_once=True) if once else given))
             except (InvalidInput, MissingExtra, GiveUp) as error:
                 reports += raised([attempt], error if isinstance(error, GiveUp) else Unfit(str(error)))
+        self._may_run_out |= reasoning_may_use_up_limit(model, (given for _, given in inputs))
         keys, cached = [""] * len(inputs), dict[str, ModelOutput]()
         if model.cache is not None:
             keys, cached = await model.cache.look_up([given for _, given in inputs], self._tenant, fresh=self._fresh)
@@ -214,6 +237,10 @@ class Sender:
         host, limits, queued = self._host, account.api.limits, 0
         if time.monotonic() < quota.not_before_s or sum(job.rows for job in self._own_jobs()) >= MAX_SENT_ROWS:
             return []
+        if self._sends_trial_job and self._needs_trial():
+            if self._own_jobs():
+                return []
+            limits = limits._replace(lines=FIRST_ROWS)
         if quota.tokens is not None:
             queued = host.queued_tokens(account.digest, self._handler.name)
         lines: list[Line] = []

@@ -35,6 +35,13 @@ class WantRows(msgspec.Struct, frozen=True):
     rows: int
 
 
+class StartOnline(msgspec.Struct, frozen=True):
+    """Send the rows of a batch's handler online, a few at a time, until they are known not to fail alike."""
+
+    batch: int
+    handler: str
+
+
 class OpenJob(msgspec.Struct, frozen=True):
     """Store a job for as many of the rows as the caps allow. The reply is an `Admission`."""
 
@@ -84,4 +91,4 @@ class StopSending(msgspec.Struct, frozen=True):
     cannot_collect: bool = False
 
 
-JobAction = WantRows | OpenJob | UpdateJob | ReportRows | AdoptRows | StopSending
+JobAction = WantRows | StartOnline | OpenJob | UpdateJob | ReportRows | AdoptRows | StopSending

@@ -31,6 +31,9 @@ SENDING: Final = "provider batch"
 """The reason with which a window is parked while its rows go to a provider's batch API."""
 _FIRST_ROWS: Final = 16
 """How many rows are dispatched at first. After that the provider lane says how many it wants, based on their size."""
+_TRIAL_ROWS: Final = 3
+"""How many rows run online at a time while a batch is on trial."""
+_ROWS_WORTH_A_TRIAL: Final = 100
 _ASSUMED_OUTPUT_TOKENS: Final = 500
 _CHECKED_ROWS: Final = 1000
 """How many rows at the front of a window are checked at a time for answers that an earlier job may have."""
@@ -50,6 +53,9 @@ class ProviderRows:
         jobs: The open jobs, by token.
         job_tasks: The tasks of each open job that this core created, by token.
         look_up_answers: Gives ready tasks the answers that their earlier jobs have left, in a later step.
+        is_judging: Whether a batch's model would still be stopped if its next rows all failed alike.
+        on_trial: The batches and handlers whose rows run online for as long as that is so. After a restart, the
+            provider lane asks for this again.
         inherited_jobs: The tokens of the open jobs that an earlier core created.
         used: Whether `run` has anything to do.
         again_us: When `run` has to be called again, if no event arrives.
@@ -65,6 +71,8 @@ class ProviderRows:
         self.jobs: dict[str, Job] = {}
         self.job_tasks: dict[str, set[int]] = {}
         self.look_up_answers: Callable[[Sequence[int]], None] = lambda _: None
+        self.is_judging: Callable[[Batch, str], bool] = lambda _batch, _handler: False
+        self.on_trial: set[tuple[int, str]] = set()
         self.inherited_jobs: set[str] = set()
         self.used = False
         self.again_us: int | None = None
@@ -107,6 +115,13 @@ class ProviderRows:
             return False
         return handler == batch.handler or not why_no_batch_api(handler, self._table.executor.handlers.get(handler))
 
+    def is_untried(self, number: int, handler: str) -> bool:
+        """Return whether a large batch has yet to show that its handler's rows can succeed. A cascade's sample does."""
+        batch = self._table.batches.get(number)
+        if batch is None or batch.rows < _ROWS_WORTH_A_TRIAL or cascade_of(batch.meta) is not None:
+            return False
+        return self.is_judging(batch, handler)
+
     def online_rows(self, window: ShardWindow, limit: int) -> int:
         """Return how many rows of a batch's window may start online. If none may, dispatch them and park the window.
 
@@ -127,6 +142,8 @@ class ProviderRows:
             self._stops.stop(batch, Stop("provider_batch", reason))
         elif self.is_late(batch.id):
             return most
+        elif (batch.id, shard.handler) in self.on_trial and self.is_untried(batch.id, shard.handler):
+            return self._free_of(_TRIAL_ROWS, shard) or self._park(window)
         elif probes := self._probes(batch, shard):
             return probes
         else:
@@ -159,6 +176,7 @@ class ProviderRows:
         """
         table, self.again_us = self._table, None
         self._watched &= table.batches.keys()
+        self.on_trial = {each for each in self.on_trial if self.is_untried(*each)}
         for number in sorted(self._watched):
             if not is_excluded(number) and not {"all:*", f"batch:{number}"} & table.paused:
                 self._check_time(table.batches[number])
@@ -201,7 +219,11 @@ class ProviderRows:
         measured = executor.run_us(shard.handler) or shard.handler in pace_of(batch).call_us
         if measured or definition_of(batch.meta).finish_within_s is None:
             return 0
-        return max(0, probe_rows(batch) - sum(each.id == shard.id for each in executor.slots.shards()))
+        return self._free_of(probe_rows(batch), shard)
+
+    def _free_of(self, calls: int, shard: Shard) -> int:
+        """Return how many more online calls may start, if a shard may have so many at a time."""
+        return max(0, calls - sum(each.id == shard.id for each in self._table.executor.slots.shards()))
 
     def _dispatch(self, window: ShardWindow, limit: int) -> None:
         table, shard = self._table, window.shard

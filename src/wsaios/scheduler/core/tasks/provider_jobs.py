@@ -20,6 +20,7 @@ from wsaios.kernel.ports.job_actions import (
     OpenJob,
     ReportRows,
     RowSize,
+    StartOnline,
     StopSending,
     UpdateJob,
     WantRows,
@@ -60,6 +61,7 @@ class ProviderJobs:
         self._reports = reports
         self._kept = KeptAnswers(table, reports)
         self._rows.look_up_answers = self._kept.look_up
+        self._rows.is_judging = cycle.first_rows.is_judging
         self._rows.load(opening.facts)
         self._inherited = [(task.id, task.fence) for task in opening.running if at_provider(task)]
         self.adopts = recover and bool(self._inherited or self._rows.jobs)
@@ -70,6 +72,8 @@ class ProviderJobs:
         match action := event.action:
             case WantRows():
                 reply = self._rows.want(action)
+            case StartOnline():
+                self._rows.on_trial.add((action.batch, action.handler))
             case OpenJob():
                 reply = self._open(action.job, action.rows)
             case UpdateJob():
