@@ -7,7 +7,18 @@ from wsaios.bootstrap.settings import GRACE_S
 from wsaios.ledger.location import is_service
 from wsaios.sdk.batch.driver import CommandHost
 from wsaios.sdk.batch.run_scheduler import RunScheduler
+from wsaios.config.file import Config
+from wsaios.sdk.registry import PluginHandlers
 from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
+
+
+def plugin_handlers(config: Config) -> PluginHandlers:
+    """Return the handlers and models of the plugins that a configuration enables."""
+    if config.plugins is None or not config.plugins.installed:
+        return PluginHandlers()
+    from wsaios.sdk.embedded.plugin_handlers import record_plugins  # noqa: PLC0415  # most runs have no plugin
+
+    return record_plugins(config)
 
 
 @contextmanager

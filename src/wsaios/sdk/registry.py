@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from wsaios.bootstrap.handlers import check_lane, check_preemptible, check_replaced, spec_of
@@ -46,6 +47,20 @@ _OWN_OPTIONS: Final = ("preemptible", "running", "rates", "learn", "schema")
 _HANDLER_OPTIONS: Final = (*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS, *_OWN_OPTIONS)
 
 
+class PluginHandlers(Struct, frozen=True):
+    """What plugins have registered, by name.
+
+    Attributes:
+        functions: Each function, with the keyword arguments of `Scheduler.add_handler`.
+        models: The settings of each model.
+        sources: For each model, the object that its settings cannot hold, or None; see `declaration`.
+    """
+
+    functions: dict[str, tuple[Callable[..., Any], dict[str, Any]]] = {}
+    models: dict[str, ModelConfig] = {}
+    sources: dict[str, object] = {}
+
+
 class Registry:
     """Validates and holds handlers and models. It runs nothing, and needs no ledger.
 
@@ -60,6 +75,7 @@ class Registry:
         handlers: The functions, for an engine.
         specs: Their descriptions, for the core. A scheduler adds those of handlers that only workers have.
         schemas: The JSON Schemas that were given for handlers' arguments.
+        from_plugins: The functions that `add_from_plugin` can register.
     """
 
     def __init__(
@@ -78,6 +94,7 @@ class Registry:
         self.handlers = Handlers()
         self.specs: dict[str, HandlerSpec] = {}
         self.schemas: dict[str, dict[str, Any] | None] = {}
+        self.from_plugins = PluginHandlers().functions
         self.models = Models(config, log, lambda: self._answers)
         self._on_change: Callable[[HandlerSpec], None] = lambda _: None
         self._answers: Records | None = None
@@ -147,6 +164,13 @@ class Registry:
         spec = replace(spec, preemptible=preemptible, limit=limit, implicit=implicit, model=model)
         self.publish(replace(spec, fingerprints=self._fingerprints(handler)))
         return handler
+
+    def add_from_plugin(self, name: str, overrides: Mapping[str, Any]) -> Handler:
+        """Register a plugin's function with the plugin's options, apart from those that `overrides` has a value for."""
+        function, own = self.from_plugins[name]
+        options = own | {option: value for option, value in overrides.items() if value}
+        keywords = {each: options.pop(each) for each in ("lane", "batch_size", "max_wait_s") if each in options}
+        return self.add_handler(name, function, options, **keywords)
 
     def _fingerprints(self, handler: Handler) -> tuple[str, ...]:
         if isinstance(handler.function, ServedModel):

@@ -144,11 +144,13 @@ class Models:
 
     Attributes:
         served: The models that have been added, by name.
+        sources: For `find`, the objects that the configured models' settings cannot hold, by name.
     """
 
     def __init__(self, config: Config, log: Log, answers: Callable[[], Records | None]) -> None:
         self.config = config
         self.served: dict[str, ServedModel] = {}
+        self.sources: Mapping[str, object] = {}
         self._answers = answers
         self._log = log
         self._budget = MemoryBudget(config.model_pool.memory_mib)
@@ -252,7 +254,8 @@ class Models:
             if not (bare or is_served(name, self.config.models)):
                 return None
             config = ModelConfig(backend=ANTHROPIC if name.startswith(_ANTHROPIC_FORM) else OPENAI, base_url=base_url)
-        return self.add(name, msgspec.structs.replace(config, running=running or config.running, **settings))
+        config = msgspec.structs.replace(config, running=running or config.running, **settings)
+        return self.add(name, config, self.sources.get(name))
 
     async def load(self, skip: Container[str] = ()) -> None:
         """Load all models but those in `skip` now. Raises `ModelUnavailable` for the first that fails."""
