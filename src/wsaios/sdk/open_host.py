@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 
 from wsaios.bootstrap.settings import GRACE_S
+from wsaios.config.file import Config
 from wsaios.ledger.location import is_service
 from wsaios.sdk.batch.driver import CommandHost
 from wsaios.sdk.batch.run_scheduler import RunScheduler
-from wsaios.config.file import Config
 from wsaios.sdk.registry import PluginHandlers
 from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
 

@@ -12,7 +12,6 @@ from wsaios.config.file import Config
 from wsaios.config.models import ModelConfig
 from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.errors import LedgerOwned, ModelUnavailable, WsaiosError
-from wsaios.kernel.message import joined, option
 from wsaios.kernel.ports.events import RestrictToBatches
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.scheduler.api import requests
@@ -111,8 +110,7 @@ class JoinedRuns:
         if differing := [each for each, digest in need.digests.items() if digests.get(each) != digest]:
             return f"its {name} differs in its {' and '.join(differing)}"
         if is_stricter(need.limit, registry.specs[name].limit):
-            limits = joined(", ", map(option, ("running", "rate", "rpm", "tpm")))
-            return f"it has higher limits for {name}, which this run would share without its own (" + limits + ")"
+            return f"it has higher limits for {name}; a run that sets no limits of its own would share those"
         if (model := registry.models.served.get(name.removeprefix(MODEL))) is not None:
             await model.pool.load()
         TUNING.expect_requests(plan.models.concurrent_requests + self.registry.models.concurrent_requests)

@@ -1,0 +1,159 @@
+"""A running `batch run` or `map` takes commands, and other runs in its folder join it or wait for it."""
+
+import signal
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+
+import wsaios
+from tests.acceptance.batch.three_runs import TIMEOUT_S, HeldCalls, check_three_runs, command, results, texts
+from tests.acceptance.model_service import KEY, chat, model_service
+from tests.posix_only import skip_on_windows
+from tests.windows.wine import Program
+from wsaios.kernel.errors import LedgerOwned, NoOwner
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def service():
+    with model_service() as running:
+        yield running
+
+
+@pytest.fixture
+def started(folder, service):
+    @contextmanager
+    def start(*arguments, **variables):
+        with subprocess.Popen(
+            folder.command(*arguments),
+            cwd=folder.path,
+            env=folder.environment(service.environment | variables),
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        ) as process:
+            program = Program(process)
+            try:
+                yield program
+            finally:
+                program.kill()
+
+    return start
+
+
+@pytest.fixture
+def client(folder):
+    with wsaios.Client(str(folder.path / "wsaios.db"), retry_s=0.1) as opened:
+        yield opened
+
+
+def until(condition):
+    until_s = time.monotonic() + TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < until_s
+        time.sleep(0.02)
+
+
+def upper(name, rows):
+    return [text.upper() for text in texts(name, rows)]
+
+
+@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(3, 13))])
+def test_three_runs_with_two_models_are_killed_or_end_in_any_order(folder, service, started, seed):
+    check_three_runs(folder.path, service, started, seed)
+
+
+def test_a_run_is_paused_resumed_and_cancelled_and_takes_no_other_work(folder, service, started, client):
+    with HeldCalls(service) as calls, started(*command(folder.path, "a", "m", "--running", "1")) as run:
+        calls.wait_for(1)
+        (batch,) = client.batches()
+        client.pause(batch.id)
+        run.wait_for("was paused")
+        calls.answer_until(lambda: client.batches()[0].done == 1)
+        with pytest.raises(LedgerOwned, match="takes no other work"):
+            client.submit("work:shout", {"text": "a"})
+        with pytest.raises(NoOwner):
+            client.map([{"text": "a"}], model="m")
+        assert len(calls.asked) == 1
+        client.resume(batch.id)
+        calls.wait_for(2)
+        client.cancel(batch.id)
+        assert run.finish() == 1, run.output
+    assert "1 succeeded, 0 failed, 29 cancelled" in run.output
+
+
+def test_a_cap_is_set_during_the_run(folder, service, started, client):
+    arguments = command(folder.path, "a", "m", "--running", "1", "--token-budget", "100000")
+    with HeldCalls(service) as calls, started(*arguments) as run:
+        calls.wait_for(1)
+        client.update_batch(client.batches()[0].id, token_budget=20)
+        calls.answer_until(lambda: run.process.poll() is not None)
+        assert run.finish() != 0
+    assert len(calls.asked) == 3
+    assert "raise the cap" in run.output
+
+
+def test_runs_share_a_models_limit_and_an_abandoned_batch_stays_still(folder, service, started, client):
+    skip_on_windows("sends a POSIX signal")
+    with HeldCalls(service) as calls, started(*command(folder.path, "a", "m", "--running", "1", rows=4)) as first:
+        calls.wait_for(1)
+        with started(*command(folder.path, "b", "m", rows=4)) as second:
+            until(lambda: len(client.batches()) == 2)
+            second.process.send_signal(signal.SIGINT)
+            assert second.finish() == 130, second.output
+        with started(*command(folder.path, "c", "m", rows=4)) as third:
+            until(lambda: len(client.batches()) == 3)
+            assert len(calls.asked) == 1
+            calls.answer_until(lambda: None not in {first.process.poll(), third.process.poll()})
+    assert sorted(calls.asked) == [*texts("a", 4), *texts("c", 4)]
+
+
+@pytest.mark.parametrize(
+    "model, options, variables, reason",
+    [
+        ("other", (), {"OPENAI_API_KEY": "sk-another-key-0123456789"}, "differs in its key"),
+        ("m", ("--rpm", "60000"), {}, "higher limits for model/m"),
+        ("m", ("--then", "work:ashout"), {}, "does not have work:ashout"),
+    ],
+    ids=["key", "limit", "function"],
+)
+def test_a_run_that_cannot_join_says_why_and_waits(folder, service, started, model, options, variables, reason):
+    folder.write("work.py", "def ashout(text):\n    return text\n")
+    with HeldCalls(service) as calls, started(*command(folder.path, "a", "m", rows=1)) as first:
+        calls.wait_for(1)
+        with started(*command(folder.path, "b", model, *options, rows=1), **variables) as second:
+            second.wait_for(f"waiting for 'batch run of a.csv'.*{reason}")
+            service.script = lambda _: chat("B 0")
+            calls.answer_until(lambda: second.process.poll() is not None)
+            assert (first.finish(), second.finish()) == (0, 0), second.output
+    keys = [KEY, variables.get("OPENAI_API_KEY", KEY)]
+    assert [each.headers["authorization"] for each in service.requests] == [f"Bearer {key}" for key in keys]
+
+
+def test_a_second_run_for_the_same_file_is_refused(folder, service, started):
+    arguments = command(folder.path, "a", "m", rows=1)
+    with HeldCalls(service) as calls, started(*arguments):
+        calls.wait_for(1)
+        with started(*arguments) as second:
+            assert second.finish() == 2
+    assert "it writes a.jsonl too" in second.output
+
+
+def test_map_joins_a_command_with_a_model_on_another_server_and_takes_over(folder, service, started, monkeypatch):
+    monkeypatch.chdir(folder.path)
+    monkeypatch.setenv("OPENAI_API_KEY", KEY)
+    rows = [{"text": text} for text in texts("b", 6)]
+    with model_service() as other, ThreadPoolExecutor() as pool, HeldCalls(other) as other_calls:
+        monkeypatch.setenv("OPENAI_BASE_URL", other.url)
+        with HeldCalls(service) as calls, started(*command(folder.path, "a", "m", rows=1)) as first:
+            calls.wait_for(1)
+            mapped = pool.submit(wsaios.map, rows, model="other", prompt="{text}", running=1, quiet=True)
+            other_calls.wait_for(1)
+            calls.answer_until(lambda: "letting the running calls finish" in first.output)
+            other_calls.answer_until(mapped.done)
+            assert first.finish() == 0, first.output
+    assert [row["result"] for row in mapped.result()] == upper("b", 6)
+    assert (other.prompts, results(folder.path, "a")) == (texts("b", 6), upper("a", 1))
