@@ -16,12 +16,13 @@ from wsaios.ledger.location import is_service
 from wsaios.ledger.ownership import Holder
 from wsaios.sdk.batch.driver import CommandHost
 from wsaios.sdk.batch.estimate import estimate_alone
-from wsaios.sdk.batch.run_scheduler import RunScheduler
+from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.sdk.map.options import parse
 from wsaios.sdk.open_host import open_host
+from wsaios.sdk.plugin_handlers import plugin_handlers
 from wsaios.sdk.remote.batch_run import RunningScheduler
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import owned
@@ -74,9 +75,7 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
     given: dict[str, Any] = {**options, "dry_run": dry_run}
     run = parse("", given).run
     url = ledger_from(Path.cwd(), run.ledger)
-    if dry_run and not is_service(url):
-        return _in_this_process(MapJob(data, given), RunScheduler(url))
-    with open_host(url, run.grace_s) as host:
+    with open_host(url, run.grace_s, dry_run=dry_run) as host:
         if not isinstance(host, RunningScheduler):
             return _in_this_process(MapJob(data, given), host)
         if (advice := None if is_service(url) else _why_unusable(host.holder, given)) is None:
@@ -87,7 +86,7 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
 
 def _in_this_process(job: MapJob, host: CommandHost) -> Any:
     with job.reporting():
-        plan = job.prepare()
+        plan = job.prepare(Supplied(plugins=plugin_handlers))
         if plan.remote and plan.request.callee in job.call.functions:
             raise InvalidInput(option("handler"), "workers must import it, so give it as 'MODULE:FUNCTION'")
         if job.call.run.dry_run:

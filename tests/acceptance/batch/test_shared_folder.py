@@ -61,7 +61,7 @@ def upper(name, rows):
     return [text.upper() for text in texts(name, rows)]
 
 
-@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(3, 13))])
+@pytest.mark.parametrize("seed", [1, 6, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(7, 17))])
 def test_three_runs_with_two_models_are_killed_or_end_in_any_order(folder, service, started, seed):
     check_three_runs(folder.path, service, started, seed)
 

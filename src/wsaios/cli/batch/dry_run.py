@@ -19,7 +19,6 @@ from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.batch.estimate import estimate_alone, estimate_plan
 from wsaios.sdk.batch.plan import BatchPlan, prepare
 from wsaios.sdk.batch.request import BatchRequest
-from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.open_host import open_host
 from wsaios.sdk.working_dir import ledger_from
 
@@ -36,11 +35,7 @@ def print_preview(request: BatchRequest, *, ledger: str | None = None, checks_ou
     if request.handler is not None:
         raise no_effect("dry_run", "applies only to --model; to try a handler, use --limit")
     with only_json() if as_json else nullcontext():
-        if is_service(url := ledger_from(Path.cwd(), ledger)):
-            plan, found = asyncio.run(_on_service(request, url, checks_out=checks_out))
-        else:
-            plan = _prepare(request, Supplied(writes_file=checks_out))
-            found = estimate_alone(plan, ledger)
+        plan, found = asyncio.run(_estimate(request, ledger_from(Path.cwd(), ledger), checks_out=checks_out))
     model = str(plan.request.model)
     if as_json:
         print_json(plain(found))
@@ -49,18 +44,17 @@ def print_preview(request: BatchRequest, *, ledger: str | None = None, checks_ou
         print_lines(map(printable, _lines(found, model, price_hint=hint if model in plan.models.served else None)))
 
 
-async def _on_service(request: BatchRequest, url: str, *, checks_out: bool) -> tuple[BatchPlan, Preview]:
-    with open_host(url) as host:
+async def _estimate(request: BatchRequest, url: str, *, checks_out: bool) -> tuple[BatchPlan, Preview]:
+    with open_host(url, dry_run=True) as host:
         try:
             request, supplied = await host.planning(request)
-            plan = _prepare(request, replace(supplied, writes_file=checks_out))
-            return plan, await estimate_plan(plan, host.ask)
+            supplied = replace(supplied, writes_file=checks_out)
+            plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr, supplied)
+            if is_service(url):
+                return plan, await estimate_plan(plan, host.ask)
+            return plan, await asyncio.to_thread(estimate_alone, plan, url)
         finally:
             await host.stop()
-
-
-def _prepare(request: BatchRequest, supplied: Supplied) -> BatchPlan:
-    return prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr, supplied)
 
 
 def _lines(found: Preview, model: str, *, price_hint: str | None) -> Iterator[str]:

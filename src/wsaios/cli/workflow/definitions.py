@@ -47,11 +47,12 @@ def check(
     """
     from wsaios.config.file import read_config
     from wsaios.kernel.errors import InvalidDefinition
+    from wsaios.sdk.plugin_handlers import declared_models
     from wsaios.sdk.registry import look_up
     from wsaios.sdk.workflows import read_plan
 
     with reporting_errors(as_json=as_json):
-        find = None if no_import else partial(look_up, models=read_config(config, Path.cwd()).models)
+        find = None if no_import else partial(look_up, models=declared_models(read_config(config, Path.cwd())))
         try:
             with redirect_stdout(sys.stderr):
                 plan = read_plan(file, handler, find)

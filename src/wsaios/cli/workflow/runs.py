@@ -249,8 +249,9 @@ def signal(
 def _configured(given: str | None, origin: Path) -> tuple[Path | None, list[str]]:
     """Return the configuration file, if any, and its models. The path is absolute: an import may change directory."""
     from wsaios.config.file import FILE_NAME, read_config
+    from wsaios.sdk.plugin_handlers import declared_models
 
-    models = list(read_config(given, origin).models)
+    models = declared_models(read_config(given, origin))
     file = origin / (given or FILE_NAME)
     return file if file.exists() else None, models
 

@@ -112,9 +112,9 @@ class CommandHost(Host):
         """Whether this process calls the handlers, and so knows their prices and caches."""
         return False
 
+    @abstractmethod
     async def planning(self, request: BatchRequest) -> tuple[BatchRequest, Supplied]:
         """Return the request to plan, with stand-ins for the handlers that only the scheduler has."""
-        return request, Supplied(writes_file=True)
 
     @abstractmethod
     async def start(self, plan: BatchPlan, who: str, listener: BatchListener) -> None:

@@ -381,7 +381,7 @@ def _with_handlers(
     request: BatchRequest, folder: Path, given: Supplied, lines: RequestLines | None, on_note: Callable[[str], None]
 ) -> _Callee:
     """Register the handlers that a request names, and refuse the options that cannot apply to them."""
-    registry = registry_with_models(request, folder, given.config)
+    registry = registry_with_models(request, folder, given)
     models = registry.models
     if models.config.limits:
         instead = "for this run use " + option("running") + " or " + option("rate")

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
@@ -14,7 +16,7 @@ from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.registry import Models
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL, HandlerSpec
@@ -37,15 +39,16 @@ from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.registry import Registry
 
 
-def registry_with_models(request: BatchRequest, folder: Path, config: Config | None) -> Registry:
-    """Find the models that the request names. The configuration is read only if it can matter."""
+def registry_with_models(request: BatchRequest, folder: Path, given: Supplied) -> Registry:
+    """Find the models that the request names, and the handlers of plugins."""
     names = [each.removeprefix(MODEL) for each in request.then if each.startswith(MODEL)]
-    wanted = names or request.model is not None or request.config is not None
-    wanted = wanted or request.lane not in {None, *lanes_of(Settings())}
-    config = config or (read_config(request.config, folder) if wanted else Config(folder))
+    config = given.config or _config(request, folder, given)
+    plugins = given.plugins(config)
+    config = replace(config, models=config.models | plugins.models)
     # Only the first handler may run in the lane that lists it; `prepare` looks that up.
     registry = Registry(config, lanes_of(Settings(local_lanes(config.lanes))), StderrLog(), routes={})
     models = registry.models
+    registry.from_plugins, models.sources = plugins.functions, plugins.sources
     base_url, timeout_s = request.base_url, request.request_timeout_s
     settings = _without_none(cache=request.cache or None, timeout_s=timeout_s)
     for name in names:
@@ -63,6 +66,18 @@ def registry_with_models(request: BatchRequest, folder: Path, config: Config | N
         # The checks of the rows need its kind, and the reuse of answers needs the version of its weights.
         model.backend.find()
     return registry
+
+
+def _config(request: BatchRequest, folder: Path, given: Supplied) -> Config:
+    """Read the configuration. A run of imported functions in built-in lanes takes only the plugins from it."""
+    is_plain = all(name in given.functions or (":" in name and not name.startswith(MODEL)) for name in request.stages)
+    if not is_plain or request.config is not None or request.lane not in {None, *lanes_of(Settings())}:
+        return read_config(request.config, folder)
+    try:
+        return Config(folder, plugins=read_config(None, folder).plugins)
+    except InputError as error:
+        StderrLog().warning("the configuration cannot be read, so no plugin is loaded", reason=str(error))
+        return Config(folder)
 
 
 def _without_none(**settings: object) -> dict[str, Any]:
@@ -135,11 +150,13 @@ def add_callee(
     options = attempt_options(request) | limit_options(request, models)
     if request.model is None:
         find = function_or_stand_in if _remote_lane(request, models) else import_function
-        function = (
-            given.functions[request.callee] if request.callee in given.functions else find(request.callee, folder)
-        )
-        handler = registry.add_handler(request.callee, function, options, lane=lane, batch_size=size)
-        fields = arguments_taken(function, None, batched=True) if handler.batched else ()
+        if request.callee in registry.from_plugins:
+            handler = registry.add_from_plugin(request.callee, options | {"lane": lane, "batch_size": size})
+        else:
+            name = request.callee
+            function = given.functions[name] if name in given.functions else find(name, folder)
+            handler = registry.add_handler(name, function, options, lane=lane, batch_size=size)
+        fields = arguments_taken(handler.function, None, batched=True) if handler.batched else ()
         required = frozenset((*handler.required, *(each.name for each in fields if each.required)))
         return handler, required, handler.accepts
     if (served := models.served.get(request.model)) is not None:
@@ -181,6 +198,8 @@ def add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder
     """Register the handler of a later stage."""
     if stage in given.functions:
         registry.add_handler(stage, given.functions[stage], options)
+    elif stage in registry.from_plugins:
+        registry.add_from_plugin(stage, options)
     elif not stage.startswith(MODEL):
         registry.add_handler(stage, import_function(stage, folder, option("then")), options)
     elif (served := registry.models.served.get(stage.removeprefix(MODEL))) is not None:

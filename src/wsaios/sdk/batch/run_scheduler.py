@@ -16,7 +16,9 @@ from wsaios.scheduler.api.requests import A, BatchLookUp, Request, Responder
 from wsaios.sdk.batch.driver import TICK_S, BatchListener, CommandHost, Host, Rows
 from wsaios.sdk.batch.own_scheduler import OwnScheduler
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.batch.request import BatchRequest
 from wsaios.sdk.batch.run_claims import Claims
+from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.transport.offline import OfflineAccess
 from wsaios.sdk.transport.retry import ConnectionLost
 
@@ -33,7 +35,8 @@ class RunScheduler(CommandHost):
     When that run ends or dies, this choice is made again, and the requests that it left unanswered are repeated.
     """
 
-    def __init__(self, url: str, grace_s: float = GRACE_S) -> None:
+    def __init__(self, url: str, grace_s: float = GRACE_S, supplied: Supplied | None = None) -> None:
+        self._supplied = supplied or Supplied(writes_file=True)
         self.url = url
         self._grace_s = grace_s
         self._location = locate(url)
@@ -48,6 +51,10 @@ class RunScheduler(CommandHost):
     def runs_here(self) -> bool:
         """Whether this process has called the handlers."""
         return isinstance(self._host, OwnScheduler)
+
+    async def planning(self, request: BatchRequest) -> tuple[BatchRequest, Supplied]:
+        """Return the request as it is. The run plans with its own handlers, whichever process then calls them."""
+        return request, self._supplied
 
     async def start(self, plan: BatchPlan, who: str, listener: BatchListener) -> None:
         """Begin to reach a scheduler. The first request waits for that, and raises its errors."""

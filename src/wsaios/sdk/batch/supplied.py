@@ -12,7 +12,7 @@ from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InputError
 from wsaios.sdk.batch.attachments import with_image_bytes
 from wsaios.sdk.batch.rows.reader import RowAttachments
-from wsaios.sdk.registry import Registry
+from wsaios.sdk.registry import PluginHandlers, Registry
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.rows import Row
@@ -119,6 +119,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
         functions: Handlers that are not imported, by name.
         config: The configuration, in place of the file.
         revisions: The revisions of handlers, by name, in place of those of their source files or servers.
+        plugins: Returns the handlers and models of the plugins that the configuration file enables.
         writes_file: Whether the results go to the request's `out`, and not back to the caller.
         registry: For an upload, the handlers of its scheduler. Nothing is then imported or configured, and the
             scheduler checks the options that do not shape the rows.
@@ -129,6 +130,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
     functions: Mapping[str, Callable[..., Any]] = {}
     config: Config | None = None
     revisions: Mapping[str, str] = {}
+    plugins: Callable[[Config], PluginHandlers] = lambda _: PluginHandlers()
     writes_file: bool = False
     registry: Registry | None = None
     attachments: RowAttachments | None = None

@@ -7,7 +7,8 @@ from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext,
 from pathlib import Path
 from typing import Any, Final
 
-from wsaios.config.file import Config
+from msgspec.structs import replace
+
 from wsaios.kernel.cascade import describe_cascade
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import BatchStopped, InvalidInput
@@ -93,20 +94,15 @@ class MapJob:
             with suppress(OSError, ValueError):
                 sys.stderr.write(f"{text}\n")
 
-    def prepare(
-        self,
-        config: Config | None = None,
-        stand_ins: Mapping[str, Any] | None = None,
-        revisions: Mapping[str, str] | None = None,
-    ) -> BatchPlan:
-        """Check every row, and plan the batch. The arguments describe the handlers that a scheduler already has."""
+    def prepare(self, given: Supplied) -> BatchPlan:
+        """Check every row, and plan the batch. `given` describes the handlers that a scheduler or a plugin has."""
         call, listener = self.call, self.listener
-        supplied = Supplied(
+        supplied = replace(
+            given,
             rows=None if self._is_path else InputRows(self._frame, call.request.attach),
-            functions={**call.functions, **(stand_ins or {})},
-            config=config,
+            functions={**call.functions, **given.functions},
             # A function's name holds the digest of its code.
-            revisions={**dict.fromkeys(call.functions, "code:"), **(revisions or {})},
+            revisions={**dict.fromkeys(call.functions, "code:"), **given.revisions},
         )
         self.plan = plan = prepare(
             call.request,

@@ -107,7 +107,7 @@ class SharedScheduler(Host):
     async def _prepare(self, job: MapJob) -> BatchPlan:
         request, supplied = await self.stand_ins(job.call)
         job.call = replace(job.call, request=request)
-        return await asyncio.to_thread(job.prepare, supplied.config, supplied.functions, supplied.revisions)
+        return await asyncio.to_thread(job.prepare, supplied)
 
     async def stand_ins(self, call: MapCall) -> tuple[BatchRequest, Supplied]:
         """Return the request to plan, and stand-ins for the handlers of the scheduler that it names.

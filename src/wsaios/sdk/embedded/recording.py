@@ -1,4 +1,4 @@
-"""Find out which handlers and models plugins register, for the commands that run no `Scheduler`."""
+"""A scheduler that only records what plugins register with it."""
 
 from collections.abc import Callable
 from typing import Any
@@ -8,7 +8,7 @@ from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.registry import PluginHandlers
 
 
-class _RecordingScheduler(Scheduler):
+class RecordingScheduler(Scheduler):
     """The scheduler that plugins are given. It is never started."""
 
     def __init__(self, config: Config) -> None:
@@ -25,12 +25,3 @@ class _RecordingScheduler(Scheduler):
         super().add_model(name, backend, **options)
         self.recorded.models[name] = view_of(self).registry.models.served[name].config
         self.recorded.sources[name] = options.get("api_key_function") if isinstance(backend, str | None) else backend
-
-
-def record_plugins(config: Config) -> PluginHandlers:
-    """Let the enabled plugins register, and return what they did.
-
-    Raises:
-        InvalidInput, UnknownHandler: a plugin cannot be loaded.
-    """
-    return _RecordingScheduler(config).recorded
