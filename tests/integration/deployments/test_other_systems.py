@@ -48,8 +48,8 @@ async def test_the_process_lane_runs_tasks_and_notices_a_death(tmp_path):
 
 def test_doctor_and_backup_work(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("wsaios.ledger.sqlite.backup.STEP_PAGES", 1)
-    monkeypatch.setattr("wsaios.ledger.sqlite.backup._SYNC_STEPS", 1)
+    monkeypatch.setattr("wsaios.ledger.sqlite.backup._STEP_BYTES", 0)
+    monkeypatch.setattr("wsaios.ledger.sqlite.backup._SYNC_BYTES", 0)
     with Client() as client:
         client.cancel(client.submit("double").id)
     for command in (["doctor"], ["ledger", "backup", "copy.db"]):

@@ -32,6 +32,7 @@ def run(ledger, use=lambda scheduler: asyncio.sleep(0)):
     return asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_after_a_start_a_year_ahead_only_reading_works_until_the_repair(wsaios, ledger):
     async def with_the_wrong_clock(scheduler):
         batch = await scheduler.submit_many("work", [{}], keep=True)
@@ -89,3 +90,11 @@ def test_the_repair_needs_a_ledger_without_a_scheduler(wsaios, ledger):
     words = "ledger", "repair-clock", "--ledger", ledger
     assert "no such ledger" in wsaios(*words, status=2)
     assert "stop it" in run(ledger, lambda _: asyncio.to_thread(wsaios, *words, status=2))
+
+
+async def test_a_standby_does_not_wait_in_silence():
+    with clock_ahead(YEAR):
+        async with Scheduler("wsaios.db"):
+            pass
+    with pytest.raises(LedgerBroken, match="repair-clock"):
+        await Scheduler("wsaios.db", standby=True).start()
