@@ -58,5 +58,14 @@ class Accounts:
         """Record that a batch has so many answers to each (question, token limit)."""
         self._held[batch] = self._held.get(batch, Counter()) | calls
 
+    def backed_up(self):
+        """Return what a backup that is made now has, for `restore`."""
+        return dict(self._held), self._bill - self._lost_cost
+
+    def restore(self, backed_up):
+        """Record that the ledger lacks all answers and costs that came after a backup."""
+        held, recorded = backed_up
+        self._held, self._lost_cost = dict(held), self._bill - recorded
+
     def forget(self, batch):
         self._held.pop(batch, None)

@@ -1,9 +1,9 @@
 """What a user asks for, how they change it, and which answers it must give."""
 
 from collections import Counter
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
-from tests.acceptance.reruns.provider import CHEAP, Question
+from tests.acceptance.reruns.provider import CANDIDATE, CHEAP, Question
 
 PROMPTS = ("Label {text}", "Classify {text}", "Rate {text}")
 THEN_PROMPT = "Check {text} against {result}."
@@ -28,7 +28,14 @@ async def reverse(text):
 
 @dataclass(frozen=True)
 class Command:
-    """The rows and options of one run. `cap` is ``max_cost`` or ``token_budget`` with its amount."""
+    """The rows and options of one run.
+
+    Attributes:
+        cap: ``max_cost`` or ``token_budget`` with its amount.
+        promoted: Whether the endpoint of `CANDIDATE` gets the calls of ``big``.
+        failover: Whether the endpoint that gets no calls is listed too, with the weight 0.
+        insists: Whether the user adds ``--overwrite`` if the run refuses to replace its file.
+    """
 
     texts: tuple[str, ...]
     prompt: str = PROMPTS[0]
@@ -41,6 +48,15 @@ class Command:
     cheap: bool = False
     provider_batch: bool = False
     cap: tuple[str, float] | None = None
+    promoted: bool = False
+    failover: bool = False
+    insists: bool = field(default=False, compare=False)
+
+    @property
+    def weights(self):
+        """The weight of each endpoint of ``big``, by its model."""
+        weights = {"big": int(not self.promoted), CANDIDATE: int(self.promoted)}
+        return {name: weight for name, weight in weights.items() if weight or self.failover}
 
     @property
     def rows(self):
@@ -65,8 +81,8 @@ class Command:
 
     def ways(self, text):
         """Return each result that a row may have, with the (question, token limit) pairs that lead to it."""
-        found = {}
-        for model in (self.model, CHEAP) if self.cheap else (self.model,):
+        found, answering = {}, CANDIDATE if self.promoted and self.model == "big" else self.model
+        for model in (answering, CHEAP) if self.cheap else (answering,):
             calls = [(Question(model, self.prompt.format(text=text), self.system, self.temperature), self.max_tokens)]
             result = calls[0][0].answer(self.max_tokens)
             if self.then:
@@ -82,13 +98,14 @@ class Command:
 
 
 def new_text(rng):
-    return f"row {rng.randrange(10**6)}" + rng.choice(("", "", " long"))
+    return f"row {rng.randrange(10**6):06}" + rng.choice(("", "", " long"))
 
 
 def first_command(rng):
     """Return a command with a few rows, or now and then with enough for a cheap model's answers to be kept."""
     is_large = rng.random() < 0.1
     command = Command(tuple(new_text(rng) for _ in range(40 if is_large else rng.randint(3, 6))), cheap=is_large)
+    command = replace(command, provider_batch=rng.random() < 0.2)
     for _ in range(rng.randrange(4)):
         command = with_other_option(rng, command)
     return command
@@ -97,6 +114,12 @@ def first_command(rng):
 def with_other_option(rng, command):
     name = rng.choice(list(_CHOICES))
     return replace(command, **{name: rng.choice([each for each in _CHOICES[name] if each != getattr(command, name)])})
+
+
+def with_other_endpoints(rng, command):
+    """Return the command after a promotion or a rollback, or with a failover added or removed."""
+    others = [replace(command, promoted=a, failover=b) for a in (False, True) for b in (False, True, True)]
+    return rng.choice([each for each in others if each != command])
 
 
 def with_other_rows(rng, command):

@@ -25,6 +25,7 @@ from wsaios.sdk.batch import driver
 from wsaios.server.app import Server
 
 _POLL_S = 0.01
+_REFUSED = 2
 
 
 @contextmanager
@@ -74,7 +75,10 @@ def batch_run(command):
         words += ["--limit", command.limit]
     if command.limit or FUNCTION in command.then:
         words.append("--overwrite")
-    if _cli(*words, allowed=[TRY_AGAIN]):
+    status = _cli(*words, allowed=[TRY_AGAIN, *[_REFUSED] * command.insists])
+    if status == _REFUSED:
+        status = _cli(*words, "--overwrite", allowed=[TRY_AGAIN])
+    if status:
         return None
     return [json.loads(line)["result"] for line in Path("out.jsonl").read_text().splitlines()]
 

@@ -9,9 +9,11 @@ from tests.acceptance.model_service import Reply, chat
 from tests.acceptance.two_models import with_logprobs
 from tests.servers.batch_apis import OpenAiBatchService
 
-PRICES = {"big": 1000, "other": 600, "judge": 200, "small": 20}
+PRICES = {"big": 1000, "other": 600, "judge": 200, "small": 20, "next": 1000}
 """The price of a million tokens, which is also that of one token in millionths."""
 CHEAP = "small"
+CANDIDATE = "next"
+"""The model on the second endpoint of ``big``."""
 
 
 class Question(NamedTuple):

@@ -1,4 +1,4 @@
-"""One seeded sequence of runs, changes, caps, kills, deletions and prunings on one ledger, checked after each step."""
+"""One seeded sequence of runs, changes, edits, caps, kills, deletions and restorations, checked after each step."""
 
 import json
 import multiprocessing
@@ -13,8 +13,16 @@ import pytest
 
 from tests.acceptance.reruns import front_ends
 from tests.acceptance.reruns.accounts import Accounts
-from tests.acceptance.reruns.command import first_command, new_text, with_cap, with_other_option, with_other_rows
-from tests.acceptance.reruns.provider import PRICES
+from tests.acceptance.reruns.command import (
+    first_command,
+    new_text,
+    with_cap,
+    with_other_endpoints,
+    with_other_option,
+    with_other_rows,
+)
+from tests.acceptance.reruns.provider import CANDIDATE, PRICES
+from tests.acceptance.reruns.user_data import Edits, check_erased
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Client
 from wsaios.bootstrap.ledgers import ledger_of
@@ -22,14 +30,17 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.ports.filters import BatchFilter
+from wsaios.kernel.ports.ledger import FactsOf
+from wsaios.kernel.provider_batch import JOBS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState
-from wsaios.sdk.admin.maintenance import prune, reading_of
+from wsaios.sdk.admin.maintenance import backup, prune, reading_of, restore
 
 STEPS = 8
 RUNNING = 2
 _MODELS_AT_ONCE = 3
 _MODEL = "[models.{0}]\nrunning = {2}\nonline_reserved = 0\nprice = {{input = {1}, output = {1}}}\n"
+_ENDPOINT = '[[models.big.endpoints]]\nbase_url = "{}"\nmodel = "{}"\nweight = {}\n'
 _FAILPOINTS = {
     "ledger.before_commit": 14,
     "ledger.after_commit": 14,
@@ -62,12 +73,19 @@ class Sequence:
         self._batches = {}
         self._results = {}
         self._owners = {}
+        self._edits = Edits()
+        self._backups = []
+        self._may_be_refused = False
+        self._killed_texts = set()
 
     def run(self):
         self._run(self._commands[0])
-        steps = {self._change: 10, self._cap: 3, self._kill: 2, self._delete: 3, self._prune: 1}
+        self._back_up()
+        steps = {self._change: 8, self._move: 4, self._edit: 3, self._cap: 3, self._kill: 2, self._delete: 4}
+        steps |= {self._prune: 1, self._back_up: 1, self._restore: 2}
         for step in self._rng.choices(list(steps), list(steps.values()), k=STEPS - 1):
             step()
+            self._edits.check()
         ledger = ledger_of(self._url, Settings(only_client=True))
         try:
             assert ledger.check() == []
@@ -88,6 +106,48 @@ class Sequence:
     def _change(self):
         self._run(self._next_command())
 
+    def _move(self):
+        self._note("other endpoints")
+        self._commands.append(with_other_endpoints(self._rng, self._commands[-1]))
+        self._run(self._commands[-1])
+
+    def _edit(self):
+        self._note("edit")
+        self._edits.add()
+        self._may_be_refused = True
+        self._run(self._commands[-1] if self._rng.random() < 0.5 else self._next_command(), "batch run")
+
+    def _back_up(self):
+        """Back up a SQLite ledger, unless it waits for a provider, whose files may be gone when it is restored."""
+        with reading_of(self._url) as reads:
+            if not self._url.startswith("sqlite") or reads.asked(FactsOf(JOBS)).facts:
+                return
+        self._note("backup", file := f"backup-{len(self._backups)}")
+        backup(self._url, file, lambda *_: None)
+        self._backups.append((file, self._results, self._accounts.backed_up()))
+
+    def _restore(self):
+        """Restore a backup, and check that the ledger has its results and its cost. Then go on working."""
+        if not self._backups:
+            return
+        file, results, backed_up = self._rng.choice(self._backups)
+        self._note("restore", file)
+        restore(self._url, file, lambda *_: None)
+        self._accounts.restore(backed_up)
+        self._read()
+        assert self._results == results
+        self._check_cost()
+        self._may_be_refused = True
+        self._change()
+
+    def _prepared(self, command):
+        """Declare the models as a command needs them, and return the command as its user gives it."""
+        models = (_MODEL.format(name, price, RUNNING) for name, price in PRICES.items() if name != CANDIDATE)
+        endpoints = (_ENDPOINT.format(self._provider.url, *each) for each in command.weights.items())
+        Path("wsaios.toml").write_text("".join((*models, *endpoints)))
+        self.counts.update(name for name in ("cheap", "provider_batch") if getattr(command, name))
+        return replace(command, insists=self._may_be_refused)
+
     def _cap(self):
         self._run(with_cap(self._rng, self._next_command()))
 
@@ -97,7 +157,8 @@ class Sequence:
             self._front_end = self._rng.choice(["batch run", *front_ends.RUNS])
         front_end = front_end or self._front_end
         self._note(front_end, command)
-        results = front_ends.RUNS[front_end](command)
+        results = front_ends.RUNS[front_end](self._prepared(command))
+        self._may_be_refused &= front_end != "batch run" or results is None
         purchases = self._provider.take_purchases()
         self._accounts.add_to_bill(purchases)
         self._check_cost()
@@ -117,7 +178,8 @@ class Sequence:
         front_end, point = rng.choice(("batch run", "batch run", "map")), rng.choice(list(_FAILPOINTS))
         failpoint = f"{point}@{rng.randint(1, _FAILPOINTS[point])}"
         self._note("failpoint", f"{failpoint} in {front_end} {command}")
-        arguments = front_end, command, Path.cwd(), os.environ | {"WSAIOS_FAILPOINT": failpoint}
+        self._killed_texts.update(command.texts)
+        arguments = front_end, self._prepared(command), Path.cwd(), os.environ | {"WSAIOS_FAILPOINT": failpoint}
         others, child = self._provider.connections, _PROCESSES.Process(target=front_ends.run_in_child, args=arguments)
         child.start()
         try:
@@ -155,7 +217,8 @@ class Sequence:
         self._check_only_gone({name for name, each in self._batches.items() if _is_finished(each) and not each.keep})
 
     def _check_only_gone(self, gone):
-        """Check that these batches have gone, that all others have their results, and that the cost has stayed."""
+        """Check that these batches have gone with their texts, and that the other results and the cost have stayed."""
+        self._check_erased(gone)
         staying = {name: results for name, results in self._results.items() if name not in gone}
         self._read()
         assert self._results == staying
@@ -163,6 +226,20 @@ class Sequence:
             self._accounts.forget(name)
         assert self._provider.take_purchases() == []
         self._check_cost()
+
+    def _check_erased(self, gone):
+        """Look for the rows that only these batches had, and for their results. A killed upload may have rows too."""
+        others = self._killed_texts.union(*(self._owners[name].rows for name in self._batches.keys() - gone))
+        others = {text.removesuffix(" long") for text in others}
+        texts = set()
+        for name in gone:
+            own = {
+                at: text for at, text in enumerate(self._owners[name].rows) if text.removesuffix(" long") not in others
+            }
+            texts.update(own.values(), (result for at, result in self._results[name].items() if at in own))
+        if texts and self._url.startswith("sqlite"):
+            self._note("erased")
+            check_erased(self._url, texts)
 
     def _check_cost(self):
         with Client() as client:
@@ -219,7 +296,6 @@ def _results_of(reads, batch):
 def run_sequence(seed, provider, folder, url=None):
     """Run one seed in an empty folder, on SQLite unless `url` is given. Return how often each kind of step happened."""
     url = url or f"sqlite:///{folder}/work.db"
-    (folder / "wsaios.toml").write_text("".join(_MODEL.format(*each, RUNNING) for each in PRICES.items()))
     environment = provider.environment | {"no_proxy": "127.0.0.1", "WSAIOS_LEDGER": url, "WSAIOS_API_KEY": ADMIN_KEY}
     provider.reset()
     sequence = Sequence(seed, provider, url)
