@@ -114,6 +114,7 @@ from wsaios.scheduler.api.requests import (
 )
 from wsaios.scheduler.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.scheduler.planning.calls import check_integer, check_name
+from wsaios.scheduler.planning.credentials import without_credentials
 from wsaios.scheduler.service.alerts import list_alerts
 from wsaios.scheduler.service.batch_results import result_fields, result_type, results_page, with_input_ids, with_inputs
 from wsaios.scheduler.service.service import Service
@@ -377,7 +378,8 @@ class Dispatcher:
         return await with_input_ids(service.records, batch, page)
 
     async def _batch_definition(self, request: BatchDefinitionOf) -> BatchDefinition:
-        return definition_of((await self._service.batch(request.batch)).meta)
+        definition = definition_of((await self._service.batch(request.batch)).meta)
+        return msgspec.structs.replace(definition, params=without_credentials(definition.params))
 
     async def _batch_fields(self, request: BatchFields) -> list[str] | None:
         return await result_fields(self._service.inspector, await self._service.batch(request.batch))

@@ -14,6 +14,7 @@ from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.kernel.usage import BILLION
 from wsaios.scheduler.planning.calls import ATTEMPT_CHECKS, check_integer, seconds
 from wsaios.scheduler.planning.cascade_options import model_name, share
+from wsaios.scheduler.planning.credentials import HIDDEN, has_hidden
 from wsaios.scheduler.planning.json_schema import check_schema
 from wsaios.scheduler.planning.labels import check_labels
 from wsaios.scheduler.planning.model_inputs import check_params, check_text
@@ -89,7 +90,9 @@ def _schema(field: str, value: object) -> dict[str, Any]:
 
 
 def _params(field: str, value: object) -> dict[str, Any]:
-    return check_params(field, checked(value, field))
+    if has_hidden(params := check_params(field, checked(value, field))):
+        raise InvalidInput(field, f"{HIDDEN} stands for a credential that was not shown; give its value")
+    return params
 
 
 def _column(field: str, value: object) -> str:

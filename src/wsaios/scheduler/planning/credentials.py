@@ -70,6 +70,11 @@ def shown_arguments(arguments: bytes) -> bytes:
     return arguments
 
 
+def has_hidden(params: object) -> bool:
+    """Return whether parameters were copied from where they were shown, and so lack a credential."""
+    return msgspec.json.encode(HIDDEN) in msgspec.json.encode(params)
+
+
 def misplaced(params: Mapping[str, Any]) -> Iterator[str]:
     """Yield a warning for each parameter that is a setting of the connection, or holds a credential."""
     for name in params.keys() - _CONTENT:

@@ -37,6 +37,7 @@ from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.planning.batch_options import changeable_part
+from wsaios.scheduler.planning.credentials import shown_arguments
 from wsaios.scheduler.service import explain, explain_steps
 from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.blobs import BlobReader
@@ -85,12 +86,17 @@ class Inspector:
     async def arguments(self, number: int) -> bytes:
         """Return a task's arguments as a JSON object, or `NOT_KEPT` for an online call, even while it runs.
 
-        A stored attachment is left as its reference. A child of `Context.call` keeps none once it has succeeded.
+        A stored attachment is left as its reference, and credentials among a model's parameters are hidden.
+        A child of `Context.call` keeps none once it has succeeded.
 
         Raises:
             UnknownTask: no task has this id.
         """
         view = await self.view(number)
+        arguments = await self._arguments(view)
+        return shown_arguments(arguments) if view.shard.handler.startswith(MODEL) else arguments
+
+    async def _arguments(self, view: TaskView) -> bytes:
         shard, payload = view.shard, view.payload
         durable = view.row.body.durable
         erased = durable is not None and durable.parent and view.row.state == State.SUCCEEDED

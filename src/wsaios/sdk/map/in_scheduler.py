@@ -133,7 +133,9 @@ class LocalScheduler(SharedScheduler):
         lane = self._row_options.get("lane") if name == plan.request.callee else None
         function, options = handler.function, handler_options(plan, name)
         # A local model's revision changes with its weights.
-        source = (function.config, plan.revisions.get(name)) if isinstance(function, ServedModel) else function
+        source: object = function
+        if isinstance(function, ServedModel):
+            source = function.config, plan.revisions.get(name), function.backend.key_function
         settings = (source, options, size, lane)
         if self._is_added(name) and self._added.handlers[name][1] == settings:
             return
@@ -142,7 +144,7 @@ class LocalScheduler(SharedScheduler):
         registry.handlers.put_back(name, None)
         if isinstance(function, ServedModel):
             registry.models.retire(function.name)
-            function = registry.models.add(function.name, function.config)
+            function = registry.models.add(function.name, function.config, function.backend.key_function)
             registry.install_model(function, options, lane=lane, batch_size=size, implicit=True)
         else:
             size_if_batched = size if handler.batched else None

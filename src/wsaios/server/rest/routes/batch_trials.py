@@ -12,6 +12,7 @@ from wsaios.kernel.trial_views import BatchSummary, WrongRow
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.planning.batch_options import CHANGEABLE
+from wsaios.scheduler.planning.credentials import has_hidden
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.parameters import PAGE_SIZE, Cursor, Filter, Page, PageSize, number_in_path
 from wsaios.server.rest.routes.batches import row_cursor
@@ -101,7 +102,7 @@ class _UploadMeta(msgspec.Struct):
 
 
 def _full_run(batch: BatchView, asked: BatchDefinition, meta: _UploadMeta) -> dict[str, str | list[str]] | None:
-    if meta.attach:
+    if meta.attach or has_hidden(asked.params):
         return None
     options: dict[str, Any] = {
         name: value for name in _REPEATED if (value := getattr(asked, name)) != getattr(_DEFAULT, name)
