@@ -28,6 +28,7 @@ WORKLOADS = {
     "": ("workload.py", [(["scheduler"], -signal.SIGKILL), (["client"], 0)]),
     "service-": ("service_workload.py", [([], -signal.SIGKILL)]),
     "answers-": ("answers_workload.py", [([], -signal.SIGKILL)]),
+    "accounts-": ("accounts_workload.py", [([], -signal.SIGKILL)]),
 }
 
 

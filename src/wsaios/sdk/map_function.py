@@ -9,8 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Literal, Unpack, overload
 
+from wsaios.engines.local.slot_release import CALL
 from wsaios.inference.serving.cost_estimates import Preview
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, UnknownTask
+from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.ledger.location import is_service
 from wsaios.ledger.ownership import Holder
@@ -24,6 +26,7 @@ from wsaios.sdk.map.options import parse
 from wsaios.sdk.open_host import open_host
 from wsaios.sdk.plugin_handlers import plugin_handlers
 from wsaios.sdk.remote.batch_run import RunningScheduler
+from wsaios.sdk.remote.call_client import call_client
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import owned
 from wsaios.sdk.working_dir import ledger_from
@@ -80,8 +83,32 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
             return _in_this_process(MapJob(data, given), host)
         if (advice := None if is_service(url) else _why_unusable(host.holder, given)) is None:
             with Client(url) as client:
+                if not is_service(url) and _is_in_task_of(client):
+                    return _as_subtask(data, given | {"ledger": None})
                 return client.map(data, **given | {"ledger": None})
     raise owned(url, host.holder, advice)
+
+
+def _is_in_task_of(client: Client) -> bool:
+    """Return whether the current code belongs to a handler whose task is in the client's ledger."""
+    if (call := CALL.get()) is None or call[1].closed:
+        return False
+    try:
+        client.status(encode(call[1].attempts[0].task))
+    except UnknownTask:
+        return False
+    return True
+
+
+def _as_subtask(data: Any, options: dict[str, Any]) -> Any:
+    """Run the batch in the name of the current call, so that it has that call's tenant and accounts."""
+    results = []
+
+    async def work() -> None:
+        results.append(await call_client().map(data, **options))
+
+    in_background(work(), lambda: None)
+    return results[0]
 
 
 def _in_this_process(job: MapJob, host: CommandHost) -> Any:
