@@ -95,6 +95,18 @@ async def test_a_cap_that_is_raised_while_no_scheduler_runs_takes_effect_in_the_
         assert (await scheduler.run_end(run.id, timeout_s=LIMIT_S)).usage.cost == len(service.bill) == 6
 
 
+async def test_a_run_with_a_cap_calls_no_model_without_a_price(scheduler, service):
+    scheduler.add_model("unpriced", base_url=service.url)
+    inner = {"name": "inner", "steps": [{"id": "ask", "model": "unpriced", "args": {"prompt": "hello"}}]}
+    with pytest.raises(errors.InvalidInput, match="model/unpriced has no price"):
+        await scheduler.run_workflow(inner, max_cost=5)
+    await scheduler.publish(inner)
+    run = await scheduler.run_workflow({"name": "outer", "steps": [{"id": "a", "workflow": "inner"}]}, max_cost=5)
+    with pytest.raises(errors.RunFailed, match="model/unpriced has no price"):
+        await run.result(LIMIT_S)
+    assert not service.requests
+
+
 async def test_a_run_without_a_cap_shows_its_usage_and_cannot_be_given_one(scheduler):
     run = await scheduler.run_workflow(asking(3))
     assert (await run.wait(LIMIT_S)).usage.cost == (await scheduler.runs())[0].usage.cost == 3

@@ -102,6 +102,7 @@ class Service:
             clock,
             expressions,
             accounts,
+            specs,
             signs_callbacks=signs_callbacks,
             prepare=importers.for_workflow,
         )

@@ -17,15 +17,17 @@ from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerUnavailable, RunFailed, UnknownRun
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Barrier, CapRun, Signal, StartRun
 from wsaios.kernel.ports.ledger import ById, DefinitionOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
-from wsaios.kernel.task import Failure, Outcome, Task
+from wsaios.kernel.task import Failure, HandlerSpec, Outcome, Task
 from wsaios.kernel.views import RunView, StepView
 from wsaios.scheduler.core.workflows.steps import NoLanguage
 from wsaios.scheduler.planning.callbacks import refuse_unsigned
 from wsaios.scheduler.planning.calls import check_max_cost, check_name
 from wsaios.scheduler.planning.workflow.check import check_text
+from wsaios.scheduler.planning.workflow.definition import handler_of
 from wsaios.scheduler.planning.workflow.inputs import bind_input, with_run_options
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.scheduler.runtime.loop import Loop
@@ -69,6 +71,7 @@ class WorkflowService:
         clock: Clock,
         expressions: Expressions | None,
         accounts: AccountReader,
+        specs: Mapping[str, HandlerSpec],
         *,
         signs_callbacks: bool,
         prepare: Callable[[WorkflowPlan], None],
@@ -83,6 +86,7 @@ class WorkflowService:
         self._signs = signs_callbacks
         self._prepare = prepare
         self._accounts = accounts
+        self._specs = specs
 
     async def start(
         self,
@@ -106,6 +110,8 @@ class WorkflowService:
             NewRun(plan, msgspec.json.encode(values).decode()), await self._accounts.resolved(options)
         )
         new.child_of = child_of
+        if new.max_cost is not None:
+            self._require_prices(plan)
         refuse_unsigned(new.callback, signs=self._signs)
         if new.idempotency_key:
             asked = plan.version.encode() + b"\0" + _SORTED.encode(values)
@@ -114,6 +120,11 @@ class WorkflowService:
             new.digest = blake2b(asked, digest_size=16).hexdigest()
         size = len(new.input) + len(plan.content)
         return int(await self._post(lambda token: StartRun(token, new, sent.token, again=sent.again), 1, size))
+
+    def _require_prices(self, plan: WorkflowPlan) -> None:
+        for spec in (self._specs.get(name) for step in plan.steps for name in (handler_of(step), *step.then)):
+            if spec is not None and spec.unpriced:
+                raise InvalidInput(option("max_cost"), f"{spec.name} has no price; give it one", code="no_price")
 
     async def start_named(
         self,

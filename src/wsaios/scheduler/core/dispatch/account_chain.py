@@ -174,6 +174,12 @@ class Chain:
             if cap.reached(account.spent or NOTHING)
             and (handler is None or kind_of(name) == "task" or self._may_spend(handler))
         ]
+        spec = self._table.executor.handlers.get(handler or "")
+        for name, _, _ in found if spec is not None and spec.unpriced else ():
+            if kind_of(name) == "run":
+                stops.append(
+                    Reached(name, f"{handler} has no price, so the max_cost of {name} cannot work", final=True)
+                )
         return max(stops, key=lambda stop: stop.final, default=None)
 
     def _can_pause(self, name: str) -> bool:
