@@ -7,8 +7,11 @@ import pytest
 from tests.acceptance.reruns.accounts import Accounts
 from tests.acceptance.reruns.provider import BillingProvider, Purchase, Question
 from tests.acceptance.reruns.sequence import run_sequence
+from tests.acceptance.reruns.user_data import RESULTS, Edits, check_absent
 from tests.servers.batch_apis import batch_service
 
+SEEDS = (2, 4, 6, 10, 11, 13)
+"""Together they have every kind of step, with cheap models and with providers' batches."""
 LONG = Question("big", "a row that is long")
 
 
@@ -19,7 +22,7 @@ def provider():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_rows_have_their_answers_and_nothing_is_bought_twice(seed, provider, tmp_path):
     run_sequence(seed, provider, tmp_path)
 
@@ -46,3 +49,14 @@ def test_only_the_cost_of_calls_in_flight_at_a_kill_may_be_missing(killed, recor
     accounts.add_to_bill([Purchase(LONG, None, 7, online=True)] * 3, killed=killed)
     with pytest.raises(AssertionError, match="the bill is 21"):
         accounts.check_cost(recorded, in_flight=1)
+
+
+def test_a_lost_edit_and_a_text_that_stays_are_noticed(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    edits = Edits()
+    edits.add()
+    RESULTS.write_text("row 000001")
+    with pytest.raises(AssertionError, match="an edit is lost"):
+        edits.check()
+    with pytest.raises(AssertionError, match="has deleted text"):
+        check_absent(RESULTS, {"row 000001"})
