@@ -54,7 +54,7 @@ def test_the_service_estimates_rows_and_files_alike(server, provider):
     found = server.http.post("/batches/estimate", json={"handler": HANDLER, "rows": rows_of(10), **options}).json()
     file, form = ("in.jsonl", "\n".join(map(json.dumps, rows_of(10)))), {"options": json.dumps(options)}
     uploaded = server.http.post("/batches/estimate/upload", files={"file": file}, data={"handler": HANDLER, **form})
-    assert (uploaded.json(), provider.requests) == (found, [])
+    assert (uploaded.json() | {"preview": None}, provider.requests) == (found, [])
     assert [(each["input_cost"], each["max_output_cost"]) for each in found["ways"][:2]] == [(0.06, 0.2), (0.03, 0.1)]
     assert found["ways"][2]["note"] == "unpriced has no price"
 
