@@ -9,6 +9,7 @@ from tests.integration.models.backend import ask, loaded, question
 from wsaios import ModelInput, Scheduler
 from wsaios.inference.formats.chunks import ChunkWriter
 from wsaios.inference.formats.requests import CHAT
+from wsaios.inference.formats.responses_api.output import Output
 from wsaios.inference.openai.token_counts import counted
 
 EMPTY = {"name": "", "arguments": ""}
@@ -53,6 +54,11 @@ async def test_a_stream_that_repeats_its_message_gives_each_word_once(service, c
     for each in chunks:
         writer.relay(each)
     assert "".join(each["choices"][0]["delta"].get("content", "") for each in relayed) == "ha ha"
+    translated = Output(lambda *_: None, "1")
+    for each in chunks:
+        translated.add_choice(each["choices"][0])
+    translated.close("completed")
+    assert [part["text"] for item in translated.items for part in item["content"]] == ["ha ha"]
 
 
 @pytest.mark.parametrize("stream", [False, True])

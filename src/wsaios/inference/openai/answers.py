@@ -9,6 +9,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.inference.formats.deltas import has_content
 from wsaios.inference.formats.endings import Ending, ending_of_reason, worst_reason
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.token_counts import counted
@@ -16,8 +17,6 @@ from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
 
 T = TypeVar("T")
 _FLOAT32_BYTES: Final = 4
-_LABELS: Final = frozenset({"role", "type", "index"})
-"""The fields of a message or a tool call that have a value even if nothing was generated."""
 
 
 class _Message(msgspec.Struct):
@@ -84,13 +83,6 @@ def piece_of(document: object) -> ModelOutput:
         logprobs=choice.logprobs,
         refusal=message.refusal or "",
     )
-
-
-def has_content(value: object) -> bool:
-    """Return whether a message, a delta or a tool call holds anything that the model has generated."""
-    if isinstance(value, dict):
-        return any(has_content(each) for name, each in value.items() if name not in _LABELS)
-    return any(map(has_content, value)) if isinstance(value, list) else bool(value)
 
 
 def rejected_answer(error: ApiError, schema: object) -> dict[str, Any] | None:

@@ -4,8 +4,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from wsaios.inference.formats.deltas import NewParts
 from wsaios.inference.formats.endings import worst_reason
-from wsaios.inference.openai.answers import has_content
 from wsaios.kernel.ports.model import ModelOutput
 
 
@@ -20,7 +20,7 @@ class StreamedAnswer:
     def __init__(self) -> None:
         self.begun = False
         self.finish_reason: str | None = None
-        self._has_deltas = False
+        self._new_parts = NewParts()
         self._counts = ModelOutput("")
         self._text: list[str] = []
         self._thinking: list[str] = []
@@ -30,12 +30,10 @@ class StreamedAnswer:
         self._logprobs: dict[str, Any] = {}
 
     def without_repeats(self, event: dict[str, Any]) -> dict[str, Any]:
-        """Return the next event without ``message``, in which some servers repeat all that their deltas have had."""
+        """Return the next event with only what is new in its ``message``."""
         match event:
             case {"choices": [dict(choice), *_]}:
-                self._has_deltas = self._has_deltas or has_content(choice.get("delta"))
-                if self._has_deltas and "message" in choice:
-                    return event | {"choices": [choice | {"message": None}]}
+                return event | {"choices": [choice | {"message": self._new_parts.of(choice)}]}
         return event
 
     def add(self, piece: ModelOutput) -> None:

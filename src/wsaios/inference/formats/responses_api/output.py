@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from wsaios.inference.formats.deltas import NewParts, has_content
 from wsaios.inference.formats.responses_api.signed_thinking import encrypted_content
 from wsaios.inference.formats.responses_api.tools import Tool, text_of
 from wsaios.inference.formats.thinking import ThinkingSplitter
@@ -34,6 +35,7 @@ class Output:
     def __init__(self, emit: Emit, unique: str, tools: Mapping[str, Tool] | None = None) -> None:
         self.items: list[Item] = []
         self.answer_chars = 0
+        self._new_parts = NewParts()
         self._splitter = ThinkingSplitter()
         self._held_logprobs: list[Any] = []
         self._emit = emit
@@ -55,7 +57,7 @@ class Output:
             raise UnusableAnswer("the response is not in the OpenAI format: a message has a wrong type") from None
 
     def _add_choice(self, choice: dict[str, Any]) -> None:
-        message = choice.get("delta") or choice.get("message") or {}
+        message = self._new_parts.of(choice) or {}
         self.add_text("reasoning_text", message.get("reasoning_content") or message.get("reasoning"))
         content = message.get("content")
         if isinstance(content, list):
@@ -65,7 +67,7 @@ class Output:
         self.add_content(content, (choice.get("logprobs") or {}).get("content") or ())
         self.add_text("refusal", message.get("refusal"))
         for at, call in enumerate(message.get("tool_calls") or ()):
-            if call.get("id") or any((call.get("function") or {}).values()):
+            if has_content(call):
                 self._add_call(call.get("index", at), call.get("id"), call.get("function") or {})
 
     def add_content(self, text: object, logprobs: Any = ()) -> None:
