@@ -116,7 +116,7 @@ class Stop(msgspec.Struct, frozen=True):
     """Why a batch stopped by itself.
 
     Attributes:
-        reason: ``outage``, ``account``, ``refused``, ``unusable``, ``cap``, ``uncounted``, ``reuse``,
+        reason: ``outage``, ``account``, ``refused``, ``unusable``, ``attachment``, ``cap``, ``uncounted``, ``reuse``,
             ``provider_batch``, ``not_online``, ``not_found``, ``cheap_model`` or ``cap_above``, which is the cap of
             work that started the batch.
         message: The provider's last error, or the cap that was reached.
@@ -136,6 +136,7 @@ _REASONS: Final = {
     "account": "the provider rejects every call; check the key, the credit and the model",
     "refused": "the provider refused all of the first rows for the same reason",
     "unusable": "all of the first rows were paid for, and none gave a usable answer",
+    "attachment": "the provider refuses these attachments",
     "reuse": "the answers of earlier batches could not be read",
     "provider_batch": "the provider's batch API cannot be used",
     "not_online": "the time limit needs online calls",

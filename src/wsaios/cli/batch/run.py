@@ -188,7 +188,7 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield from _error_lines(summary)
         yield from _usage_lines(summary)
         yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{suffix} to resume"
-        if reason in {"account", "outage", "refused", "unusable"}:
+        if reason in {"account", "outage", "refused", "unusable", "attachment"}:
             yield "if the error concerns only some rows, add --keep-going to let them fail"
         elif reason == WAITING and request.finish_within_s is not None:
             yield "--finish-within can send the rest online only while the command runs"
