@@ -166,16 +166,14 @@ def test_a_queued_row_says_when_no_scheduler_is_running(folder: Folder) -> None:
     assert died["detail"] == "attempt 1 was running; no scheduler owns this ledger now"
 
 
-def test_a_queued_row_names_the_batch_run_that_accepts_no_clients(folder: Folder) -> None:
+def test_a_batch_run_says_what_its_rows_wait_for(folder: Folder) -> None:
     folder.texts("in.csv", 40)
     with traced(folder, batch_arguments("in.csv", "work:endless")) as run:
         run.wait_for(1)
         last = asked(folder, "task", "list", "--state", "ready")[-1]
         first = asked(folder, "task", "list", "--state", "running")[0]
-        for task in (first, last):
-            detail = asked(folder, "task", "why", task["id"])["detail"]
-            assert "'batch run of in.csv'" in detail
-            assert f"pid {run.process.pid}" in detail
+        assert asked(folder, "task", "why", first["id"])["detail"] == "attempt 1 is in progress"
+        assert asked(folder, "task", "why", last["id"])["waits_for"] in {"slot", "order"}
 
 
 def test_text_from_a_handler_stays_in_its_table_cell(folder: Folder) -> None:

@@ -21,6 +21,7 @@ from wsaios.sdk.batch.run_claims import Claims
 from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.transport.offline import OfflineAccess
 from wsaios.sdk.transport.retry import ConnectionLost
+from wsaios.sdk.working_dir import ledger_from
 
 if TYPE_CHECKING:
     from wsaios.sdk.batch.first_run import FirstRun
@@ -84,7 +85,7 @@ class RunScheduler(CommandHost):
     @asynccontextmanager
     async def afterwards(self) -> AsyncIterator[Responder]:
         """Yield a reader of what the ledger has stored, which may be less than a scheduler had in memory."""
-        access = OfflineAccess(self.url, self._location.name, lambda: self.url)
+        access = OfflineAccess(self._address(), self._location.name, lambda: self.url)
         try:
             yield access.reader()
         finally:
@@ -156,7 +157,7 @@ class RunScheduler(CommandHost):
             raise NotRunning
         if (holder := self._holder()) is not None and holder.is_run and self._may_share:
             return await self._join(holder)
-        own, self._host = OwnScheduler(self._plan, self.url, self._grace_s), None
+        own, self._host = OwnScheduler(self._plan, self._address(), self._grace_s), None
         try:
             await own.start(self._who)
         except LedgerOwned:
@@ -170,7 +171,7 @@ class RunScheduler(CommandHost):
     async def _join(self, holder: Holder) -> "FirstRun | None":
         from wsaios.sdk.batch.first_run import FirstRun  # noqa: PLC0415  # most runs are alone
 
-        self._host = first = FirstRun(self.url)
+        self._host = first = FirstRun(self._address())
         if (reason := await first.join(self._plan)) is None:
             return None
         if not reason:
@@ -181,6 +182,10 @@ class RunScheduler(CommandHost):
             if not self._stopping and self._holder() == holder:
                 await asyncio.sleep(TICK_S)
         return None
+
+    def _address(self) -> str:
+        """Return an address of the ledger that holds now, when a handler may have changed the working directory."""
+        return ledger_from(self._plan.folder, self.url)
 
     def _holder(self) -> Holder | None:
         return None if self._location.path is None else holder_of(self._location.lock)
