@@ -11,7 +11,7 @@ FormatOption = Annotated[
     typer.Option(
         "--format",
         metavar="FORMAT",
-        help="Input format: csv, tsv, text (one value a line), json, jsonl, xlsx or parquet.",
+        help="Input format: csv, tsv, text (one value a line), json, jsonl, xlsx, parquet, or tagged (PubMed, RIS).",
         rich_help_panel=_PANEL,
     ),
 ]
@@ -34,6 +34,24 @@ DecimalOption = Annotated[
 HeaderLineOption = Annotated[
     int | None,
     typer.Option("--header-line", metavar="NUMBER", help="Line that holds the column names.", rich_help_panel=_PANEL),
+]
+QuotingOption = Annotated[
+    str | None,
+    typer.Option(
+        "--quoting",
+        metavar="standard|none",
+        help="Whether quotes in CSV or TSV enclose values, or are text.",
+        rich_help_panel=_PANEL,
+    ),
+]
+SkipOption = Annotated[
+    str | None,
+    typer.Option(
+        "--skip",
+        metavar="headers,hidden",
+        help="Leave out further header rows, a sheet's hidden rows, or both. The other rows keep their ids.",
+        rich_help_panel=_PANEL,
+    ),
 ]
 SheetOption = Annotated[
     str | None, typer.Option("--sheet", metavar="NAME", help="Sheet of an .xlsx file.", rich_help_panel=_PANEL)

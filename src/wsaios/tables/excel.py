@@ -3,6 +3,7 @@
 import re
 import warnings
 import zipfile
+from bisect import bisect_left
 from collections.abc import Collection, Generator
 from contextlib import closing
 from datetime import date, datetime, time, timedelta
@@ -12,11 +13,15 @@ from operator import is_
 from typing import IO, Any, Final
 
 import openpyxl
+from openpyxl.utils import get_column_letter
 
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import ANY_VALUE, option
-from wsaios.tables.formats.header import SAMPLE_ROWS, Header, Record, find_header, matches, note_header
+from wsaios.kernel.views import amount
+from wsaios.tables.excel_marks import SheetMarks
+from wsaios.tables.formats.extra_rows import with_headers_marked
+from wsaios.tables.formats.header import SAMPLE_ROWS, Header, Record, filled_unnamed, find_header, matches, note_header
 from wsaios.tables.formats.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings, Row
 from wsaios.tables.options import TableOptions
 
@@ -26,6 +31,7 @@ _CELL_BYTES: Final = 64
 _MAX_LINES: Final = 1 << 20
 _EXACT_INTEGERS: Final = 2**53
 _ESCAPED_CONTROL: Final = re.compile(r"_x(00[01][0-9A-F])_")
+_UNCALCULATED: Final = "open the workbook in a spreadsheet program and save it, which stores the results"
 _Line = tuple[int, list[Any]]
 
 
@@ -41,15 +47,17 @@ def sheet_rows(
 ) -> list[Row]:
     """Return the rows of the chosen sheet, or else of the first visible one that has the most wanted columns.
 
-    Formulas give their stored results. Empty cells become "". Unless the rows are `typed`, dates become ISO 8601 text
-    and durations seconds. `max_bytes` limits the sheet's text, with 64 bytes added for each cell.
+    Formulas give their stored results, and a row fails if a wanted one has none. Each row of a merged cell gets its
+    value. Empty cells become "". Unless the rows are `typed`, dates become ISO 8601 text and durations seconds.
+    `max_bytes` limits the sheet's text, with 64 bytes added for each cell.
 
     Raises:
         InputError: the workbook is damaged or too large, the sheet does not exist, or a row does not fit the header.
     """
     try:
         with warnings.catch_warnings(action="ignore"):  # about styles and extensions, which hold no values
-            lines = _read(stream, source, options, wanted, findings, max_bytes)
+            sheet, lines = _read(stream, source, options, wanted, findings, max_bytes)
+            marks = SheetMarks(stream, sheet)
     except InputError:
         raise
     except Exception as error:  # openpyxl passes on whatever its parsers raise
@@ -66,19 +74,72 @@ def sheet_rows(
     # A sheet stores no empty cells at the end of a row.
     width = max(len(cells) for _, cells in lines[index:])
     line, names = records[index]
-    header = Header(Record(line, names + [""] * (width - len(names))), source, wanted, findings)
     if width * len(lines) > _MAX_CELLS:
         raise _too_many_cells(source)
     if max_bytes is not None and width * len(lines) * _CELL_BYTES > max_bytes:
         raise _too_large(source, max_bytes)
+    names, data = names + [""] * (width - len(names)), lines[index + 1 :]
+    header = Header(Record(line, names), source, wanted, findings, filled_unnamed(names, (each for _, each in data)))
+    used = {at + 1 for name, at in zip(header.names, header.indexes, strict=True) if not wanted or name in wanted}
+    for _, cells in data:
+        cells.extend([""] * (width - len(cells)))
+    if merged := _fill_merged(data, marks, source, max_bytes):
+        note = "the value of a merged cell is read in each of its rows"
+        findings.add("merged", note, adjusts=not merged.isdisjoint(used))
+    rows = _rows(data, header, marks, used, typed=typed)
+    _note_formulas(rows, marks, line_of_header=line, used=used, findings=findings)
+    return list(with_headers_marked(rows, header.written))
+
+
+def _rows(data: list[_Line], header: Header, marks: SheetMarks, used: set[int], *, typed: bool) -> list[Row]:
     rows: list[Row] = []
-    for line, cells in lines[index + 1 :]:
-        padded = [*(cells if typed else map(_json_value, cells)), *[""] * (width - len(cells))]
-        if (values := header.values(padded, len(rows) + 1, line)) is not None:
-            rows.append(Row(len(rows) + 1, line, values))
+    for line, cells in data:
+        if (values := header.values(cells if typed else [*map(_json_value, cells)], len(rows) + 1, line)) is not None:
+            extra = "hidden" if line in marks.hidden else ""
+            rows.append(Row(len(rows) + 1, line, values, extra, _formula_failure(line, marks, used)))
     if rows:
         header.note_total(rows[-1].values, len(rows))
     return rows
+
+
+def _fill_merged(data: list[_Line], marks: SheetMarks, source: str, max_bytes: int | None) -> set[int]:
+    """Copy the value of each merged cell down its first column, and return the columns that have changed."""
+    numbers = [line for line, _ in data]
+    changed: set[int] = set()
+    room = max_bytes or _MAX_CELLS * _CELL_BYTES
+    for column, first, _, last in marks.merged:
+        start, end = bisect_left(numbers, first), bisect_left(numbers, last + 1)
+        if end - start > 1 and numbers[start] == first and column <= len(data[start][1]):
+            value = data[start][1][column - 1]
+            if (room := room - (end - start) * (_CELL_BYTES + len(str(value)))) < 0:
+                raise _too_many_cells(source) if max_bytes is None else _too_large(source, max_bytes)
+            for line, cells in data[start + 1 : end]:
+                if column in marks.uncalculated.get(first, ()):
+                    marks.uncalculated.setdefault(line, set()).add(column)
+                if cells[column - 1] != value:
+                    cells[column - 1] = value
+                    changed.add(column)
+    return changed
+
+
+def _formula_failure(line: int, marks: SheetMarks, used: set[int]) -> str:
+    columns = used.intersection(marks.uncalculated.get(line, ()))
+    if not columns:
+        return ""
+    return f"the formula in {get_column_letter(min(columns))}{line} has no stored result; {_UNCALCULATED}"
+
+
+def _note_formulas(
+    rows: list[Row], marks: SheetMarks, *, line_of_header: int, used: set[int], findings: Findings
+) -> None:
+    # A line that has only such formulas is empty, and so no row.
+    lines = [line for line, columns in marks.uncalculated.items() if line > line_of_header and columns & used]
+    if lines:
+        note = f"not sent: {amount(len(lines), 'row')} with a formula that has no stored result"
+        adjusts = any(row.failure for row in rows)
+        findings.add("formulas", f"{note}, first in line {min(lines)}; {_UNCALCULATED}", adjusts=adjusts)
+    elif marks.uncalculated:
+        findings.add("formulas", f"some formulas have no stored result, in cells that are not used; {_UNCALCULATED}")
 
 
 def _read(
@@ -88,7 +149,7 @@ def _read(
     wanted: Collection[str],
     findings: Findings,
     max_bytes: int | None,
-) -> list[_Line]:
+) -> tuple[str, list[_Line]]:
     with zipfile.ZipFile(stream) as archive:
         if sum(each.file_size for each in archive.infolist()) > MAX_UNPACKED_BYTES:
             reason = f"the workbook is larger than {MAX_UNPACKED_BYTES >> 20} MiB when unpacked; save it as CSV"
@@ -115,7 +176,7 @@ def _read(
             raise InputError(
                 source, "", f"no sheet {name!r:.80}; give " + option("sheet") + f" one of {listed(sheets)}"
             )
-        return list(_lines(sheets[name], source, first, max_bytes))
+        return name, list(_lines(sheets[name], source, first, max_bytes))
 
 
 def _lines(sheet: Any, source: str, first: int, max_bytes: int | None) -> Generator[_Line, None, None]:

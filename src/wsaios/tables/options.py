@@ -7,14 +7,15 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.tables.formats.extra_rows import EXTRA_ROWS
 
-FORMATS: Final = ("csv", "tsv", "text", "json", "jsonl", "xlsx", "parquet")
+FORMATS: Final = ("csv", "tsv", "text", "json", "jsonl", "xlsx", "parquet", "tagged")
 _FORMAT_ALIASES: Final = {"txt": "text", "ndjson": "jsonl"}
 _DELIMITER_NAMES: Final = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": ";"}
 
 
 class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How a table is written. None means to detect it."""
+    """How a table is written, and which kinds of rows to `skip`. None means to detect it, and to skip none."""
 
     format: str | None = None
     encoding: str | None = None
@@ -22,6 +23,13 @@ class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     decimal: str | None = None
     header_line: int | None = None
     sheet: str | None = None
+    quoting: str | None = None
+    skip: str | None = None
+
+    @property
+    def skipped(self) -> list[str]:
+        """The kinds of rows to leave out."""
+        return [] if self.skip is None else sorted({each.strip() for each in self.skip.split(",")})
 
     def checked(self) -> "TableOptions":
         """Return the options with each value in its standard spelling.
@@ -41,8 +49,13 @@ class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
             raise InvalidInput(option("decimal"), f"must be '.' or ',', not {self.decimal!r:.80}")
         if self.header_line is not None and not 1 <= self.header_line <= 1_000_000:  # noqa: PLR2004 - in the message
             raise InvalidInput(option("header_line"), f"must be from 1 to 1,000,000, not {self.header_line}")
+        if self.quoting not in {None, "standard", "none"}:
+            raise InvalidInput(option("quoting"), f"must be standard or none, not {self.quoting!r:.80}")
+        if not EXTRA_ROWS.keys() >= set(self.skipped):
+            raise InvalidInput(option("skip"), f"must be headers, hidden or headers,hidden, not {self.skip!r:.80}")
+        skip = ",".join(self.skipped) or None
         encoding = None if self.encoding is None else _codec(self.encoding)
-        return msgspec.structs.replace(self, format=kind, delimiter=delimiter, encoding=encoding)
+        return msgspec.structs.replace(self, format=kind, delimiter=delimiter, encoding=encoding, skip=skip)
 
 
 DETECT: Final = TableOptions()

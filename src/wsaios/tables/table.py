@@ -4,6 +4,7 @@ import codecs
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager
+from functools import cached_property
 from itertools import islice
 from pathlib import Path, PurePath
 from typing import IO, Final
@@ -14,13 +15,15 @@ from wsaios.kernel.message import option
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.encoding import as_utf8, detect_encoding
 from wsaios.tables.formats.csv_layout import CsvLayout, detect_layout
-from wsaios.tables.formats.csv_rows import csv_rows, text_rows
+from wsaios.tables.formats.csv_rows import completed_layout, csv_rows, text_lines, text_rows
+from wsaios.tables.formats.extra_rows import without_skipped
 from wsaios.tables.formats.header import with_wanted_keys
 from wsaios.tables.formats.json_document import document_rows
 from wsaios.tables.formats.json_rows import json_rows
 from wsaios.tables.formats.json_values import decode_row
 from wsaios.tables.formats.jsonl_rows import jsonl_rows
 from wsaios.tables.formats.rows import MAX_ROW_BYTES, Findings, Kind, Row
+from wsaios.tables.formats.tagged_records import tag_style, tagged_rows
 from wsaios.tables.options import DETECT, FORMATS, TableOptions
 
 MAX_DOCUMENT_BYTES: Final = 256 << 20
@@ -30,6 +33,13 @@ _SUFFIXES: Final = {f".{name}": name for name in FORMATS} | {
     ".ndjson": "jsonl",
     ".xlsm": "xlsx",
     ".pq": "parquet",
+    ".nbib": "tagged",
+    ".ris": "tagged",
+}
+_OPTION_KINDS: Final = {
+    "sheet": (".xlsx files", {"xlsx"}),
+    "quoting": ("CSV and TSV files", {"csv"}),
+    "skip": ("CSV, TSV and .xlsx files", {"csv", "xlsx"}),
 }
 _UNSUPPORTED: Final = {
     b"\xd0\xcf\x11\xe0": "this is an .xls or password-protected workbook; save it as .xlsx without a password",
@@ -91,9 +101,12 @@ class Table:
         self._encoding = "utf-8"
         self._layout = CsvLayout()
         self._sheet: list[Row] | None = None
+        self._tags: re.Pattern[str] | None = None
+        self._quotes = None if self.options.quoting is None else self.options.quoting == "standard"
         self.kind: Kind = self._detect()
-        if self.options.sheet is not None and self.kind != "xlsx":
-            raise InvalidInput(option("sheet"), f"applies only to .xlsx files, and {name} is read as {self.kind}")
+        for each, (files, kinds) in _OPTION_KINDS.items():
+            if getattr(self.options, each) is not None and self.kind not in kinds:
+                raise InvalidInput(option(each), f"applies only to {files}, and {name} is read as {self.kind}")
         decimal = self.options.decimal
         self.decimal_comma = self._layout.decimal_comma if decimal is None else decimal == ","
         if decimal is not None:
@@ -111,20 +124,31 @@ class Table:
             InputError: a malformed row is reached.
             MissingExtra: the library for the format is not installed.
         """
+        rows = self._all_rows(on_bytes)
+        if self.kind in {"csv", "xlsx"}:
+            rows = without_skipped(rows, self.name, self.options.skipped, self.wanted, self.findings)
         if self.only is None:
-            return self._all_rows(on_bytes)
+            return rows
         numbers = set(self.only)
-        return islice((row for row in self._all_rows(on_bytes) if row.number in numbers), len(numbers))
+        return islice((row for row in rows if row.number in numbers), len(numbers))
+
+    @cached_property
+    def _whole_layout(self) -> CsvLayout:
+        return completed_layout(self._chunks, self.name, self._layout, self.findings, quotes=self._quotes)
 
     def _all_rows(self, on_bytes: OnBytes | None) -> Iterator[Row]:
         if self.kind == "csv":
-            return csv_rows(self._chunks(on_bytes), self.name, self._layout, self.wanted, self.findings)
+            return csv_rows(self._chunks(on_bytes), self.name, self._whole_layout, self.wanted, self.findings)
         if self.kind == "text":
             return text_rows(self._chunks(on_bytes), self.name, self._text_column)
         if self.kind == "xlsx":
             return iter(self._sheet_rows())
         if self.kind == "parquet":
             rows = self._parquet_rows()
+        elif self._tags is not None:
+            found = tagged_rows(text_lines(self._chunks(), self.name), self._tags)
+            columns = {tag: None for row in found for tag in row.values}
+            rows = tagged_rows(text_lines(self._chunks(on_bytes), self.name), self._tags, columns)
         elif self.is_document:
             rows = document_rows(self.document(), self.name, self.wanted, self.findings)
         else:
@@ -140,7 +164,8 @@ class Table:
         from wsaios.tables.excel import sheet_rows  # noqa: PLC0415 - an extra
 
         with self.open() as stream:
-            return sheet_rows(stream, self.name, self.options, self.wanted, Findings(), self._max_bytes, typed=True)
+            rows = sheet_rows(stream, self.name, self.options, self.wanted, Findings(), self._max_bytes, typed=True)
+        return list(without_skipped(rows, self.name, self.options.skipped, self.wanted, Findings()))
 
     def document(self) -> bytes:
         """Return the whole content in UTF-8.
@@ -173,9 +198,21 @@ class Table:
             return self._json_kind(head, named)
         if named == "text":
             return self._as_text()
+        if named in {"tagged", "txt", None} and self._has_tags(head, is_certain=named == "tagged"):
+            return "tagged"
         if named == "xlsx":
             self.findings.add("format", "this is text, not a workbook, and is read as CSV")
         return self._delimited_kind(head, named)
+
+    def _has_tags(self, head: bytes, *, is_certain: bool) -> bool:
+        if is_certain or (self.options.delimiter is None and self.options.header_line is None):
+            self._tags = tag_style(head.decode(errors="replace").splitlines(), self.wanted, is_certain=is_certain)
+        if self._tags is not None:
+            note = "each record is a row, with its tags as columns; for lines, add " + option("format", "text")
+            self.findings.add("tagged", note, adjusts=True)
+        elif is_certain:
+            raise InputError(self.name, "", "its lines do not start with tags, such as 'TI  - '")
+        return self._tags is not None
 
     def _json_kind(self, head: bytes, named: str | None) -> Kind:
         first = head.lstrip()[:1]
@@ -207,6 +244,7 @@ class Table:
             usual="\t" if named in {"tsv", "txt"} else ",",
             delimiter=options.delimiter,
             header_line=options.header_line,
+            quotes=self._quotes,
         )
         if named == "txt" and options.delimiter is None and options.header_line is None:
             has_tabs = layout.delimiter == "\t" and layout.width > 1 and layout.is_regular

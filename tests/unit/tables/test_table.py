@@ -214,7 +214,8 @@ def test_an_invalid_option_is_named(option, value):
 @pytest.mark.parametrize(
     "name, data, reason",
     [
-        ("in.csv", "id,prompt,\na,Hello, you\n", "column 3 of the header has no name, but line 2 has a value"),
+        ("in.csv", "id,prompt,\na,Hello, you,\n", "4 fields, but the header has 3"),
+        ("in.csv", "id,prompt,prompt\na,b,c\n", r"2 columns named 'prompt'; choose among them as 'prompt \(1\)', "),
         ("in.csv", "id,prompt\na,Hello, you\nb,Yes, no\n", "3 fields, but the header has 2"),
         ("in.csv.gz", gzip.compress(CSV.encode())[:-9], "gzip data is damaged"),
         ("in.xls", b"\xd0\xcf\x11\xe0\xa1\xb1", "save it as .xlsx"),

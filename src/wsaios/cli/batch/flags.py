@@ -13,7 +13,9 @@ from wsaios.cli.table_options import (
     EncodingOption,
     FormatOption,
     HeaderLineOption,
+    QuotingOption,
     SheetOption,
+    SkipOption,
 )
 
 
@@ -168,6 +170,8 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
     decimal: DecimalOption = None
     header_line: HeaderLineOption = None
     sheet: SheetOption = None
+    quoting: QuotingOption = None
+    skip: SkipOption = None
     ledger: LedgerOption = None
     lane: Annotated[
         str | None,
@@ -335,7 +339,9 @@ class RunCommand(GroupedOptions):
             *("--provider-batch", "--finish-within", "--no-wait", "--cheap-model", "--agreement", "--confidence"),
             *("--cheap-price", "--cache", "--price", "--token-budget", "--max-tokens"),
         ),
-        "Reading the input": ("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet"),
+        "Reading the input": (
+            *("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet", "--quoting", "--skip"),
+        ),
         "Results": ("--keep-columns", "--keep-failed", "--overwrite", "--fresh", "--resume", "--quiet", "--json"),
         "Speed": ("--running", "--rate", "--rpm", "--tpm", "--learn", "--batch-size", "--lane"),
         "Failures": ("--max-attempts", "--request-timeout", "--outage-timeout", "--keep-going", "--grace"),

@@ -7,10 +7,11 @@ import typer
 
 from wsaios.cli.batch.flags import RunFlags
 from wsaios.cli.struct_options import command_of
+from wsaios.tables.options import TableOptions
 
 _SHARED: Final = (
     *("labels", "labels_file", "schema", "system", "params", "attach", "id_column", "limit", "base_url", "config"),
-    *("format", "encoding", "delimiter", "decimal", "header_line", "sheet", "ledger"),
+    *(*TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s", "retry_failed", "quiet", "as_json"),
 )
 _OWN: Final = (

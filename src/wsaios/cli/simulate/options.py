@@ -11,7 +11,9 @@ from wsaios.cli.table_options import (
     EncodingOption,
     FormatOption,
     HeaderLineOption,
+    QuotingOption,
     SheetOption,
+    SkipOption,
 )
 
 
@@ -108,6 +110,8 @@ class ReplayOptions(msgspec.Struct, frozen=True, kw_only=True):
     decimal: DecimalOption = None
     header_line: HeaderLineOption = None
     sheet: SheetOption = None
+    quoting: QuotingOption = None
+    skip: SkipOption = None
     dates: Annotated[
         str | None,
         typer.Option(

@@ -114,6 +114,8 @@ def _trace(request: ReplayOptions, reading: TraceOptions) -> Trace:
             decimal=request.decimal,
             header_line=request.header_line,
             sheet=request.sheet,
+            quoting=request.quoting,
+            skip=request.skip,
         )
         return read_trace(request.trace, reading, options, request.dates, print_stderr)
     if request.from_ledger is not None and request.trace is None:

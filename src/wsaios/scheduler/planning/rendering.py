@@ -20,7 +20,9 @@ from wsaios.scheduler.planning.template import path_from, template_of, value_of
 RESULT: Final = "result"
 """The name under which the template of a later stage finds the previous answer."""
 ARGUMENTS: Final = "$arguments"
-"""The reserved column that `row_with_arguments` adds."""
+"""The reserved column that `row_with_arguments` and `unreadable_row` add."""
+UNREADABLE: Final = "unreadable_row"
+"""The code of the error with which an `unreadable_row` fails."""
 _MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "text", "url", "body"})
 _decode_row: Final = msgspec.json.Decoder(dict[str, Any]).decode
 
@@ -46,6 +48,8 @@ def render_row(
     Raises:
         InvalidInput: the row lacks a value that the template needs, or the definition cannot apply to it.
     """
+    if (reason := why_unreadable(row)) is not None:
+        raise InvalidInput("row", reason, code=UNREADABLE)
     if definition.prompt is not None and ARGUMENTS not in row:
         name = "text" if _embeds(definition, spec) else "prompt"
         return {name: template_of(definition.prompt).render(row), **definition.shared}
@@ -69,7 +73,8 @@ def has_blank_prompt(definition: BatchDefinition, stored: bytes) -> bool:
     """Return whether a stored row has no text for any placeholder of its batch's template."""
     with suppress(InvalidInput):
         row = decode_row(split_stored(stored)[0])
-        return definition.prompt is not None and template_of(definition.prompt).is_blank(row)
+        is_sent = why_unreadable(row) is None
+        return is_sent and definition.prompt is not None and template_of(definition.prompt).is_blank(row)
     return False
 
 
@@ -152,6 +157,17 @@ def row_with_arguments(
         else:
             found.columns[name] = column
     return {**columns, ARGUMENTS: [found.columns, found.values]}
+
+
+def unreadable_row(columns: Mapping[str, Any], reason: str) -> Mapping[str, Any]:
+    """Return a row to submit that fails for this reason, without a call. Earlier releases fail it too."""
+    return {**columns, ARGUMENTS: {UNREADABLE: reason}}
+
+
+def why_unreadable(row: Mapping[str, Any]) -> str | None:
+    """Return the reason of an `unreadable_row`, or None for any other row."""
+    found = row.get(ARGUMENTS)
+    return str(found[UNREADABLE]) if isinstance(found, dict) and UNREADABLE in found else None
 
 
 def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:

@@ -16,7 +16,7 @@ from wsaios.scheduler.planning.calls import stages_of
 from wsaios.scheduler.planning.chains import Chain
 from wsaios.scheduler.planning.model_inputs import model_input
 from wsaios.scheduler.planning.provider_batch_options import check_url
-from wsaios.scheduler.planning.rendering import ARGUMENTS, render_row, stage_columns
+from wsaios.scheduler.planning.rendering import ARGUMENTS, render_row, stage_columns, why_unreadable
 from wsaios.scheduler.planning.template import value_of
 
 
@@ -37,12 +37,13 @@ class RowCheck:
     def __call__(self, row: Mapping[str, Any]) -> None:
         """Raise `InvalidInput` unless the next row gives a valid call, and has all that the later stages need."""
         definition = self._definition
-        arguments = self._rendered(row) if definition.renders else row
-        self._chain.check_answer(arguments)
-        if definition.provider_batch:
-            check_url(arguments.get("url"))
-        for placeholder in self._placeholders:
-            value_of(placeholder, row, "then_prompt")
+        if not definition.renders or why_unreadable(row) is None:
+            arguments = self._rendered(row) if definition.renders else row
+            self._chain.check_answer(arguments)
+            if definition.provider_batch:
+                check_url(arguments.get("url"))
+            for placeholder in self._placeholders:
+                value_of(placeholder, row, "then_prompt")
         if definition.id_column is not None:
             self._check_id(definition.id_column, row.get(definition.id_column))
 
@@ -85,6 +86,7 @@ def first_calls(
         return
     for number, row in enumerate(rows, 1):
         try:
-            yield render_row(definition, row, handler, spec)
+            if why_unreadable(row) is None:
+                yield render_row(definition, row, handler, spec)
         except InvalidInput as error:
             raise error.in_row(number) from error

@@ -6,7 +6,7 @@ from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Report, Verdict, Work
 from wsaios.kernel.task import Codec, Failure, HandlerSpec
-from wsaios.scheduler.planning.rendering import render_payload
+from wsaios.scheduler.planning.rendering import UNREADABLE, render_payload
 
 
 def render_calls(
@@ -22,10 +22,13 @@ def render_calls(
                     _render(attempt, definition, work.handler, specs)
                 complete.append(attempt)
             except InvalidInput as error:
-                failure = Failure("InvalidInput", f"no request could be made for {work.handler}: {error}")
-                failed.append(
-                    Ended(attempt.task, attempt.fence, Verdict.GIVEN_UP, failure=failure, cause=Cause.REQUEST)
-                )
+                if error.code == UNREADABLE:
+                    # It says nothing about the other rows, so it must not count towards stopping the batch.
+                    failure, cause = Failure("InputError", error.reason), Cause.NONE
+                else:
+                    message = f"no request could be made for {work.handler}: {error}"
+                    failure, cause = Failure("InvalidInput", message), Cause.REQUEST
+                failed.append(Ended(attempt.task, attempt.fence, Verdict.GIVEN_UP, failure=failure, cause=cause))
         work.attempts = complete
     return [work for work in works if work.attempts], failed
 

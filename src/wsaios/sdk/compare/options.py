@@ -14,10 +14,11 @@ from wsaios.kernel.message import option
 from wsaios.scheduler.planning.batch_options import Rule, check_options, number, text
 from wsaios.sdk.map.options import MapCall, parse
 from wsaios.tables.input_file import STANDARD_INPUT
+from wsaios.tables.options import TableOptions
 
 FOR_FULL_RUN: Final = (
     *("system", "labels", "labels_file", "schema", "params", "attach", "id_column", "limit", "base_url", "config"),
-    *("format", "encoding", "delimiter", "decimal", "header_line", "sheet", "ledger"),
+    *(*TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s"),
 )
 """The options of `map` that every candidate gets, and that the full run needs too."""

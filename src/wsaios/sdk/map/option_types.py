@@ -94,6 +94,8 @@ class MapOptions(TypedDict, total=False):
     decimal: str | None
     header_line: int | None
     sheet: str | None
+    quoting: str | None
+    skip: str | None
 
     # The names of the command's flags, where they differ from those above.
     id: str | int | None

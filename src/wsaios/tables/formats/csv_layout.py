@@ -28,6 +28,7 @@ class CsvLayout(NamedTuple):
         has_wanted: whether the header has a wanted column.
         is_regular: whether the first rows have as many fields as the header.
         is_quoted: whether a quote at the start of a field encloses it. Many programs write TSV without quoting.
+        unnamed: the indexes of the columns that have values but no name.
     """
 
     delimiter: str = ","
@@ -38,6 +39,7 @@ class CsvLayout(NamedTuple):
     has_wanted: bool = False
     is_regular: bool = False
     is_quoted: bool = True
+    unnamed: frozenset[int] = frozenset()
 
 
 class _Candidate(NamedTuple):
@@ -63,8 +65,9 @@ def detect_layout(
     usual: str = ",",
     delimiter: str | None = None,
     header_line: int | None = None,
+    quotes: bool | None = None,
 ) -> CsvLayout:
-    """Return the layout that fits `lines` best. `usual` wins a tie; `delimiter` and `header_line` override."""
+    """Return the layout that fits `lines` best. `usual` wins a tie, and the last three arguments override."""
     allow_long_fields()
     start = 0
     if lines and (declared := _SEP_LINE.fullmatch(lines[0])):
@@ -72,7 +75,11 @@ def detect_layout(
         findings.add("sep", f"line 1 declares the separator {declared[1]!r}", adjusts=True)
     start = start if header_line is None else header_line - 1
     choices = [delimiter] if delimiter else dict.fromkeys([usual, *_DELIMITERS])
-    candidates = [_candidate(lines, start, each, wanted, is_fixed=header_line is not None) for each in choices]
+    candidates = [
+        _candidate(lines, start, each, wanted, is_fixed=header_line is not None, quotes=is_quoted)
+        for each in choices
+        for is_quoted in ((quotes,) if quotes is not None else (True, False) if each == "\t" else (True,))
+    ]
     best = max(candidates, key=lambda each: _score(each, usual))
     if not best.records:
         return CsvLayout(best.delimiter, start + 1)
@@ -86,29 +93,17 @@ def detect_layout(
     spaced = bool(names) and all(name.startswith(" ") and name not in wanted for name in names)
     if spaced:
         findings.add("spaces", "skipped the spaces after each separator", adjusts=not wanted)
-    is_quoted = best.delimiter != "\t" or not _has_literal_quotes(lines[line - 1 :], best.width)
-    if not is_quoted:
-        findings.add("quotes", "quotes are read as part of the text", adjusts=True)
     decimal_comma = uses_decimal_comma(
         (cells for _, cells in best.records[best.header + 1 :]), best.delimiter, findings
     )
-    return CsvLayout(best.delimiter, line, spaced, decimal_comma, best.width, best.hits > 0, best.is_regular, is_quoted)
-
-
-def _has_literal_quotes(lines: Sequence[str], width: int) -> bool:
-    """Return whether tab-separated lines are invalid with quoting, and a regular table without it."""
-    try:
-        list(csv.reader(lines, delimiter="\t", strict=True))
-    except csv.Error as error:
-        # The end of the sample may be inside a quoted field.
-        return "end of data" not in str(error) and all(line.count("\t") == width - 1 for line in lines if line.strip())
-    return False
+    return CsvLayout(best.delimiter, line, spaced, decimal_comma, best.width, best.hits > 0, best.is_regular)
 
 
 def _candidate(
-    lines: Sequence[str], start: int, delimiter: str, wanted: Collection[str], *, is_fixed: bool
+    lines: Sequence[str], start: int, delimiter: str, wanted: Collection[str], *, is_fixed: bool, quotes: bool
 ) -> _Candidate:
-    reader = csv.reader(lines[start:], delimiter=delimiter, skipinitialspace=delimiter != " ")
+    quoting: Final = csv.QUOTE_MINIMAL if quotes else csv.QUOTE_NONE
+    reader = csv.reader(lines[start:], delimiter=delimiter, skipinitialspace=delimiter != " ", quoting=quoting)
     records: list[Record] = []
     line = start + 1
     with suppress(csv.Error):

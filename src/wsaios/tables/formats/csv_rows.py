@@ -1,7 +1,8 @@
 """Read CSV with a header row, using the standard library's reader in strict mode, and text with one value a line."""
 
 import csv
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import suppress
 from itertools import chain, islice
 from typing import Any, Final
 
@@ -9,10 +10,37 @@ from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.tables.formats.chunks import LineBlock, as_text, line_blocks
 from wsaios.tables.formats.csv_layout import CsvLayout, allow_long_fields
-from wsaios.tables.formats.header import Header, Record
+from wsaios.tables.formats.extra_rows import with_headers_marked
+from wsaios.tables.formats.header import Header, Record, filled_unnamed
 from wsaios.tables.formats.rows import MAX_ROW_BYTES, Findings, Row
+from wsaios.tables.formats.tsv_quoting import is_quoted
 
 _PLAIN: Final = CsvLayout()
+
+
+def completed_layout(
+    open_chunks: Callable[[], Iterable[bytes]],
+    source: str,
+    layout: CsvLayout,
+    findings: Findings,
+    *,
+    quotes: bool | None,
+) -> CsvLayout:
+    """Add what only the whole file shows: the quoting of TSV, unless `quotes` gives it, and unnamed columns."""
+
+    def open_lines() -> Iterator[str]:
+        return islice(text_lines(open_chunks(), source), layout.header_line - 1, None)
+
+    if quotes is None:
+        quotes = layout.delimiter != "\t" or is_quoted(open_lines, layout.width, findings)
+    layout = layout._replace(is_quoted=quotes)
+
+    def records() -> Iterator[list[str]]:
+        with suppress(csv.Error, InputError):  # `csv_rows` reports it
+            yield from filter(_is_filled, _reader(open_lines(), layout))
+
+    rest = records()
+    return layout._replace(unnamed=filled_unnamed(next(rest, []), rest))
 
 
 def csv_rows(
@@ -25,25 +53,17 @@ def csv_rows(
     """Yield one row per record, with the values as unmodified strings. Blank lines and empty rows are skipped.
 
     Raises:
-        InputError: the header has duplicate names, a row does not fit it, the quoting is invalid, or the input
+        InputError: the header repeats a wanted name, a row does not fit it, the quoting is invalid, or the input
             contains NUL or invalid UTF-8.
     """
-    allow_long_fields()
     line = first = layout.header_line
-    lines = islice(_lines(chunks, source), first - 1, None)
-    quoting: Final = csv.QUOTE_MINIMAL if layout.is_quoted else csv.QUOTE_NONE
-    reader = csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=layout.spaced, quoting=quoting, strict=True)
-    try:
-        for fields in reader:
-            if fields and (len(fields) > 1 or not fields[0].isspace()):
-                break
-            line = reader.line_num + first
-        else:
-            return
-        header = Header(Record(line, fields), source, wanted, findings or Findings())
+    reader = _reader(islice(text_lines(chunks, source), first - 1, None), layout)
+
+    def data_rows(header: Header) -> Iterator[Row]:
+        nonlocal line
         line = reader.line_num + first
         names, number = header.names, 0
-        width = header.width if header.width == len(names) else -1
+        width = header.width if header.width == len(names) and not layout.unnamed else -1
         last: dict[str, Any] = {}
         for fields in reader:
             # Most rows need no closer look. In a single column, "" is how a writer marks an empty value.
@@ -57,8 +77,26 @@ def csv_rows(
                 yield Row(number, line, last)
             line = reader.line_num + first
         header.note_total(last, number)
+
+    try:
+        for fields in reader:
+            if _is_filled(fields):
+                header = Header(Record(line, fields), source, wanted, findings or Findings(), layout.unnamed)
+                yield from with_headers_marked(data_rows(header), header.written)
+                return
+            line = reader.line_num + first
     except csv.Error as error:
         raise InputError(source, f"line {line}", _reason(error, line, reader.line_num + first - 1)) from error
+
+
+def _reader(lines: Iterable[str], layout: CsvLayout) -> Any:
+    allow_long_fields()
+    quoting: Final = csv.QUOTE_MINIMAL if layout.is_quoted else csv.QUOTE_NONE
+    return csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=layout.spaced, quoting=quoting, strict=True)
+
+
+def _is_filled(fields: list[str]) -> bool:
+    return len(fields) > 1 or (len(fields) == 1 and not fields[0].isspace())
 
 
 def text_rows(chunks: Iterable[bytes], source: str, column: str) -> Iterator[Row]:
@@ -68,13 +106,14 @@ def text_rows(chunks: Iterable[bytes], source: str, column: str) -> Iterator[Row
         InputError: the input contains NUL or invalid UTF-8.
     """
     number = 0
-    for line, text in enumerate(_lines(chunks, source), 1):
+    for line, text in enumerate(text_lines(chunks, source), 1):
         if not text.isspace():
             number += 1
             yield Row(number, line, {column: text.rstrip("\r\n")})
 
 
-def _lines(chunks: Iterable[bytes], source: str) -> Iterator[str]:
+def text_lines(chunks: Iterable[bytes], source: str) -> Iterator[str]:
+    """Yield the lines with their endings. Raises `InputError` at NUL or invalid UTF-8."""
     return chain.from_iterable(_decoded(block, source) for block in line_blocks(chunks, source))
 
 
@@ -108,4 +147,5 @@ def _reason(error: csv.Error, line: int, last_line: int) -> str:
     if "field larger" in message:
         return f"a field is longer than {MAX_ROW_BYTES >> 20} MiB; is a closing quote missing?"
     found = f", found on line {last_line}" if last_line > line else ""
-    return f"invalid quoting{found}: {message}; put quotes around the whole value, and double each quote inside it"
+    remedy = "put quotes around the whole value, and double each quote inside it, or add " + option("quoting", "none")
+    return f"invalid quoting{found}: {message}; " + remedy

@@ -121,38 +121,77 @@ def _note_names(renamed: dict[str, str], findings: Findings, *, adjusts: bool = 
         findings.add("names", f"read the columns {listed(renamed)} as {listed(renamed.values())}", adjusts=adjusts)
 
 
-class Header:
-    """The columns of a table. `names` are those that have a name, and `width` counts the others too."""
+def filled_unnamed(names: Sequence[str], rows: Iterable[Sequence[Any]]) -> frozenset[int]:
+    """Return the indexes of the columns that have values but no name, apart from a first one that only counts rows."""
+    empty = {index for index, name in enumerate(names) if not name.strip()}
+    filled: set[int] = set()
+    for cells in rows if empty else ():
+        texts = ((index, str(cells[index]).strip()) for index in empty - filled if index < len(cells))
+        filled.update(index for index, text in texts if text and (index or not text.isdecimal()))
+    return frozenset(filled)
 
-    def __init__(self, record: Record, source: str, wanted: Collection[str], findings: Findings) -> None:
-        """Name the columns.
+
+class Header:
+    """The columns of a table.
+
+    Attributes:
+        names: the columns of each row. A repeated name is numbered, and a column without one is named by its position.
+        indexes: the position of each of them.
+        written: their names as the file has them.
+        width: the number of all columns, also of those that have neither a name nor values.
+    """
+
+    def __init__(
+        self, record: Record, source: str, wanted: Collection[str], findings: Findings, unnamed: Collection[int] = ()
+    ) -> None:
+        """Name the columns. `unnamed` is the result of `filled_unnamed`.
 
         Raises:
-            InputError: no column has a name, or two have the same.
+            InputError: no column has a name, or several have a wanted one.
         """
         self._source, self._line, self._findings = source, record.line, findings
-        self.width = len(record.cells)
-        self._named = [index for index, cell in enumerate(record.cells) if cell.strip()]
+        cells = record.cells
+        self.width = len(cells)
+        self._named = [index for index, cell in enumerate(cells) if cell.strip()]
         if not self._named:
             raise InputError(source, f"line {record.line}", "column 1 of the header has no name")
-        names = [record.cells[index] for index in self._named]
-        name, times = Counter(names).most_common(1)[0]
-        if times > 1:
-            reason = f"the header has {times} columns named {name!r}; give each its own name"
-            raise InputError(source, f"line {record.line}", reason)
+        self._unnamed = unnamed
+        self.indexes = sorted({*self._named, *unnamed})
+        self.written = [cells[index] for index in self.indexes]
+        names = self._distinct_names(wanted)
         stripped = Counter(map(str.strip, names))
         renamed = {name: name.strip() for name in names if name not in wanted and stripped[name.strip()] == 1}
         renamed = {old: new for old, new in (renamed | wanted_names(names, wanted)).items() if old != new}
         _note_names(renamed, findings, adjusts=not wanted)
         self.names = [renamed.get(name, name) for name in names]
-        self._unnamed = sorted(set(range(1, self.width)) - set(self._named))
         self._empty_rows = 0
+
+    def _distinct_names(self, wanted: Collection[str]) -> list[str]:
+        times, seen, names = Counter(self.written), Counter[str](), list[str]()
+        taken = set(times)
+        for index, written in zip(self.indexes, self.written, strict=True):
+            seen[written] += 1
+            name = written
+            if not written.strip() or times[written] > 1:
+                name = f"{written.strip()} ({seen[written]})" if written.strip() else f"column {index + 1}"
+                while name in taken:
+                    name += "_"
+                taken.add(name)
+            names.append(name)
+        for written, count in times.items():
+            if count > 1 and written.strip() and matches([written], wanted):
+                own = listed(name for name, each in zip(names, self.written, strict=True) if each == written)
+                reason = f"the header has {count} columns named {written!r}; choose among them as {own}"
+                raise InputError(self._source, f"line {self._line}", reason)
+        if given := [name for name in names if name not in times]:
+            self._findings.add("unnamed", f"columns that repeat or have no name are read as {listed(given)}")
+        return names
 
     def values(self, cells: Sequence[Any], number: int, line: int) -> dict[str, Any] | None:
         """Return the values of data row `number` by column, or None if the row is empty.
 
         Raises:
-            InputError: the row lacks a field, or has a value in a column without a name.
+            InputError: the row lacks a field, or has too many.
         """
         filled = [type(cell) is not str or bool(cell.strip()) for cell in cells]
         has_index = self._named[0] > 0
@@ -161,7 +200,9 @@ class Header:
                 self._empty_rows += 1
                 self._findings.add("empty", f"skipped {amount(self._empty_rows, 'empty row')}", adjusts=True)
             return None
-        if len(cells) <= self._named[-1] or any(filled[self.width :]):
+        # If lines end with a separator, one inside a value moves the rest of the value into the empty last column.
+        is_shifted = len(cells) > self.width and any(filled[self._named[-1] + 1 :])
+        if len(cells) <= self._named[-1] or is_shifted:
             if cells[0] == "```" and len(cells) == 1:
                 return None
             reason = f"{amount(len(cells), 'field')}, but the header has {self.width}"
@@ -169,16 +210,12 @@ class Header:
                 reason += "; put quotes around values that contain the separator, or set "
                 reason += option("delimiter", ANY_VALUE) + " or " + _HEADER_LINE
             raise InputError(self._source, f"row {number}, line {line}", reason)
-        for index in self._unnamed:
-            if index < len(cells) and filled[index]:
-                reason = f"column {index + 1} of the header has no name, but line {line} has a value in it"
-                remedy = "name the column, or choose the header with " + _HEADER_LINE
-                raise InputError(self._source, f"line {self._line}", f"{reason}; " + remedy)
         if number == 1 and not filled[0] and all(_UNIT.fullmatch(str(cell).strip()) for cell in cells):
             self._findings.add("units", f"line {line} is read as data; if it holds units, remove it from the file")
-        if has_index and filled[0]:
+        if has_index and filled[0] and 0 not in self._unnamed:
             self._findings.add("index", "left out the first column, which has no name, like an index from pandas")
-        return {name: cells[index] for name, index in zip(self.names, self._named, strict=True)}
+        places = zip(self.names, self.indexes, strict=True)
+        return {name: cells[index] if index < len(cells) else "" for name, index in places}
 
     def note_total(self, last: dict[str, Any], number: int) -> None:
         """Note if the last row, which has this number, looks like a sum of the others."""

@@ -4,7 +4,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-Kind = Literal["csv", "text", "json", "jsonl", "xlsx", "parquet"]
+Kind = Literal["csv", "text", "json", "jsonl", "xlsx", "parquet", "tagged", "documents"]
 
 MAX_ROW_BYTES: Final = 32 << 20
 """The maximum size of a line, CSV field or JSON row. It bounds what a reader holds in memory at once."""
@@ -13,11 +13,20 @@ ROW_TOO_LONG: Final = f"the row is longer than {MAX_ROW_BYTES >> 20} MiB"
 
 
 class Row(msgspec.Struct, frozen=True, gc=False):
-    """One data row. `number` counts data rows from 1. `line` is the 1-based line on which it starts, or 0 if none."""
+    """One data row.
+
+    Attributes:
+        number: counts data rows from 1.
+        line: the 1-based line on which it starts, or 0 if none.
+        extra: why the row is probably not meant as data, as a key of `EXTRA_ROWS`; otherwise "".
+        failure: why a wanted value could not be read, so that the row must not be sent; otherwise "".
+    """
 
     number: int
     line: int
     values: dict[str, Any]
+    extra: str = ""
+    failure: str = ""
 
     @property
     def place(self) -> str:
@@ -33,12 +42,14 @@ class Findings:
         adjusted: the topics that make the rows differ from a literal reading. They are part of a batch's key, so that
             results are never matched with other rows than their own. Do not rename them.
         blank_rows: the numbers of the rows that have no text for their prompt.
+        failed_rows: the numbers of the rows that fail without being sent.
     """
 
     def __init__(self) -> None:
         self.notes: dict[str, str] = {}
         self.adjusted: set[str] = set()
         self.blank_rows: set[int] = set()
+        self.failed_rows: set[int] = set()
 
     def add(self, topic: str, note: str, *, adjusts: bool = False) -> None:
         """Record a note, replacing an earlier one on the same topic."""

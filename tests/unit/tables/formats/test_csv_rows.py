@@ -142,20 +142,11 @@ def test_an_empty_value_in_a_single_column_is_a_row() -> None:
     assert values_of(b'text\n""\n\na\n', "csv") == [{"text": ""}, {"text": "a"}]
 
 
-@pytest.mark.parametrize(
-    "header, reason",
-    [
-        (b"id,,text", "column 2 of the header has no name"),
-        (b"id, \t,", "column 2 of the header has no name"),
-        (b'""', "column 1 of the header has no name"),
-        (b"id,text,id", "the header has 2 columns named 'id'"),
-    ],
-)
-def test_a_header_without_or_with_equal_names_is_refused(header: bytes, reason: str) -> None:
-    error = refusal(b"\n" + header + b"\n1,2,3\n", "csv")
+def test_a_header_without_any_name_is_refused() -> None:
+    error = refusal(b'\n""\n1,2,3\n', "csv")
 
     assert error.where == "line 2"
-    assert reason in error.reason
+    assert "column 1 of the header has no name" in error.reason
 
 
 @given(st.integers(0, 20), cuts)

@@ -74,13 +74,17 @@ class RowSelection(msgspec.Struct, frozen=True):
 
 
 class InputEntry(msgspec.Struct, frozen=True, gc=False):
-    """A row ready to become a task: its number, its line, its id in the results, its arguments and its columns."""
+    """A row ready to become a task: its number, its line, its id in the results, its arguments and its columns.
+
+    A row with a `failure` has no arguments, and fails for that reason without a call.
+    """
 
     number: int
     line: int
     id: str | int
     arguments: dict[str, Any]
     columns: dict[str, Any] = {}
+    failure: str = ""
 
 
 class CheckedInput(msgspec.Struct, frozen=True):
@@ -129,41 +133,63 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
     Raises:
         InputError: a column or id is missing, the arguments do not match the handler, or they are too large.
     """
-    source, id_column, mapping = selection.source, selection.id_column, selection.mapping
-    required, accepted, cells = selection.required, selection.accepted, selection.cells
-    if mapping.pairs:
-        _check_arguments(mapping, selection)
+    source, id_column = selection.source, selection.id_column
+    if selection.mapping.pairs:
+        _check_arguments(selection.mapping, selection)
     encode = msgspec.json.Encoder().encode_into
     payload = bytearray()
     left_out = {id_column}
     placeholders = stage_columns(selection.then_prompts.values())
+    attachments = selection.attachments
     for row in islice(rows, selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
-        if selection.prompts is not None:
-            arguments = _prompt_arguments(row, selection.prompts, selection, findings)
-        elif mapping.pairs:
-            arguments = mapping.apply(row, source=source)
-        else:
-            arguments = row.values
-            if accepted is not None and not arguments.keys() <= accepted:
-                arguments = {name: value for name, value in arguments.items() if name in accepted}
-                if len(row.values) - len(arguments) > (id_column is not None and id_column not in accepted):
-                    _leave_out(row, selection, left_out, findings)
-            if not arguments.keys() >= required:
-                lacking = min(required - arguments.keys())
-                hint = "; use " + option("mapping", "COLUMN", key=lacking) + " to choose one"
-                raise missing_column(row, lacking, source, hint)
-        _check_placeholders(placeholders, row, source)
-        if cells is not None:
-            arguments = _typed(arguments, cells, row, selection)
-        columns = row.values
-        if selection.attachments is not None:
-            arguments = selection.attachments.attach(row, arguments, findings)
-            columns = selection.attachments.without_content(columns)
-        _note_blank(row, arguments, selection.prompts, findings)
-        encode(arguments, payload)
-        _check_size(payload, row, selection)
-        yield InputEntry(row.number, row.line, identity, arguments, columns)
+        columns, failure = row.values, row.failure
+        if not failure:
+            arguments = _arguments(row, selection, left_out, findings)
+            _check_placeholders(placeholders, row, source)
+            try:
+                if attachments is not None:
+                    arguments = attachments.attach(row, arguments, findings)
+                    columns = attachments.without_content(columns)
+                encode(arguments, payload)
+                _check_size(payload, row, selection)
+            except InputError as error:
+                if selection.kind != "documents":
+                    raise
+                failure = error.reason
+            else:
+                _note_blank(row, arguments, selection.prompts, findings)
+                yield InputEntry(row.number, row.line, identity, arguments, columns)
+                continue
+        if findings is not None:
+            findings.failed_rows.add(row.number)
+        yield InputEntry(row.number, row.line, identity, {}, columns, failure)
+
+
+def _arguments(
+    row: Row, selection: RowSelection, left_out: set[str | None], findings: Findings | None
+) -> dict[str, Any]:
+    source, id_column, required, accepted = (
+        selection.source,
+        selection.id_column,
+        selection.required,
+        selection.accepted,
+    )
+    if selection.prompts is not None:
+        arguments = _prompt_arguments(row, selection.prompts, selection, findings)
+    elif selection.mapping.pairs:
+        arguments = selection.mapping.apply(row, source=source)
+    else:
+        arguments = row.values
+        if accepted is not None and not arguments.keys() <= accepted:
+            arguments = {name: value for name, value in arguments.items() if name in accepted}
+            if len(row.values) - len(arguments) > (id_column is not None and id_column not in accepted):
+                _leave_out(row, selection, left_out, findings)
+        if not arguments.keys() >= required:
+            lacking = min(required - arguments.keys())
+            hint = "; use " + option("mapping", "COLUMN", key=lacking) + " to choose one"
+            raise missing_column(row, lacking, source, hint)
+    return arguments if selection.cells is None else _typed(arguments, selection.cells, row, selection)
 
 
 def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findings: Findings | None = None) -> int:

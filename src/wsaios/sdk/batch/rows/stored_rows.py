@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL
-from wsaios.scheduler.planning.rendering import ARGUMENTS, row_with_arguments
+from wsaios.scheduler.planning.rendering import ARGUMENTS, row_with_arguments, unreadable_row
 from wsaios.scheduler.planning.template import template_of
 from wsaios.sdk.batch.rows.reader import InputEntry, RowSelection
 
@@ -45,6 +45,10 @@ def stored_rows(found: Iterable[InputEntry], selection: RowSelection) -> Iterato
     }
     for entry in found:
         columns, arguments = entry.columns, entry.arguments
+        if entry.failure:
+            least = {name: value for name, value in columns.items() if name == selection.id_column}
+            yield _storable(unreadable_row(columns, entry.failure)) or unreadable_row(least, entry.failure)
+            continue
         # A spreadsheet's numbers enter a prompt as Python writes them, which can differ from JSON.
         renders = template is not None and (selection.kind != "xlsx" or template.render(columns) in arguments.values())
         if renders and ARGUMENTS not in columns:
