@@ -11,7 +11,8 @@ FormatOption = Annotated[
     typer.Option(
         "--format",
         metavar="FORMAT",
-        help="Input format: csv, tsv, text (one value a line), json, jsonl, xlsx, parquet, or tagged (PubMed, RIS).",
+        help="Input format: csv, tsv, text (one value a line), json, jsonl, xlsx, parquet, tagged (PubMed, RIS), "
+        "or documents (one row a file).",
         rich_help_panel=_PANEL,
     ),
 ]

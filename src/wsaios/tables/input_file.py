@@ -32,6 +32,10 @@ class InputFile(Source):
         if not self.size_bytes:
             raise InputError(self.name, "", "the file is empty")
 
+    def attachment_folders(self, working: Path) -> list[Path]:
+        """Return the working directory and the file's own folder."""
+        return [working, self.path.parent]
+
 
 def _check_path(path: Path, source: str) -> None:
     if not is_text(str(path)):
@@ -45,11 +49,6 @@ def _check_path(path: Path, source: str) -> None:
     if not stat.S_ISREG(mode):
         what = "a folder" if stat.S_ISDIR(mode) else "not a regular file"
         raise InputError(source, "", f"this is {what}; name a file, or - for standard input")
-
-
-def open_source(name: str) -> Source:
-    """Return the source that a user has named. Raises `InputError` if it cannot be read."""
-    return InputFile(name)
 
 
 def is_text(name: str) -> bool:

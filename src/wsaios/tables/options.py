@@ -9,7 +9,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.tables.formats.extra_rows import EXTRA_ROWS
 
-FORMATS: Final = ("csv", "tsv", "text", "json", "jsonl", "xlsx", "parquet", "tagged")
+FORMATS: Final = ("csv", "tsv", "text", "json", "jsonl", "xlsx", "parquet", "tagged", "documents")
 _FORMAT_ALIASES: Final = {"txt": "text", "ndjson": "jsonl"}
 _DELIMITER_NAMES: Final = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": ";"}
 

@@ -3,18 +3,17 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import date, datetime, time
-from typing import Any, Final
+from typing import Any
 
 from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.table import Table
 
-TYPED_KINDS: Final = ("parquet", "xlsx")
 Take = Callable[[Sequence[int]], dict[str, Any]]
 """Returns each column's values in the rows with these numbers, as an Arrow array or a list. The numbers only rise."""
 
 
 class Originals:
-    """The typed columns of an input of one of the `TYPED_KINDS`.
+    """The typed columns of an input that `has_types`.
 
     Args:
         table: The input.

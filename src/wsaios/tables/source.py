@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.kernel.errors import InputError
 from wsaios.tables.content import Content
+from wsaios.tables.formats.extra_rows import ROW_COLUMN
 from wsaios.tables.formats.rows import Row
 from wsaios.tables.options import TableOptions
 from wsaios.tables.table import Table
@@ -24,9 +25,11 @@ class Source:
         size_bytes: Their number, for the progress of reading; 0 if there are no rows.
         is_whole: Whether its table has all of its columns.
         max_bytes: The most that its content may expand to; None for the readers' own limits.
+        can_reopen: Whether a later command finds the same rows at `path`. If not, the batch stores their columns.
     """
 
     is_whole = True
+    can_reopen = True
     max_bytes: int | None = None
 
     def __init__(self, name: str, path: Path, content: Content) -> None:
@@ -36,6 +39,14 @@ class Source:
     def digest(self) -> str:
         """Return the hex SHA-256 of what it holds now. It is part of a batch's key."""
         return self.content.digest()
+
+    def id_column(self, options: TableOptions, wanted: Sequence[str]) -> str | None:  # noqa: ARG002  # for subclasses
+        """Return the column that identifies the rows if the user names none, or None if their numbers do."""
+        return ROW_COLUMN if options.skipped else None
+
+    def attachment_folders(self, working: Path) -> list[Path]:
+        """Return where the relative paths in its rows start, given the working directory."""
+        return [working]
 
     def table(
         self,

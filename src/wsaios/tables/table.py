@@ -27,7 +27,7 @@ from wsaios.tables.formats.tagged_records import tag_style, tagged_rows
 from wsaios.tables.options import DETECT, FORMATS, TableOptions
 
 MAX_DOCUMENT_BYTES: Final = 256 << 20
-_SUFFIXES: Final = {f".{name}": name for name in FORMATS} | {
+SUFFIXES: Final = {f".{name}": name for name in FORMATS if name not in {"tagged", "documents"}} | {
     ".txt": "txt",
     ".tab": "tsv",
     ".ndjson": "jsonl",
@@ -48,6 +48,7 @@ _UNSUPPORTED: Final = {
     b"\x28\xb5\x2f\xfd": "this is compressed with zstd; decompress it, or use gzip",
 }
 _JSON_START: Final = re.compile(rb'\s*(?:\{\s*(?:["}]|$)|\[\s*[\[{\]])')
+TYPED_KINDS: Final = ("parquet", "xlsx")
 _SAMPLE_BYTES: Final = 1 << 16
 
 
@@ -62,6 +63,7 @@ class Table:
         decimal_comma: whether text such as ``1,300`` has a decimal comma.
         findings: what was detected or skipped. It is complete once all rows have been read.
         only: if set, the numbers of the only rows to yield.
+        always_kept: the columns that a results file gets in any case.
     """
 
     def __init__(
@@ -73,6 +75,7 @@ class Table:
         text_column: str = "prompt",
         *,
         max_bytes: int | None = None,
+        is_part: bool = False,
     ) -> None:
         """Detect how the table is written.
 
@@ -84,6 +87,7 @@ class Table:
                 only in letter case or spaces get these names.
             text_column: the column that holds the lines of a text file.
             max_bytes: the most that a workbook or a Parquet file may expand to. A JSON object may have a quarter of it.
+            is_part: whether it is one of several tables, so that an option may be meant for the others.
 
         Raises:
             InvalidInput: an option is invalid.
@@ -94,6 +98,7 @@ class Table:
         self.options = options.checked()
         self.findings = Findings()
         self.is_document = False
+        self.always_kept: tuple[str, ...] = ()
         self.only: Sequence[int] | None = None
         self._content = origin if isinstance(origin, Content) else Content(origin, name)
         self.wanted = wanted
@@ -105,12 +110,22 @@ class Table:
         self._quotes = None if self.options.quoting is None else self.options.quoting == "standard"
         self.kind: Kind = self._detect()
         for each, (files, kinds) in _OPTION_KINDS.items():
-            if getattr(self.options, each) is not None and self.kind not in kinds:
+            if getattr(self.options, each) is not None and self.kinds.isdisjoint(kinds) and not is_part:
                 raise InvalidInput(option(each), f"applies only to {files}, and {name} is read as {self.kind}")
         decimal = self.options.decimal
         self.decimal_comma = self._layout.decimal_comma if decimal is None else decimal == ","
         if decimal is not None:
             self.findings.notes.pop("decimal", None)
+
+    @property
+    def kinds(self) -> set[Kind]:
+        """The formats of its files."""
+        return {self.kind}
+
+    @property
+    def has_types(self) -> bool:
+        """Whether `Originals` can read its columns with more types than JSON has."""
+        return self.kind in TYPED_KINDS
 
     @property
     def notes(self) -> list[str]:
@@ -124,8 +139,8 @@ class Table:
             InputError: a malformed row is reached.
             MissingExtra: the library for the format is not installed.
         """
-        rows = self._all_rows(on_bytes)
-        if self.kind in {"csv", "xlsx"}:
+        rows = self.all_rows(on_bytes)
+        if self.kinds & {"csv", "xlsx"}:
             rows = without_skipped(rows, self.name, self.options.skipped, self.wanted, self.findings)
         if self.only is None:
             return rows
@@ -136,7 +151,8 @@ class Table:
     def _whole_layout(self) -> CsvLayout:
         return completed_layout(self._chunks, self.name, self._layout, self.findings, quotes=self._quotes)
 
-    def _all_rows(self, on_bytes: OnBytes | None) -> Iterator[Row]:
+    def all_rows(self, on_bytes: OnBytes | None = None) -> Iterator[Row]:
+        """Yield the rows as `rows` does, but also those that `only` and the option `skip` leave out."""
         if self.kind == "csv":
             return csv_rows(self._chunks(on_bytes), self.name, self._whole_layout, self.wanted, self.findings)
         if self.kind == "text":
@@ -182,7 +198,9 @@ class Table:
 
     def _detect(self) -> Kind:
         given = self.options.format
-        named = given or _SUFFIXES.get(PurePath(self.name.lower().removesuffix(".gz")).suffix)
+        if given == "documents":
+            raise InvalidInput(option("format"), "documents can only be read from files that a batch names")
+        named = given or SUFFIXES.get(PurePath(self.name.lower().removesuffix(".gz")).suffix)
         with self._content.open() as stream:
             start = stream.read(8)
         if given == "xlsx" or (given is None and start.startswith(b"PK\x03\x04")):

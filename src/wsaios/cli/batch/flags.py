@@ -23,10 +23,11 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
     """The values as they were typed. A field with the name of one of the request's options gives that option."""
 
     source: Annotated[
-        str,
+        list[str],
         typer.Argument(
-            metavar="INPUT",
-            help="A CSV, TSV, text, JSON, JSONL, .xlsx or Parquet file, also gzipped, or - for standard input.",
+            metavar="INPUT...",
+            help="A CSV, TSV, text, JSON, JSONL, .xlsx or Parquet file, or - for standard input. Also several tables "
+            "or documents, a folder, a pattern, or an address such as s3://bucket/file.csv.",
         ),
     ]
     out: Annotated[

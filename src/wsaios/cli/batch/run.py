@@ -39,6 +39,7 @@ from wsaios.sdk.progress.eta import speed
 from wsaios.sdk.trial.report import trial_lines
 from wsaios.sdk.working_dir import ledger_from
 from wsaios.system import signals
+from wsaios.tables.files.opening import label_of
 from wsaios.tables.formats.mapping import ColumnMapping
 
 _BEFORE_RESUMING: Final = {
@@ -177,7 +178,8 @@ def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_j
 
 def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     """Yield the summary lines: row counts, output files and what to do next."""
-    source, suffix = Path(request.source).name, spell(request.rerun_suffix(accepted=bool(summary.id)), flag_spelling)
+    source, suffix = label_of(request.source), spell(request.rerun_suffix(accepted=bool(summary.id)), flag_spelling)
+    source = Path(source).name or source
     name = f"{summary.id} of {source}" if summary.id else source
     counts = [(word, getattr(summary, word)) for word in ("succeeded", "failed", "cancelled", "expired", "lost")]
     parts = ", ".join(f"{count:,} {word}" for word, count in counts if count or word in {"succeeded", "failed"})

@@ -31,14 +31,14 @@ _OWN: Final = (
 
 def _fields() -> list[Any]:
     hints = get_type_hints(RunFlags, include_extras=True)
-    source = typer.Argument(metavar="INPUT", help="A CSV, TSV, text, JSON, JSONL, .xlsx or Parquet file.")
+    source = typer.Argument(metavar="INPUT...", help="Tables or documents, named as for batch run.")
     overwrite = typer.Option("--overwrite", help="Replace an --out or --report file that was edited or is another's.")
     own = [
         (name, Annotated[kind | None, typer.Option("--" + name.replace("_", "-"), metavar=metavar, help=text)], None)
         for name, kind, metavar, text in _OWN
     ]
-    shared = [(name, hints[name], getattr(RunFlags(source=""), name)) for name in _SHARED]
-    return [("source", Annotated[str, source]), *own, ("overwrite", Annotated[bool, overwrite], False), *shared]
+    shared = [(name, hints[name], getattr(RunFlags(source=[]), name)) for name in _SHARED]
+    return [("source", Annotated[list[str], source]), *own, ("overwrite", Annotated[bool, overwrite], False), *shared]
 
 
 def _compare(flags: Any) -> None:

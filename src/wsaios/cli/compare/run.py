@@ -16,14 +16,17 @@ from wsaios.cli.terminal.output import print_json, print_lines, printable
 from wsaios.kernel.message import Option, spell
 from wsaios.sdk.compare.function import run_comparison
 from wsaios.system import shell, signals
+from wsaios.tables.files.addresses import without_credentials
+from wsaios.tables.files.listing import WILDCARD
+from wsaios.tables.files.opening import Named, NamedInput, names_of
 
 
 def run_compare(flags: dict[str, Any]) -> None:
     """Compare the candidates that these flags describe."""
-    source, as_json = flags.pop("source"), flags.pop("as_json")
+    source, as_json = tuple(flags.pop("source")), flags.pop("as_json")
     START_UP.finish()
     with signals.handling(lambda *_: sys.exit(TERMINATED), signals.TERMINATE), reporting_errors(as_json=as_json):
-        result = run_comparison(source, flags, flag_spelling)
+        result = run_comparison(NamedInput(source), flags, flag_spelling)
     chosen = result.recommended or result.leader
     command = None if chosen is None else full_run_command(source, chosen.options)
     if as_json:
@@ -38,12 +41,14 @@ def run_compare(flags: dict[str, Any]) -> None:
                 print_lines(["PowerShell before 7.3 drops the double quotes; there, use --prompt-file and wsaios.toml"])
 
 
-def full_run_command(source: str, options: Mapping[str, Any]) -> str:
+def full_run_command(source: Named, options: Mapping[str, Any]) -> str:
     """Return the command that runs one candidate on all rows, and writes a file that does not exist yet."""
-    words = ["wsaios", "batch", "run", f"./{source}" if source.startswith("-") else source]
+    inputs = [without_credentials(each) for each in names_of(source)]
+    words = ["wsaios", "batch", "run", *(f"./{each}" if each.startswith("-") else each for each in inputs)]
+    stem = WILDCARD.sub("", Path(inputs[0]).stem).strip("-_") or "all"
     for name, value in options.items():
         for each in value if isinstance(value, list | tuple) else [value]:
             words += [flag_spelling(Option(name)), str(each)]
-    names = (f"{Path(source).stem}-results{f'-{number}' if number > 1 else ''}.csv" for number in count(1))
+    names = (f"{stem}-results{f'-{number}' if number > 1 else ''}.csv" for number in count(1))
     words += ["--out", next(name for name in names if not Path(name).exists())]
     return " ".join(map(shell.quote, words))

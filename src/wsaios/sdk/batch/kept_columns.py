@@ -10,9 +10,10 @@ from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection
-from wsaios.tables.originals import TYPED_KINDS, Originals, python_values
+from wsaios.tables.originals import Originals, python_values
 from wsaios.tables.output.layout import INPUT_PREFIX, RESULT_COLUMNS, free_name, free_names
 from wsaios.tables.source import InputTable
+from wsaios.tables.table import TYPED_KINDS
 
 
 class KeptColumns:
@@ -21,27 +22,31 @@ class KeptColumns:
     `originals` has their own types, if both the input and the results have a format with more types than JSON.
     """
 
-    def __init__(self, table: InputTable, selection: RowSelection, checked: CheckedInput, out: str = "") -> None:
+    def __init__(
+        self, table: InputTable, selection: RowSelection, checked: CheckedInput, out: str = "", *, keep_all: bool = True
+    ) -> None:
         """Read the input to find its columns. `out` is the name of the results file.
+
+        Without `keep_all`, only the table's `always_kept` columns are kept.
 
         Raises:
             InputError: a column is named ``result``, or the input has changed since it was checked.
         """
         self._table = table
         self._count = checked.rows
-        found: dict[str, None] = {}
-        for row in table.verified_rows(self._count):
+        found = dict.fromkeys(table.always_kept)
+        for row in table.verified_rows(self._count) if keep_all else ():
             if "result" in row.values:
                 flag = option("keep_columns")
                 reason = flag + " cannot keep the column 'result', because the results have one of that name"
                 raise InputError(table.name, row.place, reason + "; rename the column, or omit " + flag)
             found.update(dict.fromkeys(row.values))
         if selection.id_column == "id":
-            del found["id"]
+            found.pop("id", None)
         # Refusing a column `id` would send the user to `id_column`, which makes another batch and runs every row again.
         self._names = free_names(found, RESULT_COLUMNS, INPUT_PREFIX)
         self.names = tuple(self._names.values())
-        is_typed = table.kind in TYPED_KINDS and Path(out).suffix.lower()[1:] in TYPED_KINDS
+        is_typed = table.has_types and Path(out).suffix.lower()[1:] in TYPED_KINDS
         self.originals = Originals(table, self._names, free_name("row", self.names, "$")) if is_typed else None
 
     def values(self) -> Iterator[dict[str, Any]]:
@@ -59,7 +64,7 @@ class KeptColumns:
 def typed_rows(table: InputTable, count: int) -> list[dict[str, Any]]:
     """Return the first `count` rows, with the values of a Parquet file or a workbook in their own types."""
     rows = [dict(row.values) for row in table.verified_rows(count)]
-    if rows and table.kind in TYPED_KINDS:
+    if rows and table.has_types:
         with Originals(table, {name: name for name in rows[0]}, "").reader() as take:
             for name, column in take(table.only or range(1, count + 1)).items():
                 for row, value in zip(rows, python_values(column), strict=True):

@@ -1,5 +1,6 @@
 """Plan a ``batch run``: validate its options and its whole input before anything is created."""
 
+import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
 from pathlib import Path
@@ -44,7 +45,7 @@ from wsaios.sdk.batch.plan_identity import key_of, model_fingerprints, revisions
 from wsaios.sdk.batch.plan_trial import plan_trial
 from wsaios.sdk.batch.prompts import prompts_of
 from wsaios.sdk.batch.request import BatchRequest, check_combination
-from wsaios.sdk.batch.result_files import Paths
+from wsaios.sdk.batch.result_files import Paths, errors_beside
 from wsaios.sdk.batch.result_reader import Ask, ResultReader, RowId
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
@@ -56,8 +57,8 @@ from wsaios.sdk.registry import Registry
 from wsaios.sdk.trial.report import EXAMPLES, TrialResults, input_text
 from wsaios.sdk.trial.trial import INPUT_ROWS, SAMPLE, Trial
 from wsaios.tables.content import OnBytes
+from wsaios.tables.files.opening import open_source
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
-from wsaios.tables.input_file import open_source
 from wsaios.tables.output.layout import ResultLayout
 from wsaios.tables.source import InputTable, Source
 
@@ -212,18 +213,21 @@ class BatchPlan(msgspec.Struct, frozen=True):
         }
 
     def arguments(self) -> Iterator[Mapping[str, object]]:
-        """Yield the arguments of every row, in order.
+        """Yield the arguments of every row that makes a call, in order.
 
         Raises:
             InputError: the file has changed since it was validated.
         """
         for entry in entries(self.table.rows(), self.intake):
-            yield entry.arguments
+            if not entry.failure:
+                yield entry.arguments
         self.table.verify(self.checked.digest)
 
     def definition(self) -> dict[str, Any]:
         """Return the options to submit with `rows`, which say what each row asks. None are needed for plain calls."""
         request, others = self.request, self.request.identity(BatchOptions)
+        if self.table.findings.failed_rows or not (self.file.can_reopen or self.openai_format):
+            others["store_columns"] = True
         plain = self.openai_format or (request.model is None and not self.intake.then_prompts)
         return {} if plain and not others else definition_options(self.intake, request.then) | others
 
@@ -285,7 +289,7 @@ def prepare(
         UnknownHandler, UnknownModel, MissingExtra: a handler or model is not available.
     """
     given = supplied or Supplied(writes_file=True)
-    file = given.rows or open_source(request.source)
+    file = given.rows or source_of(request)
     request, lines = with_request_lines(request, file, is_upload=given.registry is not None)
     check_combination(request)
     columns = ColumnMapping(tuple(request.mapping.items()))
@@ -298,7 +302,8 @@ def prepare(
     handlers, models, specs = registry.handlers, registry.models, tuple(registry.specs.values())
     then_prompts = stage_prompts(request.then_prompt or (), request.then)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
-    attachments = given.attachments or _attachments(request, file, folder, models, from_file=given.rows is None)
+    request, wanted = _with_own_ids(request, file, wanted)
+    attachments = given.attachments or _attachments(request, file, folder, models)
     wanted = tuple(dict.fromkeys((*wanted, *request.attach)))
     on_size(file.size_bytes)
     only_wanted = bool(columns.pairs) or (accepted is not None if prompts is None else prompts.template is not None)
@@ -328,8 +333,8 @@ def prepare(
         for note in table.notes:
             on_note(note)
     kept = (
-        KeptColumns(table, intake, checked, "" if paths is None else paths.results.name)
-        if request.keep_columns
+        KeptColumns(table, intake, checked, "" if paths is None else paths.results.name, keep_all=request.keep_columns)
+        if request.keep_columns or table.always_kept
         else None
     )
     inputs, names_model = () if kept is None else kept.names, bool(request.cheap_handlers)
@@ -422,6 +427,12 @@ def handler_options(plan: BatchPlan, name: str) -> dict[str, Any]:
     return attempt_options(request) | (limit_options(request, plan.models) if name == request.callee else {})
 
 
+def source_of(request: BatchRequest) -> Source:
+    """Open the input that a request names, without its own output files. Raises as `open_source` does."""
+    results = Path(os.path.realpath(request.out))
+    return open_source(request.source, request.reading, (results, errors_beside(results)) if results.name else ())
+
+
 def _paths(request: BatchRequest, file: Source) -> Paths:
     paths = Paths.of(request.out)
     if file.path.resolve() in {paths.results, paths.errors}:
@@ -456,13 +467,10 @@ def _prompts(request: BatchRequest, models: Models, lines: RequestLines | None) 
     return None
 
 
-def _attachments(
-    request: BatchRequest, file: Source, folder: Path, models: Models, *, from_file: bool
-) -> Attachments | None:
+def _attachments(request: BatchRequest, file: Source, folder: Path, models: Models) -> Attachments | None:
     if not request.attach:
         return None
-    folders = [folder, file.path.parent] if from_file else [folder]
-    return Attachments(request.attach, file.name, folders, models.config.payloads.model_bytes)
+    return Attachments(request.attach, file.name, file.attachment_folders(folder), models.config.payloads.model_bytes)
 
 
 def _cells(handler: Handler, *, spreadsheet: bool) -> TypedCells | None:

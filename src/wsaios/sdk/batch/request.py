@@ -62,7 +62,7 @@ def _timeout(field: str, value: object) -> float:
 class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     """The options of one run. It needs either `handler` or `model`, unless the input's lines name the model."""
 
-    source: str
+    source: str | tuple[str, ...]
     out: str
     reading: TableOptions = TableOptions()
     config: str | None = None

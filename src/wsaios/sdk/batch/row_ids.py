@@ -11,9 +11,9 @@ from wsaios.sdk.batch.result_reader import RowId
 from wsaios.sdk.batch.rows.reader import text_column
 from wsaios.sdk.trial.trial import SAMPLE
 from wsaios.tables.formats.mapping import row_id
-from wsaios.tables.input_file import STANDARD_INPUT, open_source
+from wsaios.tables.input_file import STANDARD_INPUT, InputFile
 from wsaios.tables.options import TableOptions
-from wsaios.tables.originals import TYPED_KINDS, Originals
+from wsaios.tables.originals import Originals
 
 
 class OriginalInput:
@@ -31,7 +31,7 @@ class OriginalInput:
         self.id_column = column if isinstance(column, str) else None
         options = msgspec.convert(meta.get("reading") or {}, TableOptions)
         wanted = meta.get("wanted", [] if self.id_column is None else [self.id_column])
-        self._table = open_source(self._source).table(options, wanted, text_column(wanted, self.id_column))
+        self._table = InputFile(self._source).table(options, wanted, text_column(wanted, self.id_column))
         self._table.verify(str(meta.get("digest")))
         self._table.only = meta.get(SAMPLE)
         self._count = count
@@ -43,7 +43,7 @@ class OriginalInput:
 
     def originals(self, names: Mapping[str, str], row_key: str) -> Originals | None:
         """Return the columns with their own types, or None if the file's format has only those of JSON."""
-        return Originals(self._table, names, row_key) if self._table.kind in TYPED_KINDS else None
+        return Originals(self._table, names, row_key) if self._table.has_types else None
 
     def rows(self) -> Iterator[tuple[RowId, Mapping[str, Any]]]:
         """Yield the id and the values of each row. Without an id column, the id is the row's number.

@@ -15,6 +15,7 @@ from wsaios.sdk.compare.findings import side_by_side
 from wsaios.sdk.compare.report import Comparison, page
 from wsaios.sdk.compare.rounds import Rounds
 from wsaios.system import files
+from wsaios.tables.files.opening import names_of
 from wsaios.tables.output.formats import check_extension, writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
 from wsaios.tables.output.table import Table
@@ -60,7 +61,7 @@ def _paths(rounds: Rounds) -> dict[str, Path]:
     """Return the files that are asked for, by option. Raise an error if one cannot be written."""
     named = {"out": rounds.options.out, "report": rounds.options.report}
     paths = {name: Path(path) for name, path in named.items() if path is not None}
-    taken = {os.path.realpath(rounds.request.source)}
+    taken = set(map(os.path.realpath, names_of(rounds.request.source)))
     for name, path in paths.items():
         if os.path.realpath(path) in taken:
             raise InvalidInput(option(name), f"{path} is the input or the other output; name another file")

@@ -1,6 +1,5 @@
 """`wsaios.compare`, which the command ``wsaios compare`` also runs."""
 
-import os
 import sys
 from collections.abc import Mapping
 from typing import Any
@@ -17,6 +16,7 @@ from wsaios.sdk.map_function import in_background
 from wsaios.sdk.progress.displays import LineProgress, SilentProgress
 from wsaios.sdk.progress.notebook import notebook_progress
 from wsaios.sdk.progress.streams import try_write
+from wsaios.tables.files.opening import named_in
 from wsaios.tables.options import TableOptions
 
 
@@ -56,7 +56,7 @@ class _Notes(SilentProgress):
 
 def run_comparison(data: Any, options: Mapping[str, Any], spelling: Spelling) -> Comparison:
     """Do what `compare` does, and name options in this `spelling`."""
-    source = os.fsdecode(data) if isinstance(data, str | os.PathLike) else None
+    source = named_in(data)
     own, candidates = parse_comparison(source or "", options)
     for name in TableOptions.__struct_fields__:
         if source is None and options.get(name) is not None:

@@ -13,6 +13,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.scheduler.planning.batch_options import Rule, check_options, number, text
 from wsaios.sdk.map.options import MapCall, parse
+from wsaios.tables.files.opening import Named, names_of
 from wsaios.tables.input_file import STANDARD_INPUT
 from wsaios.tables.options import TableOptions
 
@@ -46,7 +47,7 @@ class Candidate(msgspec.Struct, frozen=True):
     call: MapCall
 
 
-def parse_comparison(source: str, options: Mapping[str, Any]) -> tuple[CompareOptions, list[Candidate]]:
+def parse_comparison(source: Named, options: Mapping[str, Any]) -> tuple[CompareOptions, list[Candidate]]:
     """Return the options, and a candidate for each combination of a model and a prompt. None counts as not given.
 
     Raises:
@@ -55,7 +56,7 @@ def parse_comparison(source: str, options: Mapping[str, Any]) -> tuple[CompareOp
     given = {name: _plain(value) for name, value in options.items() if value is not None}
     for name in given.keys() - {*FOR_FULL_RUN, *_ONLY_COMPARING, *_VARYING, *CompareOptions.__struct_fields__}:
         raise InvalidInput(option(name), "compare has no such option", code="unknown_option")
-    if source == STANDARD_INPUT:
+    if STANDARD_INPUT in names_of(source):
         raise InvalidInput("standard input", "a comparison reads its input in every round; save it as a file")
     for name in () if "expect" in given else given.keys() & {"tolerance", "confidence"}:
         raise InvalidInput(option(name), "applies only with " + option("expect"), code="no_effect")

@@ -1,6 +1,5 @@
 """One call of `map`: plan the batch, run it on a scheduler, and return the rows."""
 
-import os
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
@@ -34,6 +33,7 @@ from wsaios.sdk.map.results import Results, replaced_beside, result_column
 from wsaios.sdk.progress.displays import SilentProgress, progress_for
 from wsaios.sdk.progress.notebook import notebook_progress
 from wsaios.sdk.trial.report import trial_lines
+from wsaios.tables.files.opening import named_in
 from wsaios.tables.formats.header import folded
 from wsaios.tables.options import TableOptions
 
@@ -62,8 +62,9 @@ class MapJob:
 
     def __init__(self, data: object, options: Mapping[str, Any]) -> None:
         """Validate the kind of input and the options. Raises `InvalidInput`."""
-        is_path = isinstance(data, str | os.PathLike)
-        self.call = parse(os.fsdecode(data) if isinstance(data, str | os.PathLike) else "", options)
+        named = named_in(data)
+        is_path = named is not None
+        self.call = parse(named or "", options)
         for name, spelled in self.call.given.items():
             if name in TableOptions.__struct_fields__ and not is_path:
                 raise no_effect(spelled, "applies only to a file")

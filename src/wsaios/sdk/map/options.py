@@ -59,7 +59,7 @@ class MapCall(msgspec.Struct, frozen=True):
     given: dict[str, str]
 
 
-def parse(source: str, options: Mapping[str, Any]) -> MapCall:
+def parse(source: str | tuple[str, ...], options: Mapping[str, Any]) -> MapCall:
     """Return the call that these keyword arguments describe. None counts as not given.
 
     Raises:

@@ -13,13 +13,12 @@ from wsaios.ledger.ownership import Holder
 from wsaios.scheduler.api.requests import A, BatchResume, Request, Responder, WrittenFilesOf
 from wsaios.scheduler.planning.batch_options import declared
 from wsaios.sdk.batch.driver import BatchListener, CommandHost
-from wsaios.sdk.batch.plan import BatchPlan, with_request_lines
+from wsaios.sdk.batch.plan import BatchPlan, source_of, with_request_lines
 from wsaios.sdk.batch.request import BatchRequest, check_combination
 from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.map.options import MapCall, RunOptions
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.map import RemoteScheduler
-from wsaios.tables.input_file import open_source
 
 
 class RunningScheduler(RemoteScheduler, CommandHost):
@@ -38,7 +37,7 @@ class RunningScheduler(RemoteScheduler, CommandHost):
         given = [name for name in ("config", *declared(BatchRequest)) if getattr(request, name)]
         given += ["grace_s"] if self._has_grace else []
         # In the OpenAI Batch format, the input names the model.
-        file = open_source(request.source) if request.model is None and request.handler is None else None
+        file = source_of(request) if request.model is None and request.handler is None else None
         named = request if file is None else with_request_lines(request, file)[0]
         check_combination(named)
         _, supplied = await self.stand_ins(MapCall(named, RunOptions(), {}, {name: name for name in given}))

@@ -6,6 +6,8 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from msgspec.structs import replace
+
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import ANY_VALUE, option
@@ -113,7 +115,7 @@ def with_wanted_keys(rows: Iterable[Row], wanted: Collection[str], findings: Fin
             known.update(name for name in row.values if folded(name) not in forms)
         renamed = wanted_names(row.values, wanted)
         _note_names(renamed, findings)
-        yield Row(row.number, row.line, {renamed.get(name, name): value for name, value in row.values.items()})
+        yield replace(row, values={renamed.get(name, name): value for name, value in row.values.items()})
 
 
 def _note_names(renamed: dict[str, str], findings: Findings, *, adjusts: bool = False) -> None:

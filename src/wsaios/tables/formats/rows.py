@@ -20,6 +20,7 @@ class Row(msgspec.Struct, frozen=True, gc=False):
         line: the 1-based line on which it starts, or 0 if none.
         extra: why the row is probably not meant as data, as a key of `EXTRA_ROWS`; otherwise "".
         failure: why a wanted value could not be read, so that the row must not be sent; otherwise "".
+        file: the name of its file, if the input has several.
     """
 
     number: int
@@ -27,10 +28,13 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     values: dict[str, Any]
     extra: str = ""
     failure: str = ""
+    file: str = ""
 
     @property
     def place(self) -> str:
         """The row's location, for error messages."""
+        if self.file:
+            return f"{self.file}, line {self.line}" if self.line else f"{self.file}, row {self.number} of all"
         return f"row {self.number}, line {self.line}" if self.line else f"row {self.number}"
 
 

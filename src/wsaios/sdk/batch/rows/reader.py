@@ -143,7 +143,8 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
     attachments = selection.attachments
     for row in islice(rows, selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
-        columns, failure = row.values, row.failure
+        # An attached document needs no text.
+        columns, failure = row.values, "" if attachments is not None and selection.kind == "documents" else row.failure
         if not failure:
             arguments = _arguments(row, selection, left_out, findings)
             _check_placeholders(placeholders, row, source)
@@ -259,7 +260,7 @@ def _prompt_arguments(row: Row, prompts: Prompts, selection: RowSelection, findi
     if selection.kind == "xlsx":
         # A spreadsheet stores a prompt such as 2024 as a number.
         values = {name: value if type(value) is bool else str(value) for name, value in values.items()}
-    mapped = Row(row.number, row.line, values)
+    mapped = Row(row.number, row.line, values, file=row.file)
     if selection.mapping.pairs and findings is not None:
         prompts.note_unmapped(row, mapped, {column for _, column in selection.mapping.pairs}, findings)
     return prompts.arguments(mapped, selection.source, findings, decimal_comma=selection.decimal_comma)

@@ -1,0 +1,162 @@
+"""Extract the text of one document."""
+
+import io
+import logging
+import re
+import warnings
+import zipfile
+from collections.abc import Callable, Iterator
+from pathlib import PurePosixPath
+from typing import Any, Final
+
+from wsaios.kernel.errors import InputError, MissingExtra
+from wsaios.kernel.message import option
+from wsaios.tables.content import Content
+from wsaios.tables.encoding import as_utf8, detect_encoding
+from wsaios.tables.formats.chunks import as_text
+from wsaios.tables.formats.rows import Findings
+
+MAX_DOCUMENT_BYTES: Final = 64 << 20
+"""The limit on a document, both as it is stored and unpacked."""
+MAX_PAGES: Final = 5000
+TOO_LARGE: Final = f"the document is larger than {MAX_DOCUMENT_BYTES >> 20} MiB, as stored or unpacked; split it"
+_ATTACH: Final = "to send the file itself, add " + option("attach", "path")
+_IMAGES: Final = frozenset({".jpg", ".jpeg", ".png", ".gif", ".webp"})
+_TO_CONVERT: Final = frozenset({".doc", ".rtf", ".odt", ".ppt", ".pptx", ".epub", ".msg", ".tif", ".tiff", ".heic"})
+_HTML: Final = frozenset({".html", ".htm", ".xhtml"})
+DOCUMENT_SUFFIXES: Final = frozenset({".txt", ".md", ".markdown", ".pdf", ".docx", *_HTML, *_IMAGES, *_TO_CONVERT})
+_CHARSET: Final = re.compile(rb"<(?:meta|\?xml)[^>]{0,200}(?:charset|encoding)\s*=", re.IGNORECASE)
+_BLANK_LINES: Final = re.compile(r"\n\s*\n")
+
+
+def suffix_of(name: str) -> str:
+    """Return a file's extension in lower case, without ``.gz``."""
+    return PurePosixPath(name.lower().removesuffix(".gz")).suffix
+
+
+def document_text(content: Content, encoding: str | None, findings: Findings) -> str:
+    """Return the text of a document. `encoding` is that of plain text and HTML, or None to detect it.
+
+    Raises:
+        InputError: the document is unreadable or too large, or has no text.
+        MissingExtra: the library for its format is not installed.
+    """
+    name, suffix = content.name, suffix_of(content.name)
+    if suffix in _IMAGES:
+        raise InputError(name, "", "an image has no text; " + _ATTACH)
+    if suffix in _TO_CONVERT:
+        raise InputError(name, "", f"{suffix} files cannot be read; save it as PDF, .docx or text")
+    data = bytearray()
+    for chunk in content.chunks():
+        data += chunk
+        if len(data) > MAX_DOCUMENT_BYTES:
+            raise InputError(name, "", TOO_LARGE)
+    is_pdf = suffix == ".pdf" or data.startswith(b"%PDF-")
+    if is_pdf:
+        text = _parsed(_pdf_text, bytes(data), name, "PDF")
+    elif suffix == ".docx":
+        text = _parsed(_word_text, bytes(data), name, "Word")
+    elif suffix in _HTML:
+        is_declared = encoding is None and _CHARSET.search(data[:4096])
+        markup = bytes(data) if is_declared else _decoded(bytes(data), name, encoding, findings)
+        text = _parsed(_html_text, markup, name, "HTML")
+    else:
+        text = _decoded(bytes(data), name, encoding, findings)
+    if not text.strip():
+        raise InputError(name, "", "the PDF has no text, like a scan; " + _ATTACH if is_pdf else "the file has no text")
+    return text
+
+
+def _decoded(data: bytes, name: str, encoding: str | None, findings: Findings) -> str:
+    encoding = encoding or detect_encoding([data], name, findings)
+    text = as_text(b"".join(as_utf8([data], encoding, name)), name, 0, 1)
+    if "\0" in text:
+        raise InputError(name, "", "this is not a text file")
+    # A checkout on Windows has other line endings, and must not be paid for again.
+    return text.removeprefix("\ufeff").replace("\r\n", "\n")
+
+
+def _parsed(parse: Callable[[Any, str], str], data: bytes | str, name: str, kind: str) -> str:
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            text = parse(data, name)
+    except ModuleNotFoundError as error:
+        raise MissingExtra(f"{error.name}, which reads {kind} documents,", "documents") from error
+    except InputError:
+        raise
+    except Exception as error:  # the libraries pass on whatever their parsers raise
+        raise InputError(name, "", f"this is not a readable {kind} document: {str(error)[:200]}") from error
+    return text.replace("\0", "").encode(errors="replace").decode().strip()
+
+
+def _pdf_text(data: bytes, name: str) -> str:
+    from pypdf import PdfReader  # noqa: PLC0415 - an extra
+
+    # pypdf logs each flaw that it tolerates, without naming the file.
+    if not (logger := logging.getLogger("pypdf")).level:
+        logger.setLevel(logging.CRITICAL)
+    reader = PdfReader(io.BytesIO(data))
+    if reader.is_encrypted and not reader.decrypt(""):
+        raise InputError(name, "", "the PDF needs a password; save a copy without one")
+    if len(reader.pages) > MAX_PAGES:
+        raise InputError(name, "", f"the PDF has more than {MAX_PAGES:,} pages; split it")
+    size_bytes = 0
+    for page in reader.pages:
+        # Unpacking is fast and extracting is slow, so all pages are measured first.
+        size_bytes += 0 if (stream := page.get_contents()) is None else len(stream.get_data())
+        if size_bytes > MAX_DOCUMENT_BYTES:
+            raise InputError(name, "", TOO_LARGE)
+    return "\n\n".join(page.extract_text().strip() for page in reader.pages)
+
+
+def _word_text(data: bytes, name: str) -> str:
+    from docx import Document  # noqa: PLC0415 - an extra
+
+    with zipfile.ZipFile(io.BytesIO(data)) as archive:
+        if sum(each.file_size for each in archive.infolist()) > MAX_DOCUMENT_BYTES:
+            raise InputError(name, "", TOO_LARGE)
+    return "\n".join(_word_lines(Document(io.BytesIO(data)).element.body))
+
+
+def _word_lines(element: Any) -> Iterator[str]:
+    """Yield the paragraphs in an element, and a line for each row of a table.
+
+    python-docx's own iterators omit content controls, text boxes and tracked insertions.
+    """
+    for child in element:
+        tag = _tag(child)
+        if tag == "tr":
+            yield " | ".join(" ".join(filter(None, _word_lines(cell))) for cell in child if _tag(cell) in {"tc", "sdt"})
+        elif tag == "p":
+            yield "".join(_word_runs(child))
+        else:
+            yield from _word_lines(child)
+
+
+def _word_runs(element: Any) -> Iterator[str]:
+    for child in element:
+        tag = _tag(child)
+        if tag == "txbxContent":
+            yield "\n".join(["", *_word_lines(child), ""])
+        elif tag == "t":
+            yield child.text or ""
+        elif tag in {"tab", "br", "cr", "noBreakHyphen"}:
+            yield {"tab": "\t", "noBreakHyphen": "-"}.get(tag, "\n")
+        elif tag not in {"pPr", "del", "moveFrom", "Fallback"}:  # formatting, deletions, and copies for old programs
+            yield from _word_runs(child)
+
+
+def _tag(element: Any) -> str:
+    return str(element.tag).rpartition("}")[2]
+
+
+def _html_text(markup: bytes | str, _name: str) -> str:
+    """Return a page as Markdown, which keeps its headings, lists and tables, but without addresses and images."""
+    import lxml  # noqa: F401, PLC0415 - without it, Beautiful Soup raises no import error
+    from bs4 import BeautifulSoup  # noqa: PLC0415 - an extra
+    from markdownify import MarkdownConverter  # noqa: PLC0415
+
+    converter = MarkdownConverter(
+        heading_style="ATX", strip=["a", "img"], escape_asterisks=False, escape_underscores=False
+    )
+    return _BLANK_LINES.sub("\n\n", converter.convert_soup(BeautifulSoup(markup, "lxml")))

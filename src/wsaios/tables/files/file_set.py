@@ -1,0 +1,135 @@
+"""Several files as the input of one batch: either tables, which are read as one, or documents."""
+
+import hashlib
+import io
+import os
+from array import array
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from wsaios.kernel.errors import InputError
+from wsaios.kernel.message import option
+from wsaios.tables.content import Content
+from wsaios.tables.files.document_text import DOCUMENT_SUFFIXES, MAX_DOCUMENT_BYTES, suffix_of
+from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable, Texts
+from wsaios.tables.files.listing import Listing
+from wsaios.tables.formats.header import folded
+from wsaios.tables.input_file import is_text
+from wsaios.tables.joined import JoinedTable
+from wsaios.tables.options import TableOptions
+from wsaios.tables.source import InputTable, Source
+from wsaios.tables.table import SUFFIXES, Table
+
+_TABLE_SUFFIXES: Final = (SUFFIXES.keys() | {".xls"}) - {".txt", ".text"}
+
+
+class FileSet(Source):
+    """The files of a listing. Its digest covers their names below the listing's root, and their content."""
+
+    can_reopen = False
+
+    def __init__(self, name: str, path: Path, listing: Listing, options: TableOptions) -> None:
+        """Choose the files to read.
+
+        Raises:
+            InputError: there are none, or both tables and documents.
+        """
+        super().__init__(name, path, Content(io.BytesIO(), name))
+        self._listing, self._root, self._options = listing, listing.root, options
+        self._names, self._are_tables = listing.names, options.format != "documents"
+        if options.format is None:
+            self._choose()
+        if not self._names:
+            raise InputError(name, "", "; ".join(filter(None, ["there are no files to read", listing.note])))
+        self._sizes = array("q", (_size(os.path.join(self._root, each)) for each in self._names))  # noqa: PTH118
+        self.size_bytes = max(1, sum(self._sizes))
+        self._texts: Texts | None = None
+
+    def digest(self) -> str:
+        """Return the hex SHA-256 of the files' names and content."""
+        digest = hashlib.sha256()
+        for name, size_bytes in zip(self._names, self._sizes, strict=True):
+            own = str(size_bytes)
+            if self._are_tables or size_bytes <= MAX_DOCUMENT_BYTES:
+                with suppress(InputError):  # reading the rows reports it
+                    own = self._content(name).digest()
+            digest.update(f"{name}\0{own}\0".encode(errors="surrogatepass"))
+        return digest.hexdigest()
+
+    def id_column(self, options: TableOptions, wanted: Sequence[str]) -> str | None:
+        """Return ``path`` for documents."""
+        return super().id_column(options, wanted) if self._is_table(wanted) else PATH_COLUMN
+
+    def attachment_folders(self, working: Path) -> list[Path]:
+        """Return where the paths in its rows start."""
+        return [working, self._root] if self._are_tables else [self._root]
+
+    def table(
+        self, options: TableOptions, wanted: Sequence[str], text_column: str, *, only_wanted: bool = False
+    ) -> InputTable:
+        """Return the rows of all files."""
+        table: InputTable
+        if self._is_table(wanted):
+            if (name := next((each for each in self._names if not is_text(each)), None)) is not None:
+                raise InputError(ascii(name), "", "the name of the file is not UTF-8; rename it")
+            table = JoinedTable(self, [*map(self._content, self._names)], options, wanted, text_column)
+        else:
+            self._texts = self._texts or Texts(self._root, self._names, self._sizes, options.checked().encoding)
+            needs_text = not only_wanted or set(wanted) != {PATH_COLUMN}
+            table = DocumentTable(self, self._texts, options, wanted, needs_text=needs_text)
+        if self._listing.note:
+            table.findings.add("skipped", self._listing.note)
+        return table
+
+    def _content(self, name: str) -> Content:
+        return Content(self._root / name, name)
+
+    def _choose(self) -> None:
+        """Decide between tables and documents by the extensions, and drop the files that are neither or our own."""
+        tables = [each for each in self._names if suffix_of(each) in _TABLE_SUFFIXES]
+        # If there is nothing but results, those are meant.
+        if (results := set(filter(self._holds_results, tables))) and len(results) < len(self._names):
+            for name in results:
+                self._listing.skip(name, "the output of a batch")
+            self._names = [each for each in self._names if each not in results]
+            tables = [each for each in tables if each not in results]
+        self._are_tables = bool(tables)
+        if not tables:
+            return
+        if document := next((each for each in self._names if suffix_of(each) in DOCUMENT_SUFFIXES), None):
+            patterns = " or ".join(f'"*{suffix_of(each)}"' for each in (tables[0], document))
+            reason = f"there are both tables, such as {tables[0]!r}, and documents, such as {document!r}; choose with "
+            reason += f"a pattern that ends in {patterns}, or read all as text with " + option("format", "documents")
+            raise InputError(self.name, "", reason)
+        for name in set(self._names).difference(tables):
+            self._listing.skip(name, "not a table")
+        self._names = tables
+
+    def _holds_results(self, name: str) -> bool:
+        """Return whether a table starts with the columns of a results file or of an errors file."""
+        with suppress(InputError):
+            row = next(Table(self._content(name), name).rows(), None)
+            return row is not None and list(row.values)[:2] == (
+                ["id", "row"] if ".errors." in name else ["id", "result"]
+            )
+        return False
+
+    def _is_table(self, wanted: Sequence[str]) -> bool:
+        """Return whether the files are tables. Text files are, if the first has other columns that are wanted."""
+        if self._are_tables or self._options.format is not None:
+            return self._are_tables
+        is_plain = all(name.lower().endswith((".txt", ".txt.gz")) for name in self._names)
+        others = [each for each in wanted if folded(each) not in {PATH_COLUMN, TEXT_COLUMN}]
+        if is_plain and others and TEXT_COLUMN not in wanted:
+            with suppress(InputError):
+                return Table(self._content(self._names[0]), "", self._options, others, is_part=True).kind != "text"
+        return False
+
+
+def _size(path: str) -> int:
+    try:
+        return os.path.getsize(path)  # noqa: PTH202 - `Path` is slow for a large folder
+    except OSError:
+        return 0

@@ -1,0 +1,84 @@
+"""Read several tables as one, with their columns matched by name."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from wsaios.kernel.errors import InputError
+from wsaios.kernel.message import ANY_VALUE, option
+from wsaios.kernel.views import amount
+from wsaios.tables.content import Content, OnBytes
+from wsaios.tables.formats.rows import Kind, Row
+from wsaios.tables.options import TableOptions
+from wsaios.tables.source import InputTable, Source
+from wsaios.tables.table import Table
+
+FILE_COLUMN: Final = "source_file"
+
+
+class JoinedTable(InputTable):
+    """The rows of all `parts` in order, numbered through, each with the name of its part in `FILE_COLUMN`."""
+
+    def __init__(
+        self, source: Source, parts: Sequence[Content], options: TableOptions, wanted: Sequence[str], text_column: str
+    ) -> None:
+        """Detect how each part is written. Raises as `Table` does."""
+        self._sizes = [each.size_bytes for each in parts]
+        most_bytes = source.max_bytes and source.max_bytes // len(parts)
+        # A sheet's name, for example, is for those of the files that have sheets.
+        self._parts = [
+            Table(each, each.name, options, wanted, text_column, max_bytes=most_bytes, is_part=True) for each in parts
+        ]
+        if options.format is None and (lines := next((each for each in self._parts if each.kind == "text"), None)):
+            reason = "this is no table; leave it out, or to make each line a row, add " + option("format", "text")
+            raise InputError(lines.name, "", reason)
+        super().__init__(source, options, wanted, text_column)
+        self.always_kept = (FILE_COLUMN,)
+        marks = {each.decimal_comma for each in self._parts}
+        self.decimal_comma = True in marks
+        if len(marks) > 1:
+            note = "only some files have decimal commas, and all are read so; if that is wrong, add "
+            self.findings.add("decimal", note + option("decimal", ANY_VALUE))
+
+    @property
+    def kinds(self) -> set[Kind]:
+        """The formats of the parts."""
+        return {each.kind for each in self._parts}
+
+    @property
+    def has_types(self) -> bool:
+        """False, because a column may have another type in each part."""
+        return False
+
+    @property
+    def notes(self) -> list[str]:
+        """What was detected or skipped so far. A topic is shown only for the first part that has it."""
+        counts, first = Counter[str](), dict[str, str]()
+        for part in self._parts:
+            for topic, note in part.findings.notes.items():
+                counts[topic] += 1
+                first.setdefault(topic, f"{part.name}: " + note)
+        others = {topic: f" (and in {amount(count - 1, 'other file')})" for topic, count in counts.items() if count > 1}
+        return [*(note + others.get(topic, "") for topic, note in first.items()), *super().notes]
+
+    def reading(self) -> dict[str, Any] | None:
+        """Return what decides the rows apart from the content, once they have been read."""
+        self.findings.adjusted.update(*(each.findings.adjusted for each in self._parts))
+        return super().reading()
+
+    def all_rows(self, on_bytes: OnBytes | None = None) -> Iterator[Row]:
+        """Yield the rows of all parts."""
+        number = read_bytes = 0
+        for part, size_bytes in zip(self._parts, self._sizes, strict=True):
+            for row in part.all_rows():
+                number += 1
+                values = {(f"input_{name}" if name == FILE_COLUMN else name): each for name, each in row.values.items()}
+                yield replace(row, number=number, values={FILE_COLUMN: part.name, **values}, file=part.name)
+            if on_bytes is not None:
+                on_bytes(read_bytes := read_bytes + size_bytes)
+
+    def _detect(self) -> Kind:
+        # A batch treats the numbers of a spreadsheet specially, which does no harm to text.
+        return "xlsx" if self.kinds == {"csv", "xlsx"} else min(self.kinds)

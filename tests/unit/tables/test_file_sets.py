@@ -1,0 +1,180 @@
+"""Folders, patterns and several files give the same rows on every system, as tables or as documents."""
+
+import gzip
+import io
+import zipfile
+from pathlib import Path
+
+import docx
+import pytest
+
+from tests.doubles.documents import pdf
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.tables.files import document_text
+from wsaios.tables.files.addresses import without_credentials
+from wsaios.tables.files.opening import open_source
+from wsaios.tables.options import TableOptions
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def write(files):
+    for name, content in files.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_bytes(content.encode() if isinstance(content, str) else content)
+
+
+def opened(named, wanted=("text",), outputs=(), **options):
+    given = TableOptions(**options)
+    return open_source(named, given, outputs).table(given, wanted, wanted[0])
+
+
+def column(table, name):
+    return [row.values[name] for row in table.rows()]
+
+
+def word():
+    document = docx.Document()
+    document.add_paragraph("Before")
+    cells = document.add_table(1, 3).rows[0].cells
+    cells[0].merge(cells[1]).text, cells[2].text = "Tea", "5"
+    paragraph = document.add_paragraph("Af")
+    inserted = paragraph.add_run("ter").element
+    paragraph._element.append(tracked := docx.oxml.OxmlElement("w:ins"))  # noqa: SLF001
+    tracked.append(inserted)
+    document.save(stream := io.BytesIO())
+    return stream.getvalue()
+
+
+@pytest.mark.parametrize(
+    "named, paths",
+    [
+        ("in[1]", ["B.txt", "a.txt", "a/z.md", "c[1].txt"]),
+        ("in[1]/*.txt", ["B.txt", "a.txt", "c[1].txt"]),
+        ("in[1]/**/*.md", ["a/z.md"]),
+        (("in[1]/c[1].txt", "in[1]/a", "in[1]/a/z.md"), ["a/z.md", "c[1].txt"]),
+    ],
+)
+def test_files_are_listed_once_in_a_fixed_order(named, paths):
+    names = ("c[1].txt", "a/z.md", "a.txt", "B.txt", ".git/x.md", ".a.txt", "~$a.txt", "l.db", "l.db-wal", "Thumbs.db")
+    write({f"in[1]/{name}": name for name in names})
+    table = opened(named)
+    assert column(table, "path") == column(table, "text") == paths
+
+
+def test_our_own_outputs_are_skipped_with_a_note():
+    write({"in/a.txt": "a", "in/out.csv": "edited", "in/old.csv": "id,result\na,b\n", "in/.hidden": ""})
+    table = opened("in", outputs=[Path("in/out.csv").resolve()])
+    assert column(table, "path") == ["a.txt"]
+    assert all(name in table.notes[0] for name in ("skipped", "out.csv", "old.csv", ".hidden"))
+
+
+@pytest.mark.parametrize(
+    "name, content, text",
+    [
+        ("a.md", "\ufeff# One\r\n\r\nTwo", "# One\n\nTwo"),
+        ("a.txt.gz", gzip.compress("Größe".encode("utf-16")), "Größe"),
+        (
+            "a.html",
+            "<style>p{}</style><h1>One</h1><p>a_b &amp; <a href=x>c</a><p>d<script>e</script>",
+            "# One\n\na_b & c\n\nd",
+        ),
+        ("a.htm", '<meta charset="koi8-r"><p>Да'.encode("koi8-r"), "Да"),
+        ("a.docx", word(), "Before\nTea | 5\nAfter"),
+        ("a.PDF", pdf("One", "Two"), "One\n\nTwo"),
+    ],
+    ids=lambda each: each[:8] if isinstance(each, str) else "",
+)
+def test_a_document_gives_its_text(name, content, text):
+    write({f"in/{name}": content})
+    assert column(opened("in"), "text") == [text]
+
+
+@pytest.mark.parametrize(
+    "name, content, reason",
+    [
+        ("a.pdf", pdf(""), "no text, like a scan"),
+        ("a.pdf", b"%PDF-1.4 cut off", "not a readable PDF"),
+        ("a.docx", b"text", "not a readable Word"),
+        ("a.txt", b" \n", "has no text"),
+        ("a.bin", bytes(range(256)), "not"),
+        ("a.png", b"", "attach"),
+        ("a.doc", b"", "save it as"),
+    ],
+    ids=lambda each: each if isinstance(each, str) else "",
+)
+def test_a_document_without_text_is_a_failed_row(name, content, reason):
+    write({f"in/{name}": content, "in/b.txt": "fine"})
+    bad, good = opened("in").rows()
+    assert reason in bad.failure
+    assert (good.failure, good.values["text"]) == ("", "fine")
+
+
+def test_a_document_that_is_too_large_as_stored_or_unpacked_fails(monkeypatch):
+    monkeypatch.setattr(document_text, "MAX_DOCUMENT_BYTES", 5000)
+    with zipfile.ZipFile(packed := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("word/document.xml", " " * 6000)
+    long = "x" * 6000
+    write({"a.txt": long, "b.md.gz": gzip.compress(long.encode()), "c.docx": packed.getvalue(), "d.pdf": pdf(long)})
+    assert [row.failure for row in opened(".").rows()] == [document_text.TOO_LARGE] * 4
+
+
+def test_a_single_text_file_has_a_row_for_each_line_unless_it_is_called_a_document():
+    write({"a.txt": "one\ntwo\n"})
+    assert column(opened("a.txt"), "text") == ["one", "two"]
+    assert column(opened("a.txt", format="documents"), "text") == column(opened("*.txt"), "text") == ["one\ntwo\n"]
+
+
+def test_tables_are_matched_by_name_whatever_their_format():
+    write(
+        {"in/1.csv": "id,text\n1,a\n", "in/2.csv": "Text;id\nb;2\n", "in/3.jsonl": '{"text": "c"}', "in/_SUCCESS": ""}
+    )
+    rows = [(row.number, row.values["source_file"], row.values["text"]) for row in opened("in").rows()]
+    assert rows == [(1, "1.csv", "a"), (2, "2.csv", "b"), (3, "3.jsonl", "c")]
+
+
+def test_text_files_are_tables_if_they_have_the_wanted_columns():
+    write({"1.txt": "PT\tTI\nJ\ta\n", "2.txt": "PT\tTI\nJ\tb\n"})
+    assert column(opened("*.txt", ["TI"]), "TI") == ["a", "b"]
+    write({"3.txt": "a note\n"})
+    with pytest.raises(InputError, match=r"3\.txt: this is no table"):
+        opened("*.txt", ["TI"])
+
+
+@pytest.mark.parametrize(
+    "named, options, reason",
+    [
+        ("in", {}, r'both tables.*"\*\.csv" or "\*\.txt"'),
+        ("in/*.pdf", {}, "no file matches"),
+        (("in/a.csv", "in/c.csv"), {}, "c.csv: no such file"),
+        ("empty", {}, "no files to read; skipped 1 file"),
+        ("in/*.txt", {"delimiter": ";"}, "only to tables"),
+        ("in/*.csv", {"sheet": "A"}, "only to .xlsx"),
+    ],
+)
+def test_what_cannot_be_read_as_one_input_is_refused(named, options, reason):
+    write({"in/a.csv": "text\na\n", "in/b.txt": "b", "empty/.a": ""})
+    with pytest.raises(InvalidInput, match=reason):
+        opened(named, **options)
+
+
+def test_the_digest_follows_names_and_content_but_not_the_folder():
+    write({"1/a.txt": "a", "2/a.txt": "a", "3/b.txt": "a", "4/a.txt": "b"})
+    same, *others = (open_source(name).digest() for name in "1234")
+    assert [each == same for each in others] == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    "address, shown",
+    [
+        ("https://ann:p@ss@host:8443/a.csv?token=1#x", "https://host:8443/a.csv"),
+        ("s3://key:se/cret@bucket/a?.csv", "s3://bucket/a?.csv"),
+        ("hf://datasets/a/b@main/*.csv", "hf://datasets/a/b@main/*.csv"),
+        ("http://host:80/a@b.csv", "http://host:80/a@b.csv"),
+    ],
+)
+def test_credentials_are_removed_from_an_address(address, shown):
+    assert without_credentials(address) == shown
