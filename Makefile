@@ -71,7 +71,7 @@ demo-cluster: $(CLUSTER_READY) ## run the demo's batch on a local cluster, killi
 
 test-setup: setup
 	@tools/apt_install.sh postgresql pgbouncer openssl redis-server etcd-server mosquitto
-	@tools/grpcurl.sh $(VENV)
+	@tools/conda_install.sh $(VENV) grpcurl
 # Tests start many processes. If Python may not write bytecode, each would compile the package again.
 	@$(PY) -m compileall -q -j 0 src tests benchmarks
 
@@ -80,6 +80,7 @@ test: test-setup ## run the tests of every subsystem, except the slow ones
 
 test-slow-setup: $(READY)
 	@tools/apt_install.sh chromium prometheus iproute2 rabbitmq-server
+	@tools/conda_install.sh $(VENV) seaweedfs weed
 	-@$(PY) -m tests.servers.transformers_serve
 	@test -d $(OPENAI_2) || $(PY) -m pip -q --disable-pip-version-check install --no-deps --target $(OPENAI_2) $(OPENAI_2_PINS)
 

@@ -270,7 +270,7 @@ def test_health_needs_no_credential(channel, service):
 
 def test_grpcurl_starts_and_follows_a_run_by_reflection_or_with_the_definition(served):
     program = shutil.which("grpcurl", path=Path(sys.prefix, "grpcurl", "bin")) or shutil.which("grpcurl")
-    program = program or lacking("no grpcurl command; run tools/grpcurl.sh .venv")
+    program = program or lacking("no grpcurl command; run tools/conda_install.sh .venv grpcurl")
 
     def grpcurl(method, *options):
         command = [program, "-plaintext", *options, address_of(served), method]

@@ -159,7 +159,7 @@ def test_each_tagged_record_is_a_row(record):
 
 
 def test_lines_that_only_look_tagged_stay_lines():
-    assert column(opened("Ann: Hello\nBob: Hi\n", "in.txt", ["turn"]), "turn") == ["Ann: Hello", "Bob: Hi"]
+    assert column(opened("Ann: Hello\nBob: Hi\n", "in.txt", ["turn"]), "prompt") == ["Ann: Hello", "Bob: Hi"]
 
 
 @pytest.mark.parametrize("name, value", [("quoting", "some"), ("skip", "all"), ("quoting", "none"), ("skip", "hidden")])

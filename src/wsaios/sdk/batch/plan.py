@@ -250,7 +250,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
             InputError: a file has changed since it was validated.
         """
         if self.intake.attachments is not None:
-            yield from self.intake.attachments.blobs(self.table.verified_rows(self.checked.rows))
+            rows, failed = self.table.verified_rows(self.checked.rows), self.table.findings.failed_rows
+            yield from self.intake.attachments.blobs(row for row in rows if row.number not in failed)
 
     def row_ids(self) -> Iterator[RowId]:
         """Yield the id of every row, in order.

@@ -1,6 +1,7 @@
 """List the files that folders, patterns and names stand for, in the same order on every system."""
 
-# ruff: noqa: PTH - `Path` raises for overlong names, and would take most of the time for a large folder
+# `Path` raises for overlong names, and would take most of the time for a large folder.
+# ruff: noqa: PTH100, PTH110, PTH111, PTH112, PTH113, PTH114, PTH118, PTH119, PTH207, PTH208
 
 import glob
 import os
@@ -98,7 +99,7 @@ def _is_ledger(path: str) -> bool:
 
 
 def _start_of(named: str) -> tuple[Path, list[tuple[str, bool]]]:
-    """Return the folder in which a name starts, and its entries from there, each with whether the name spells it out."""
+    """Return the folder in which a name starts, and its entries there, each with whether the name spells it out."""
     path = Path(os.path.abspath(named if os.path.lexists(named) else os.path.expanduser(named)))
     if os.path.isdir(path):
         return path, [("", True)]

@@ -34,7 +34,7 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     def place(self) -> str:
         """The row's location, for error messages."""
         if self.file:
-            return f"{self.file}, line {self.line}" if self.line else f"{self.file}, row {self.number} of all"
+            return f"{self.file}, line {self.line}" if self.line else f"row {self.number}, in {self.file}"
         return f"row {self.number}, line {self.line}" if self.line else f"row {self.number}"
 
 
