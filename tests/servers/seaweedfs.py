@@ -25,7 +25,9 @@ def served_s3(folder: Path) -> Iterator[dict[str, str]]:
     program = program or lacking("no SeaweedFS; run tools/conda_install.sh .venv seaweedfs weed")
     identity = {"name": "test", "credentials": [{"accessKey": _KEY, "secretKey": _SECRET}], "actions": ["Admin"]}
     (folder / "keys.json").write_text(json.dumps({"identities": [identity]}))
-    ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
+    ports = {
+        f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")
+    }
     settings = {"ip": "127.0.0.1", "ip.bind": "127.0.0.1", "dir": folder, "s3.config": folder / "keys.json", **ports}
     settings |= {"s3.port.iceberg": 0, "master.telemetry": "false", "volume.minFreeSpace": 0}
     command = [*tied("KILL"), program, "server", "-s3", *(f"-{name}={value}" for name, value in settings.items())]

@@ -42,8 +42,8 @@ CASES = {
         ("in.csv", "byte 19", "--encoding"), files={"in.csv": f"{GOOD}é,x\n".encode() + b"\xff,x\n"}
     ),
     "no such file": Case(("nowhere.csv", "no such file"), ("nowhere.csv", *MAPPED)),
-    "a folder": Case((".csv", "folder"), ("some.csv", *MAPPED), {"some.csv/x": ""}),
-    "an unknown format": Case(("in.pdf", "PDF"), ("in.pdf", *MAPPED), {"in.pdf": "%PDF-1.7"}),
+    "an empty folder": Case(("some.csv", "no files"), ("some.csv", *MAPPED), {"some.csv/.x": ""}),
+    "an unknown format": Case(("in.csv", "PDF"), ("in.csv", *MAPPED), {"in.csv": "%PDF-1.7"}),
     "a row that is too short": Case(("in.csv", "row 2", "line 3"), files={"in.csv": GOOD + "x\n"}),
     "no such module": Case(
         ("nothere:f", "no module 'nothere'"), ("in.csv", "--handler", "nothere:f", "--out", "r.jsonl")
