@@ -155,22 +155,32 @@ def errors(
     batch_id: BatchArgument, ledger: LedgerOption = None, limit: LimitOption = 50, *, as_json: JsonOption = False
 ) -> None:
     """List the rows of a batch that finished without a result, with the same details as the errors file."""
+    import asyncio
+
     from msgspec.structs import replace
 
     from wsaios.cli.views import error_json, error_lines, unsuccessful
     from wsaios.kernel.errors import InputError
+    from wsaios.kernel.ids import decode
     from wsaios.sdk.batch.result_reader import RowId
-    from wsaios.sdk.batch.row_ids import ids_of
+    from wsaios.sdk.batch.row_ids import ids_of, stored_ids
+    from wsaios.sdk.remote.client import AsyncClient
     from wsaios.sdk.trial.trial import sample_in
+
+    async def from_ledger(rows: list[int]) -> dict[int, RowId]:
+        async with AsyncClient(ledger) as client:
+            return await stored_ids(client.asked, decode(batch_id, "batch"), rows)
 
     with open_client(ledger, as_json=as_json) as client:
         view = client.batch_status(batch_id)
         found = unsuccessful(client, view, limit)
+        is_stored = view.stores_columns and view.meta.get("id")
+        ids = asyncio.run(from_ledger([each.row for each in found if each.row])) if is_stored else {}
         if (sample := sample_in(view.meta, view.rows)) is not None:
             found = [replace(each, row=each.row and sample[each.row - 1]) for each in found]
-        ids: dict[int, RowId] = {}
+            ids = {sample[row - 1]: each for row, each in ids.items()}
         try:
-            ids = ids_of(view.meta, {each.row for each in found if each.row})
+            ids = ids or ids_of(view.meta, {each.row for each in found if each.row})
         except InputError as error:
             typer.echo(f"wsaios: cannot read the row ids from the input file: {error.spelled(flag_spelling)}", err=True)
         if as_json:

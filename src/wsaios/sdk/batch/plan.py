@@ -434,6 +434,14 @@ def source_of(request: BatchRequest) -> Source:
     return open_source(request.source, request.reading, (results, errors_beside(results)) if results.name else ())
 
 
+def _with_own_ids(request: BatchRequest, file: Source, wanted: tuple[str, ...]) -> tuple[BatchRequest, tuple[str, ...]]:
+    """Add the column by which the input identifies its rows, if it has one and the request names none."""
+    column = None if request.id_column is not None else file.id_column(request.reading, wanted)
+    if column is None:
+        return request, wanted
+    return msgspec.structs.replace(request, id_column=column), (*wanted, column)
+
+
 def _paths(request: BatchRequest, file: Source) -> Paths:
     paths = Paths.of(request.out)
     if file.path.resolve() in {paths.results, paths.errors}:

@@ -7,7 +7,8 @@ from typing import Any
 import msgspec
 
 from wsaios.kernel.errors import InputError
-from wsaios.sdk.batch.result_reader import RowId
+from wsaios.scheduler.api.requests import BatchRowsOf
+from wsaios.sdk.batch.result_reader import Ask, RowId
 from wsaios.sdk.batch.rows.reader import text_column
 from wsaios.sdk.trial.trial import SAMPLE
 from wsaios.tables.formats.mapping import row_id
@@ -54,6 +55,12 @@ class OriginalInput:
         column = self.id_column
         for row in self._table.verified_rows(self._count):
             yield row.number if column is None else row_id(row, column, source=self._source), row.values
+
+
+async def stored_ids(ask: Ask, batch: int, rows: Collection[int]) -> dict[int, RowId]:
+    """Return the ids of these rows (counted from 1) of a batch that stores its columns."""
+    found = [each for row in rows for each in await ask(BatchRowsOf(batch, row - 1, 1))]
+    return {each.row: each.input_id for each in found if each.input_id is not None}
 
 
 def ids_of(meta: Mapping[str, Any], rows: Collection[int]) -> dict[int, RowId]:

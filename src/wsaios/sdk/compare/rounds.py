@@ -6,6 +6,7 @@ The rounds always have the same rows, so a repeated comparison finds its batches
 import hashlib
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
+from functools import cached_property
 from math import inf
 from pathlib import Path
 from typing import Any, Final
@@ -31,6 +32,8 @@ from wsaios.sdk.progress.displays import SilentProgress
 from wsaios.sdk.trial.grading import Grader, Score
 from wsaios.sdk.trial.order import random_order
 from wsaios.sdk.working_dir import ledger_from
+from wsaios.tables.files.opening import open_source
+from wsaios.tables.source import Source
 
 _WHO: Final = "wsaios compare"
 
@@ -90,6 +93,12 @@ class Rounds:
         self.spent = NOTHING
         self.reached_cap = False
         self._last_batch = "the comparison"
+
+    @cached_property
+    def _source(self) -> Source:
+        """The named input, which is listed, downloaded and converted only once for all rounds."""
+        outputs = [Path(name).resolve() for name in (self.options.out, self.options.report) if name is not None]
+        return open_source(self.request.source, self.request.reading, outputs)
 
     async def check(self, warn: Callable[[str], None]) -> None:
         """Validate every candidate on all rows that it may be asked, before any of them is paid for."""
@@ -181,7 +190,7 @@ class Rounds:
         with open_host(self._url, self.candidates[0].call.run.grace_s) as host:
             try:
                 request, supplied = await host.planning(replace(candidate.call.request, sample=sample))
-                rows = None if self._frame is None else InputRows(self._frame, request.attach)
+                rows = self._source if self._frame is None else InputRows(self._frame, request.attach)
                 supplied = replace(supplied, rows=rows, writes_file=False)
                 yield prepare(request, self._folder, lambda _: None, lambda _: None, note, supplied), host
             finally:
