@@ -8,6 +8,7 @@ import openpyxl
 import pytest
 
 import wsaios
+from tests.acceptance.model_service import chat
 from tests.doubles.documents import pdf
 from tests.integration.front_ends.ways import CONFIG
 from wsaios.cli.application import build_app
@@ -72,6 +73,7 @@ def test_many_scans_do_not_stop_the_documents_after_them(command, provider):
 
 
 def test_attached_documents_need_no_text(command, provider):
+    provider.script = lambda _: chat("a page")
     words = ("--model", "chat", "--prompt", "Describe it.", "--attach", "path", "--out", "out.csv")
     command("batch", "run", "talks", *words, status=1)
     assert read("out.csv", "id") == [("b.pdf",), ("scan.pdf",)]
