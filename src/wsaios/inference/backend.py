@@ -3,10 +3,13 @@
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from wsaios.config.models import Api, EndpointConfig
 from wsaios.kernel.ports.model import Model, ModelInput, ModelOutput
+
+if TYPE_CHECKING:
+    from wsaios.inference.openai.adapter import Adapters
 
 BATCH_SIZE: Final = 32
 """The default number of rows per call of a transformers model or an embeddings API."""
@@ -60,6 +63,7 @@ class Backend(ABC):
         batch_size: The default number of rows per call.
         key_function: Returns the key for its servers, if the user gave such a function.
         on_allowance: Receives the rate limits that responses announce. Set it before an instance loads.
+        adapters: Prepare the requests to its endpoints. Only a `remote` backend has them.
     """
 
     remote = False
@@ -74,6 +78,7 @@ class Backend(ABC):
     batch_size = 1
     key_function: KeyFunction | None = None
     on_allowance: OnAllowance
+    adapters: "Adapters"
 
     @property
     @abstractmethod

@@ -6,7 +6,7 @@ This is the last step before a request is sent, online or in a provider's batch.
 import re
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from datetime import UTC, datetime
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from wsaios.config.convert import key_path
 from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig
@@ -30,6 +30,7 @@ from wsaios.kernel.errors import InvalidInput
 
 T = TypeVar("T")
 Body = dict[str, Any]
+_SMALL_VALUES: Final = frozenset({EFFORT, "temperature", "n"})
 
 
 class Prepared(NamedTuple):
@@ -115,7 +116,7 @@ class Adapter:
     def learn(self, error: ApiError, asked: Body, added: Collection[str]) -> bool:
         """Take note of a refused line of a provider's batch. Return whether it would now be sent in another form.
 
-        `asked` has the line's parameters to which rules apply, and `added` is as in `Prepared`.
+        `asked` is the line's `outline_of`, and `added` is as in `Prepared`.
         """
         if not is_unsupported(error) and refused_field(error) != BREAKPOINT:
             return False
@@ -143,6 +144,11 @@ def explained(error: ApiError, rules: Rules, sent: Body) -> ApiError:
         return error
     kind = Unsupported if is_unsupported(error) else ApiError
     return kind(f"{error}; {advice}", error.status_code, error.headers, error.body)
+
+
+def outline_of(body: Body) -> Body:
+    """Return a chat request without its texts, and without values to which no rule applies. Many rows have the same."""
+    return {name: body[name] if name in _SMALL_VALUES else bool(body[name]) for name in body if body[name] is not None}
 
 
 def _added(asked: Body, sent: Body) -> frozenset[str]:

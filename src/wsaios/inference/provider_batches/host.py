@@ -11,6 +11,7 @@ import msgspec
 
 from wsaios.config.models import ANTHROPIC, EndpointConfig
 from wsaios.engines.provider.classify import cause_of
+from wsaios.inference.openai.adapter import Adapter
 from wsaios.inference.openai.api_key import public_url
 from wsaios.inference.openai.failover import origin_of
 from wsaios.inference.openai.pdf_parts import is_gemini
@@ -84,6 +85,11 @@ class Host:
         """Return the endpoints of a handler's model, those that are only for failover last."""
         model = self.model(handler)
         return [] if model is None else sorted(model.backend.endpoints, key=lambda each: not each.weight)
+
+    def adapter(self, handler: str) -> Adapter | None:
+        """Return what prepares the requests to the endpoint that gets a handler's batches."""
+        model = self.model(handler)
+        return None if model is None else model.backend.adapters.of(self.endpoints(handler)[0])
 
     def account(self, handler: str, backend: str, endpoint: EndpointConfig) -> Account:
         """Return an endpoint's batch API. Raises `ModelUnavailable` if its key is missing."""

@@ -11,9 +11,8 @@ from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS, INPUT_FIELDS
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.providers import PROVIDERS
-from wsaios.inference.openai.server import for_online_calls, server_of
+from wsaios.inference.openai.server import AZURE_URL, for_online_calls, server_of
 from wsaios.inference.provider_batches.host import Host
-from wsaios.inference.provider_batches.openai_api import AZURE_URL
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import ModelInput

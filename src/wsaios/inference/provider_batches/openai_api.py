@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL
 from wsaios.inference.openai.errors import ApiError
-from wsaios.inference.openai.server import DEPLOYMENT, Server
+from wsaios.inference.openai.server import AZURE_URL, DEPLOYMENT, Server
 from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, error_of
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.kernel.provider_batch import Job
@@ -22,7 +22,6 @@ _MEGABYTE: Final = 1_000_000
 _TOKEN_KEY: Final = "wsaios_token"  # noqa: S105  # the name of a field
 _ENDED: Final = frozenset({"completed", "failed", "expired", "cancelled", "canceled"})
 _NOT_RUN: Final = frozenset({"batch_expired", "batch_cancelled", "batch_canceled"})
-AZURE_URL: Final = r"\.azure\.(com|us|cn)[:/]|/openai/deployments/|api-version="
 _FILE_CHECKS: Final = 300
 _UNKNOWN_FILE: Final = re.compile(r"cannot find file|no such file", re.IGNORECASE)
 FILE_WAITS_S: Final = (1.0, 2.0, 4.0, 8.0, 16.0)

@@ -36,7 +36,8 @@ class JobResults:
         self._status = status
         self._invalid = {row: error for row, error in status.errors if row is not None and 0 <= row < job.rows}
         self._stop: Stop | None = None
-        self._reader = AnswerReader(api, job, host.writer, holds=host.definition(job.batch).holds(job.handler))
+        holds = host.definition(job.batch).holds(job.handler)
+        self._reader = AnswerReader(api, job, host.writer, host.adapter(job.handler), holds=holds)
 
     async def commit(self, commit: Commit) -> None:
         """Download the results, and commit those that are not committed yet."""

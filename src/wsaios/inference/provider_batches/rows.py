@@ -12,8 +12,10 @@ from wsaios.engines.invoke.usage import add_charges
 from wsaios.engines.invoke.verdicts import RetryAfter
 from wsaios.engines.provider.classify import blames_input
 from wsaios.inference.errors import InvalidRequest
-from wsaios.inference.formats.requests import RESPONSES
+from wsaios.inference.formats.model_rules import apply_rules
+from wsaios.inference.formats.requests import RESPONSES, plain_request
 from wsaios.inference.formats.response_format import response_formats
+from wsaios.inference.openai.adapter import Adapter, explained, outline_of
 from wsaios.inference.openai.answers import piece_of, rejected_answer, vectors_of, whole_response
 from wsaios.inference.openai.errors import ApiError, UnsupportedAttachment
 from wsaios.inference.openai.model import delivered
@@ -21,6 +23,7 @@ from wsaios.inference.provider_batches.api import BatchApi
 from wsaios.inference.serving.cache import shared
 from wsaios.inference.serving.calls import Answer
 from wsaios.inference.serving.estimates import estimate_input
+from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.serving.results import checked_answer, result_of, with_thinking
 from wsaios.inference.serving.structured import judged, may_refuse_format
@@ -37,19 +40,25 @@ from wsaios.scheduler.planning.provider_batch_options import ANSWER_LIMITS
 _EMBEDDINGS: Final = "/embeddings"
 _STREAMING: Final = ("stream", "stream_options")
 _READ_LATER: Final = ("logprobs", "encoding_format")
+_MAX_FORMS: Final = 4
+"""How often a row is sent in another form, after its provider has refused a parameter."""
 _THINKING_END: Final = "</think>"
 
 
 class Checkpoint(msgspec.Struct, frozen=True):
-    """What a row's next attempt needs after an answer that did not fit its schema, or a refused ``response_format``."""
+    """What a row's next attempt needs after an answer that did not fit its schema, or after a refusal."""
 
     asked: int = 0
     correction: list[dict[str, Any]] = []
     response_format: int = 0
+    forms: int = 0
 
 
 class Reading(msgspec.Struct, frozen=True):
-    """What is needed to read a row's answer, without its prompt. Most rows of a job have the same."""
+    """What is needed to read a row's answer, without its prompt. Most rows of a job have the same.
+
+    `outline` and `added` are what `Adapter.learn` needs if the row is refused.
+    """
 
     path: str
     whole_request: bool
@@ -61,7 +70,9 @@ class Reading(msgspec.Struct, frozen=True):
     asked: int
     response_format: int
     has_simpler_format: bool
-    param_names: list[str] = []
+    outline: dict[str, Any] = {}
+    added: list[str] = []
+    forms: int = 0
 
 
 class SentRow(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -90,27 +101,35 @@ class Line(msgspec.Struct, frozen=True, gc=False):
     cache_key: str
 
 
-def line_for(attempt: Attempt, given: ModelInput, api: BatchApi, kind: str, schema_retries: int, key: str) -> Line:
-    """Return the line for an input to a model whose API is of this `kind`. Raises `InvalidRequest`."""
+def line_for(
+    attempt: Attempt, given: ModelInput, api: BatchApi, adapter: Adapter, model: ServedModel, key: str
+) -> Line:
+    """Return the line for an input to a model. `key` is that of its cache. Raises `InvalidRequest`."""
+    kind = model.backend.api
     saved = msgspec.json.decode(attempt.saved or b"{}", type=Checkpoint)
     given = replace(given, messages=[*given.messages, *saved.correction])
     path, body = _request(given, kind)
     formats: list[dict[str, Any]] = []
     if given.schema is not None and kind != "completions" and "response_format" not in body:
         formats = response_formats(given.schema, given.params)[saved.response_format :]
-    request = api.request(path, {name: body[name] for name in body if name not in _STREAMING} | (formats or [{}])[0])
+    body = {name: body[name] for name in body if name not in _STREAMING} | (formats or [{}])[0]
+    prepared = adapter.prepare(body, adapter.rules, whole=given.request is not None)
+    adapter.report(prepared)
+    request = api.request(path, prepared.body)
     reading = Reading(
         path,
         given.request is not None,
         {name: given.params[name] for name in _READ_LATER if name in given.params},
         given.schema,
-        schema_retries,
+        model.config.schema_retries,
         given.at_most_once,
         _THINKING_END in given.text,
         saved.asked,
         saved.response_format,
         len(formats) > 1,
-        sorted(given.params),
+        outline_of(body),
+        sorted(prepared.added),
+        saved.forms,
     )
     limit = 0 if path == _EMBEDDINGS else _answer_limit(request.get("body") or request["params"])
     # The model reads the schema too.
@@ -140,7 +159,8 @@ class Outcome(msgspec.Struct):
 class AnswerReader:
     """Reads the result lines of one job. Those with an answer must come first."""
 
-    def __init__(self, api: BatchApi, job: Job, writer: JsonWriter, *, holds: bool) -> None:
+    def __init__(self, api: BatchApi, job: Job, writer: JsonWriter, adapter: Adapter | None, *, holds: bool) -> None:
+        self._adapter = adapter
         self._api = api
         self._handler, self._origin = job.handler, job.origin
         self._writer = writer
@@ -197,6 +217,12 @@ class AnswerReader:
         return output if output.input_tokens else replace(output, input_tokens=row.input_tokens, estimated=True)
 
     def _failed(self, row: SentRow, reading: Reading, error: ApiError) -> Outcome:
+        if (adapter := self._adapter) is not None:
+            if reading.forms < _MAX_FORMS and adapter.learn(error, reading.outline, reading.added):
+                saved = Checkpoint(reading.asked, [], reading.response_format, reading.forms + 1)
+                return Outcome(_again(row.ref, saved, "the server refuses a parameter in this form"))
+            if not reading.whole_request:
+                error = explained(error, adapter.rules, apply_rules(reading.outline, adapter.rules))
         (end,) = raised([attempt_of(row.ref)], error)
         if end.cause == Cause.ACCOUNT and self._holds:
             return Outcome([Returned(*row.ref)], account_error=error)
@@ -235,11 +261,7 @@ def _request(given: ModelInput, kind: str) -> tuple[str, dict[str, Any]]:
         if given.request.url == RESPONSES:
             raise InvalidRequest(f"requests to {RESPONSES} are not sent in a provider's batch; use chat completions")
         return given.request.url.removeprefix("/v1"), given.request.body
-    if kind == "embeddings":
-        return _EMBEDDINGS, {**given.params, "input": [given.text]}
-    if kind == "completions":
-        return "/completions", {**given.params, "prompt": given.text}
-    return "/chat/completions", {**given.params, "messages": given.messages}
+    return plain_request(given, kind)
 
 
 def _attachments_of(given: ModelInput) -> tuple[int, int, int]:

@@ -189,7 +189,8 @@ class Sender:
     ) -> Sequence[Report]:
         """Add a row's line, or return its failure."""
         try:
-            line = line_for(attempt, given, account.api, model.backend.api, model.config.schema_retries, key)
+            adapter = model.backend.adapters.of(self._host.endpoints(self._handler.name)[0])
+            line = line_for(attempt, given, account.api, adapter, model, key)
         except InvalidRequest as error:
             return raised([attempt], error)
         if _bytes_of(line) > account.api.limits.size_bytes:

@@ -1,0 +1,43 @@
+"""The lines of a provider's batch follow the same rules as online requests."""
+
+import pytest
+
+import wsaios
+from tests.integration.models.test_request_rules import GUIDE, LUNA, MOODS, SOL, label
+from tests.servers.batch_apis import batch_service
+from tests.servers.gpt_service import GptService, refusal
+
+
+@pytest.fixture
+def gpt(monkeypatch):
+    with batch_service(GptService) as service:
+        for name, value in service.environment.items():
+            monkeypatch.setenv(name, value)
+        yield service
+
+
+@pytest.mark.parametrize("model, refused", [(LUNA, set()), ("production", {"max_tokens", "temperature"})])
+def test_lines_get_the_form_that_the_model_takes(gpt, model, refused):
+    params = {"max_tokens": 30, "temperature": 0}
+    assert label(model, provider_batch=True, params=params, max_attempts=1) == MOODS * 3
+    assert {(each["max_completion_tokens"], each["reasoning_effort"]) for each in gpt.answered} == {(30, "none")}
+    assert (len(gpt.answered), set(gpt.refusals)) == (6, refused)
+    assert gpt.batched
+
+
+@pytest.mark.parametrize("model, rounds", [(SOL, 1), ("large", 3)])
+def test_parameter_that_the_model_lacks_names_the_way_out(gpt, model, rounds):
+    rows = wsaios.map([{"prompt": "Hello"}], model=model, provider_batch=True, params={"temperature": 0}, quiet=True)
+    assert "needs reasoning_effort=none" in rows[0]["error"]
+    assert len(gpt.refusals) == rounds
+
+
+def test_lines_mark_their_shared_start(gpt):
+    assert label(LUNA, 20, provider_batch=True, system=GUIDE) == MOODS * 10
+    assert gpt.share_paid < 0.25
+
+
+def test_refused_markers_are_left_out(gpt):
+    gpt.script = lambda request: "prompt_cache_options" in request.body and refusal("prompt_cache_options")
+    assert label(LUNA, provider_batch=True, system=GUIDE) == MOODS * 3
+    assert len(gpt.answered) == 6
