@@ -55,6 +55,7 @@ class Backend(ABC):
         batch_api: Whether rows can be sent through the provider's batch API.
         text_only: Whether it is known that the model cannot read attachments.
         limits_answers: Whether every request gets a limit on its output tokens, even if the user gives none.
+        needs_caller: Whether every request reads `current_caller`, and not only those to the Responses API.
         user_code: Whether the answers depend on code of the user's, of which `revision` covers only the file.
         found: Whether the model has been looked up, so that `api` needs no network.
         endpoints: The model's servers, with its defaults applied.
@@ -70,6 +71,7 @@ class Backend(ABC):
     batch_api = False
     text_only = False
     limits_answers = False
+    needs_caller = False
     user_code = False
     found = True
     endpoints: Sequence[EndpointConfig] = ()

@@ -2,8 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, nullcontext
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
 from functools import partial
 
 from wsaios.config.models import ModelConfig
@@ -18,7 +18,7 @@ Create = Callable[[int], Awaitable[Instance]]
 
 
 class Pool:
-    """Implements `Model` with `config.pool_size` instances. A call goes to the least busy, which loads if necessary.
+    """Answers with `config.pool_size` instances. A call goes to the least busy, which loads if necessary.
 
     Attributes:
         size_mib: The memory of one instance, as configured or as measured by its first load; 0 if unknown.
@@ -44,32 +44,37 @@ class Pool:
         """
         # One at a time: only the first has to download the model and to measure it.
         for instance in self._instances:
-            async with instance.use():
+            async with instance:
                 pass
 
     async def unload(self) -> None:
         """Unload every instance, or abandon loading it. A failure is logged."""
         await asyncio.gather(*(each.unload() for each in self._instances))
 
-    async def generate(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
-        """Generate a text for each input."""
-        return await self._call(inputs, embeds=False)
+    async def answer(self, inputs: Sequence[ModelInput], *, embeds: bool = False) -> Sequence[ModelOutput | Exception]:
+        """Generate a text for each input or, with `embeds`, compute a vector."""
+        model = None
+        try:
+            async with self.use() as model:
+                return await (model.embed if embeds else model.generate)(inputs)
+        except Exception as error:
+            if model is not None:
+                raise
+            # If a failed load were raised, the engine would bisect the rows and load again for each half.
+            return [error] * len(inputs)
 
     async def stream(self, given: ModelInput) -> AsyncGenerator[ModelOutput, None]:
         """Yield a text piece by piece. The instance is busy until the generator ends or is closed."""
-        async with self._least_busy().use() as model:
+        async with self.use() as model:
             pieces = model.stream(given)
             async with aclosing(pieces) if isinstance(pieces, AsyncGenerator) else nullcontext():
                 async for piece in pieces:
                     yield piece
 
-    async def embed(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
-        """Compute a vector for each input."""
-        return await self._call(inputs, embeds=True)
-
     def use(self) -> AbstractAsyncContextManager[Instance]:
         """Lend the least busy instance for a block, after loading it if necessary."""
-        return self._least_busy().use()
+        members = self._instances
+        return members[0] if len(members) == 1 else min(members, key=lambda each: (each.calls, not each.ready))
 
     def check_fit(self) -> None:
         """Raise `ModelUnavailable` if the instances do not fit into the budget together."""
@@ -78,22 +83,10 @@ class Pool:
             reason = f"it needs {need_mib} MiB with pool_size {len(self._instances)}"
             raise ModelUnavailable(self.name, f"{reason}, but model_pool.memory_mib is {limit_mib}")
 
-    async def _call(self, inputs: Sequence[ModelInput], *, embeds: bool) -> Sequence[ModelOutput | Exception]:
-        model = None
-        try:
-            async with self._least_busy().use() as model:
-                return await (model.embed if embeds else model.generate)(inputs)
-        except Exception as error:
-            if model is not None:
-                raise
-            # If a failed load were raised, the engine would bisect the rows and load again for each half.
-            return [error] * len(inputs)
-
-    def _least_busy(self) -> "_Member":
-        return min(self._instances, key=lambda each: (each.calls, not each.ready))
-
 
 class _Member:
+    """One instance. As a context manager, it lends the loaded model for a call."""
+
     def __init__(self, pool: Pool, create: Callable[[], Awaitable[Instance]]) -> None:
         self.calls = 0
         self.used_s = 0.0
@@ -109,25 +102,27 @@ class _Member:
         model = self._model
         return model is not None and self._evicting is None and not model.crashed
 
-    @asynccontextmanager
-    async def use(self) -> AsyncIterator[Instance]:
+    async def __aenter__(self) -> Instance:
         while self._evicting is not None:
             await asyncio.shield(self._evicting)
         self.calls += 1
+        if self._model is not None and not self._model.crashed:
+            return self._model
+        if self._loading is None or self._loading.done():
+            self._loading = asyncio.create_task(self._load())
+            # Its callers may all have been cancelled by the time it fails.
+            self._loading.add_done_callback(lambda task: task.cancelled() or task.exception())
         try:
-            if self._model is not None and self.ready:
-                yield self._model
-                return
-            if self._loading is None or self._loading.done():
-                self._loading = asyncio.create_task(self._load())
-                # Its callers may all have been cancelled by the time it fails.
-                self._loading.add_done_callback(lambda task: task.cancelled() or task.exception())
-            yield await asyncio.shield(self._loading)
-        finally:
-            self.calls -= 1
-            self.used_s = time.monotonic()
-            if not self.calls:
-                self._idle.set()
+            return await asyncio.shield(self._loading)
+        except BaseException:
+            await self.__aexit__()
+            raise
+
+    async def __aexit__(self, *_: object) -> None:
+        self.calls -= 1
+        self.used_s = time.monotonic()
+        if not self.calls:
+            self._idle.set()
 
     def evict(self) -> asyncio.Future[None]:
         if self._evicting is None:

@@ -26,6 +26,7 @@ class AnthropicModel(OpenAiModel):
     """An `OpenAiModel` whose client translates. Failover, keys, health checks and the reading of answers are shared."""
 
     limits_answers = True
+    needs_caller = True
 
     def __init__(
         self, name: str, config: ModelConfig, warn: Warn, cause_of: CauseOf, key_function: KeyFunction | None = None

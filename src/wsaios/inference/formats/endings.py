@@ -50,6 +50,7 @@ _DIALECTS: Final = (
 )
 """Who sends them, what they mean, and the finish reasons in lower case."""
 _BY_REASON: Final = {reason: ending for _, ending, reasons in _DIALECTS for reason in reasons}
+_INCOMPLETE: Final = frozenset({Ending.CUT_OFF, Ending.UNKNOWN, Ending.BROKEN_OFF})
 
 
 def ending_of_reason(finish_reason: object) -> Ending:
@@ -66,13 +67,15 @@ def worst_reason(finish_reasons: Iterable[str | None]) -> str | None:
 
 def ending_of(output: ModelOutput) -> Ending:
     """Classify an answer. Some providers end a tool call or a refusal with ``stop``, so its content counts too."""
+    if output.finish_reason == "stop" and not (output.refusal or output.tool_calls):
+        return Ending.WHOLE
     by_content = Ending.REFUSED if output.refusal else Ending.TOOL_CALL if output.tool_calls else Ending.WHOLE
     return max(by_content, ending_of_reason(output.finish_reason))
 
 
 def may_be_incomplete(output: ModelOutput) -> bool:
     """Return whether a result has to be marked as truncated."""
-    return ending_of(output) in {Ending.CUT_OFF, Ending.UNKNOWN, Ending.BROKEN_OFF}
+    return ending_of(output) in _INCOMPLETE
 
 
 def is_reusable(output: ModelOutput) -> bool:

@@ -21,7 +21,7 @@ from wsaios.inference.formats.refusals import (
     way_out,
 )
 from wsaios.inference.formats.shutdowns import shutdown_warning
-from wsaios.inference.openai.breakpoints import with_breakpoints
+from wsaios.inference.openai.breakpoints import is_short, with_breakpoints
 from wsaios.inference.openai.errors import ApiError, Unsupported
 from wsaios.inference.openai.failover import Warn
 from wsaios.inference.openai.server import AZURE_URL, Server, for_online_calls
@@ -63,7 +63,8 @@ class Adapter:
         """Return a request in the form that `rules` demand. The messages of a `whole` request stay as they are."""
         if self._shutdown is not None:
             self._say(self._shutdown)
-        if rules is UNKNOWN or "messages" not in body:
+        # The body of most rows has no parameter to which a rule could apply.
+        if rules is UNKNOWN or "messages" not in body or (len(body) == 1 and is_short(body)):
             return Prepared(body)
         sent, markers = apply_rules(body, rules), list[Marker]()
         if rules.breakpoints and not whole:

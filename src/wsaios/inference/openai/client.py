@@ -5,7 +5,7 @@ This uses aiohttp because httpx's connection pool spends most of its time on boo
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Mapping
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -113,8 +113,8 @@ class HttpClient:
     ) -> aiohttp.ClientResponse:
         """Send a request. After status 401, which costs nothing, send it once more if there is a new key."""
 
-        async def send(key_headers: Mapping[str, str]) -> aiohttp.ClientResponse:
-            return await self._session.request(
+        def send(key_headers: Mapping[str, str]) -> Awaitable[aiohttp.ClientResponse]:
+            return self._session.request(
                 method,
                 server.url(path),
                 params=query or None,

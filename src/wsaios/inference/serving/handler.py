@@ -125,13 +125,13 @@ class ServedModel:
         """Return the text, the vector or the error of each row."""
         model = self.fallback or self
         # Neither may be unloaded before the call ends.
-        for each in {self, model}:
-            each.calls += 1
+        self.calls += 1
+        model.calls += model is not self
         try:
             return await model._results(rows, context, self)  # noqa: SLF001  # the same class
         finally:
-            for each in {self, model}:
-                each.calls -= 1
+            self.calls -= 1
+            model.calls -= model is not self
 
     async def _results(self, rows: list[object], context: Context, asked: "ServedModel") -> list[Any]:
         """Answer rows for the model that was `asked`, whose settings also decide what stays in memory."""
@@ -147,9 +147,11 @@ class ServedModel:
             return checked
         meter = Meter(context, MODEL + self.name, remote=self.backend.remote)
         results: list[Any] = [*checked]
-        ask = partial(self._answer, partial(self._call, meter, online, context))
-        with_responses = any(map(is_responses, inputs))
-        if with_responses or (self.backend.remote and not self.embeds):
+        ask: Call = partial(self._call, meter, online, context)
+        with_responses = False
+        if any(given.schema is not None or given.request is not None for given in inputs):
+            ask, with_responses = self._with_formats(ask), any(map(is_responses, inputs))
+        if with_responses or self.backend.needs_caller:
             ask = partial(asked.conversations.answer, ask, context.tenants)
         if with_responses and self.backend.remote:
             ask = partial(self.stored.answer, ask, context.tenants, has_api=self.backend.stores_responses())
@@ -165,22 +167,23 @@ class ServedModel:
             results[given.row] = meter.metered(given.row, output, result)
         return results
 
-    async def _answer(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
-        """Answer inputs through `call`, adding what whole requests and schemas need."""
-        if all(given.schema is None and given.request is None for given in inputs):
-            return await call(inputs)
+    def _with_formats(self, call: Call) -> Call:
+        """Return a call that adds what whole requests and schemas need."""
         if self.backend.remote:
             call = call if self.backend.api == "completions" else partial(self._formats.ask, call)
         else:
             call = partial(answer_requests, call=call, model=self.name, embeds=self.embeds)
-        return await Structured(call, self.config.schema_retries)(inputs)
+        return Structured(call, self.config.schema_retries)
 
     async def _call(
         self, meter: Meter, online: OnlineRows, context: Context, inputs: Sequence[ModelInput]
     ) -> Sequence[ModelOutput | Exception]:
         """Send inputs to the model, and count what its answers used."""
-        generate: Call = partial(online.generate, self.pool, meter) if online else self.pool.generate
-        call: Call = self.pool.embed if self.embeds else generate
+        call: Call = self.pool.answer
+        if self.embeds:
+            call = partial(self.pool.answer, embeds=True)
+        elif online:
+            call = partial(online.generate, self.pool, meter)
         if self._spans is not None:
             call = partial(self._spans.call, call, context._attempts)  # noqa: SLF001  # not part of its public API
         outputs = await meter.call(call, inputs)

@@ -98,6 +98,8 @@ class ResponseFormats:
 
     async def ask(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
         """Call the server. A ``response_format`` among an input's own parameters is left as it is."""
+        if len(inputs) == 1:
+            return [await self._ask(call, inputs[0])]
         if all(given.schema is None for given in inputs):
             return await call(inputs)
         return await asyncio.gather(*(self._ask(call, given) for given in inputs))
