@@ -5,12 +5,13 @@ import json
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
+from wsaios.inference.formats.refusals import BREAKPOINT
 from wsaios.inference.serving.cost_estimates import Preview, WayEstimate
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
@@ -61,10 +62,7 @@ def _lines(found: Preview, model: str, *, price_hint: str | None) -> Iterator[st
     for number, row in enumerate(found.first, 1):
         yield f"row {number}"
         for message in row["messages"]:
-            content = message.get("content")
-            first, *rest = (content if isinstance(content, str) else json.dumps(content, ensure_ascii=False)).split(
-                "\n"
-            )
+            first, *rest = _text_of(message.get("content")).split("\n")
             yield f"  {message['role']}: {first}"
             yield from (f"    {line}" for line in rest)
     if params := found.first[0]["params"]:
@@ -73,6 +71,8 @@ def _lines(found: Preview, model: str, *, price_hint: str | None) -> Iterator[st
     if found.reused:
         yield f"reused: {amount(found.reused, 'row')} from earlier batches, which the estimates leave out"
     yield f"input: about {amount(found.estimated_input_tokens, 'token')} (a rough estimate from the character count)"
+    if found.cached_input_tokens:
+        yield f"prompt cache: about {found.cached_input_tokens:,} of these tokens would be read from the provider's cache"
     if found.attachments:
         yield f"the estimates leave out {amount(found.attachments, 'attachment')}; to measure them, run with --limit 3"
     if found.max_output_tokens is not None:
@@ -85,6 +85,16 @@ def _lines(found: Preview, model: str, *, price_hint: str | None) -> Iterator[st
         yield from _side_by_side(found.ways)
     elif price_hint is not None:
         yield f"cost: unknown, because {model} has no price; {price_hint}"
+
+
+def _text_of(content: Any) -> str:
+    """Return a message's text. A list of parts is shown as JSON, unless only a cache marker has divided the text."""
+    if isinstance(content, str):
+        return content
+    parts = [each for each in content if isinstance(each, dict)] if isinstance(content, list) else []
+    if any(BREAKPOINT in each for each in parts) and all("text" in each for each in parts):
+        return "".join(each["text"] + "<cache marker>" * (BREAKPOINT in each) for each in parts)
+    return json.dumps(content, ensure_ascii=False)
 
 
 def _side_by_side(ways: list[WayEstimate]) -> Iterator[str]:

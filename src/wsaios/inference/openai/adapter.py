@@ -59,10 +59,14 @@ class Adapter:
         self._shutdown = shutdown_warning(self._model, datetime.now(UTC).date(), on_azure=on_azure)
         self.rules = UNKNOWN if self._translated else rules_of(self._model)
 
-    def prepare(self, body: Body, rules: Rules, *, whole: bool = False) -> Prepared:
-        """Return a request in the form that `rules` demand. The messages of a `whole` request stay as they are."""
+    def warn_of_shutdown(self) -> None:
+        """Tell the user, once, if the model has been shut down or soon will be."""
         if self._shutdown is not None:
             self._say(self._shutdown)
+
+    def prepare(self, body: Body, rules: Rules, *, whole: bool = False) -> Prepared:
+        """Return a request in the form that `rules` demand. The messages of a `whole` request stay as they are."""
+        self.warn_of_shutdown()
         # The body of most rows has no parameter to which a rule could apply.
         if rules is UNKNOWN or "messages" not in body or (len(body) == 1 and is_short(body)):
             return Prepared(body)
@@ -179,6 +183,11 @@ class Adapters:
     def of(self, server: Server | EndpointConfig) -> Adapter:
         """Return the adapter of one of the model's endpoints."""
         return self._by_server[server.base_url, server.model]
+
+    def warn_of_shutdowns(self) -> None:
+        """Give the warnings that the first requests would give."""
+        for adapter in self.all:
+            adapter.warn_of_shutdown()
 
     def _say(self, message: str) -> None:
         if message not in self._said:

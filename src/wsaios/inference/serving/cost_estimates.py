@@ -5,6 +5,7 @@ from typing import Any, Final, Literal, NamedTuple
 import msgspec
 
 from wsaios.inference.formats.requests import outputs_of
+from wsaios.inference.serving.sent_requests import SentRequests
 from wsaios.inference.weights import MINILM
 from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.prices import BATCH_TIER, PriceList
@@ -34,7 +35,7 @@ class Preview(msgspec.Struct, frozen=True):
     """What a batch would send to its model.
 
     Attributes:
-        first: The `messages` and `params` of the first rows.
+        first: The `messages` and `params` of the first rows, as they are sent.
         estimated_input_tokens: An estimate from the number of characters in all rows.
         max_output_tokens: The sum of the rows' token limits; None if there is no limit.
         estimated_input_cost, max_output_cost: What those tokens cost; None without a price, or without a limit.
@@ -42,6 +43,8 @@ class Preview(msgspec.Struct, frozen=True):
         reused: The rows that the ledger has answers for. The tokens and costs leave them out.
         attachments: The number of images and documents, whose tokens and cost the estimates leave out.
         ways: The cost of running the batch online, as a provider's batch, and with its cheap model.
+        cached_input_tokens: How many input tokens the provider is expected to read from its prompt cache. The costs
+            count them at the price's rate for cached input.
     """
 
     rows: int
@@ -54,14 +57,16 @@ class Preview(msgspec.Struct, frozen=True):
     reused: int = 0
     attachments: int = 0
     ways: list[WayEstimate] = []
+    cached_input_tokens: int = 0
 
 
 class Candidate(NamedTuple):
-    """A model's name and price, and whether its rows can go to a provider's batch API."""
+    """A model's name and price, and whether its rows can go to a provider's batch API. See also `ModelSpec`."""
 
     name: str
     price: PriceList | None
     batch_api: bool
+    chat_model: str = ""
 
 
 class _Cost(NamedTuple):
@@ -79,6 +84,7 @@ class CostEstimator:
 
     Attributes:
         input_tokens: An estimate from the number of characters.
+        cached_input_tokens: How many of them the first model would read from its prompt cache.
         max_output_tokens: The sum of the requests' token limits; None if one has no limit.
     """
 
@@ -87,7 +93,8 @@ class CostEstimator:
         self._cheap = cheap
         self._now_us = now_us
         self._costs: dict[tuple[str, bool], _Cost] = {}
-        self.input_tokens = 0
+        self._sent = [(each, SentRequests(each.chat_model)) for each in (model, cheap) if each is not None]
+        self.input_tokens = self.cached_input_tokens = 0
         self.max_output_tokens: int | None = 0
 
     def add(self, given: ModelInput) -> None:
@@ -100,12 +107,15 @@ class CostEstimator:
             self.max_output_tokens = self.max_output_tokens + written if written else None
         asked_tier = str(given.params.get("service_tier") or "")
         online_tier = "" if asked_tier == BATCH_TIER else asked_tier
-        for name, price, _ in filter(None, (self._model, self._cheap)):
+        for model, requests in self._sent:
+            name, price, (cached, stored) = model.name, model.price, requests.cache_use(given)
+            self.cached_input_tokens += cached if model is self._model else 0
             if price is None:
                 continue
             for batched, tier in ((False, online_tier), (True, BATCH_TIER)):
                 rates = price.rates(self._now_us, read, tier)
-                cost = _Cost(read * rates.input + rates.requests, written * rates.output)
+                for_input = (read - cached - stored) * rates.input + cached * rates.cached_input + stored * rates.cache_write
+                cost = _Cost(for_input + rates.requests, written * rates.output)
                 before = self._costs.get((name, batched), _Cost())
                 self._costs[name, batched] = before.plus(cost, 0.5 if price.is_halved(tier) else 1.0)
 

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 from wsaios.inference.formats.requests import is_request, request_input
 from wsaios.inference.serving.cost_estimates import Candidate, CostEstimator, Preview
 from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.sent_requests import SentRequests
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import ModelInput
@@ -63,6 +64,10 @@ def estimate(
     count = skipped = attached = 0
     now_us = time.time_ns() // 1000
     estimator = CostEstimator(_candidate(model), None if cheap is None else _candidate(cheap), now_us)
+    requests = SentRequests(_candidate(model).chat_model)
+    for each in (model, cheap):
+        if isinstance(each, ServedModel) and each.backend.remote:
+            each.backend.adapters.warn_of_shutdowns()
     for count, row in enumerate(rows, 1):
         try:
             given = model.input_of(row)
@@ -70,7 +75,7 @@ def estimate(
             raise error.in_row(count) from error
         if count <= _SHOWN_ROWS:
             shown = model.input_of(row, shown=True) if isinstance(model, DescribedModel) else given
-            first.append(abbreviated({"messages": shown.messages, "params": shown.params}))
+            first.append(abbreviated(requests.as_sent(shown)))
         if count - 1 in reused:
             skipped += 1
             continue
@@ -78,7 +83,7 @@ def estimate(
         estimator.add(given)
     ways, described = estimator.ways(), None if model.price is None else format_price(model.price, now_us)
     tokens, costs = (estimator.input_tokens, estimator.max_output_tokens), (ways[0].input_cost, ways[0].max_output_cost)
-    return Preview(count, first, *tokens, *costs, described, skipped, attached, ways)
+    return Preview(count, first, *tokens, *costs, described, skipped, attached, ways, estimator.cached_input_tokens)
 
 
 async def estimate_plan(plan: BatchPlan, ask: Ask, served: Mapping[str, ServedModel] | None = None) -> Preview:
@@ -116,5 +121,5 @@ def _planned_model(plan: BatchPlan, handler: str) -> Model:
 
 
 def _candidate(model: Model) -> Candidate:
-    batch_api = model.spec.batch_api if isinstance(model, DescribedModel) else model.backend.batch_api
-    return Candidate(model.name, model.price, batch_api)
+    facts = model.spec if isinstance(model, DescribedModel) else model.backend
+    return Candidate(model.name, model.price, facts.batch_api, facts.chat_model)
