@@ -74,6 +74,12 @@ class GptService(OpenAiBatchService):
         return _answer(body, prompt, {"prompt_tokens": total, "prompt_tokens_details": details})
 
 
+def enforce_rules(request: Request) -> Reply | None:
+    """Refuse what these models refuse. As the `script` of another service, it leaves the answers to that one."""
+    is_chat = request.path.endswith("/chat/completions") and request.body.get("model") in EFFORTS
+    return _refusal_of(request.body, request.body["model"]) if is_chat else None
+
+
 def _refusal_of(body, model):
     effort = body.get("reasoning_effort", "medium")
     if effort not in EFFORTS[model]:

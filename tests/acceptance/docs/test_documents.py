@@ -20,6 +20,7 @@ from tests.acceptance.docs.documents import (
 )
 from tests.acceptance.docs.following import follow, normalised
 from tests.acceptance.model_service import model_service
+from tests.servers.gpt_service import enforce_rules
 
 WITH_RUNNABLE = [
     # Each page starts several processes.
@@ -37,6 +38,7 @@ def test_following_a_document_prints_what_it_says(
 ) -> None:
     followed = 0
     with model_service(refuses=3) as service:
+        service.script = enforce_rules
         for variable, value in service.environment.items():
             monkeypatch.setenv(variable, value)
         for outcome in follow(blocks(document), tmp_path):

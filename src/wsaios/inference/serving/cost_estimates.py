@@ -114,7 +114,9 @@ class CostEstimator:
                 continue
             for batched, tier in ((False, online_tier), (True, BATCH_TIER)):
                 rates = price.rates(self._now_us, read, tier)
-                for_input = (read - cached - stored) * rates.input + cached * rates.cached_input + stored * rates.cache_write
+                for_input = (
+                    (read - cached - stored) * rates.input + cached * rates.cached_input + stored * rates.cache_write
+                )
                 cost = _Cost(for_input + rates.requests, written * rates.output)
                 before = self._costs.get((name, batched), _Cost())
                 self._costs[name, batched] = before.plus(cost, 0.5 if price.is_halved(tier) else 1.0)
