@@ -77,4 +77,4 @@ def test_dry_run_shows_the_marker_and_estimates_the_bill(gpt, folder):
     assert folder.run(*command, "--running", "2", **gpt.environment).status == 0
     assert "<cache marker>Mood of: Parcel 2" in shown
     assert estimate["estimated_input_cost"] == pytest.approx(gpt.input_tokens["paid"] / 1000, rel=0.1)
-    assert estimate["cached_input_tokens"] == pytest.approx(gpt.input_tokens["read"], rel=0.02)
+    assert "come from the prompt cache" in shown

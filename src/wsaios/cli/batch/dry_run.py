@@ -71,8 +71,6 @@ def _lines(found: Preview, model: str, *, price_hint: str | None) -> Iterator[st
     if found.reused:
         yield f"reused: {amount(found.reused, 'row')} from earlier batches, which the estimates leave out"
     yield f"input: about {amount(found.estimated_input_tokens, 'token')} (a rough estimate from the character count)"
-    if found.cached_input_tokens:
-        yield f"prompt cache: about {found.cached_input_tokens:,} of these tokens would be read from the provider's cache"
     if found.attachments:
         yield f"the estimates leave out {amount(found.attachments, 'attachment')}; to measure them, run with --limit 3"
     if found.max_output_tokens is not None:

@@ -50,17 +50,19 @@ def rules_after(error: ErrorResponse, rules: Rules, asked: Collection[str], untr
         return rules._replace(optional_reasoning=False)
     if any(name in suspects and name in untried for name in OTHER_LIMIT):
         return rules._replace(token_limit="")
+    return _with_reasoning(error, rules, asked)
+
+
+def _with_reasoning(error: ErrorResponse, rules: Rules, asked: Collection[str]) -> Rules:
+    """Return the rules of an unknown model that refuses a parameter as OpenAI's do while they reason."""
+    field = error.body.get("param") if isinstance(error.body, dict) else None
+    if rules.provider or not isinstance(field, str) or not is_unsupported(error):
+        return rules
     # OpenAI blames the effort for tools that cannot be used while the model reasons.
     field = "tools" if field == EFFORT and "tools" in asked else field
-    if (
-        field
-        and field in (SAMPLING | {"tools"}) - rules.without_reasoning
-        and not rules.provider
-        and is_unsupported(error)
-    ):
-        needs = rules.without_reasoning | {field}
-        return rules._replace(reasons=True, optional_reasoning=True, without_reasoning=needs)
-    return rules
+    needs = rules.without_reasoning | (SAMPLING | {"tools"}).intersection([field])
+    learned = rules._replace(reasons=True, optional_reasoning=True, without_reasoning=needs)
+    return rules if needs == rules.without_reasoning else learned
 
 
 def way_out(error: ErrorResponse, rules: Rules, sent: Mapping[str, Any]) -> str | None:

@@ -43,8 +43,6 @@ class Preview(msgspec.Struct, frozen=True):
         reused: The rows that the ledger has answers for. The tokens and costs leave them out.
         attachments: The number of images and documents, whose tokens and cost the estimates leave out.
         ways: The cost of running the batch online, as a provider's batch, and with its cheap model.
-        cached_input_tokens: How many input tokens the provider is expected to read from its prompt cache. The costs
-            count them at the price's rate for cached input.
     """
 
     rows: int
@@ -57,7 +55,6 @@ class Preview(msgspec.Struct, frozen=True):
     reused: int = 0
     attachments: int = 0
     ways: list[WayEstimate] = []
-    cached_input_tokens: int = 0
 
 
 class Candidate(NamedTuple):
@@ -84,7 +81,6 @@ class CostEstimator:
 
     Attributes:
         input_tokens: An estimate from the number of characters.
-        cached_input_tokens: How many of them the first model would read from its prompt cache.
         max_output_tokens: The sum of the requests' token limits; None if one has no limit.
     """
 
@@ -94,7 +90,7 @@ class CostEstimator:
         self._now_us = now_us
         self._costs: dict[tuple[str, bool], _Cost] = {}
         self._sent = [(each, SentRequests(each.chat_model)) for each in (model, cheap) if each is not None]
-        self.input_tokens = self.cached_input_tokens = 0
+        self.input_tokens = self._cached_tokens = 0
         self.max_output_tokens: int | None = 0
 
     def add(self, given: ModelInput) -> None:
@@ -109,7 +105,7 @@ class CostEstimator:
         online_tier = "" if asked_tier == BATCH_TIER else asked_tier
         for model, requests in self._sent:
             name, price, (cached, stored) = model.name, model.price, requests.cache_use(given)
-            self.cached_input_tokens += cached if model is self._model else 0
+            self._cached_tokens += cached if model is self._model else 0
             if price is None:
                 continue
             for batched, tier in ((False, online_tier), (True, BATCH_TIER)):
@@ -132,7 +128,10 @@ class CostEstimator:
     def _alone(self, way: Way, *, batched: bool) -> WayEstimate:
         if reason := self._why_not(batched=batched):
             return WayEstimate(way, None, None, reason)
-        note = "within 24 hours, if the provider has a batch API" if batched else ""
+        cached = (
+            f"if about {self._cached_tokens:,} input tokens come from the prompt cache" if self._cached_tokens else ""
+        )
+        note = "within 24 hours, if the provider has a batch API" if batched else cached
         return self._estimate(way, self._cost(self._model, batched=batched), note)
 
     def _with_cheap(self, way: Way, cheap: Candidate, *, batched: bool) -> WayEstimate:

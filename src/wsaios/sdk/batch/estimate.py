@@ -83,7 +83,7 @@ def estimate(
         estimator.add(given)
     ways, described = estimator.ways(), None if model.price is None else format_price(model.price, now_us)
     tokens, costs = (estimator.input_tokens, estimator.max_output_tokens), (ways[0].input_cost, ways[0].max_output_cost)
-    return Preview(count, first, *tokens, *costs, described, skipped, attached, ways, estimator.cached_input_tokens)
+    return Preview(count, first, *tokens, *costs, described, skipped, attached, ways)
 
 
 async def estimate_plan(plan: BatchPlan, ask: Ask, served: Mapping[str, ServedModel] | None = None) -> Preview:
