@@ -136,6 +136,7 @@ class ModelSpec(msgspec.Struct, frozen=True):
     `unsupported` has the parameters that its API lacks, each with the value that asks for nothing and so is allowed.
     `batch_api` says that the scheduler itself can send its rows to a provider's batch API, and `limits_answers` that
     its settings limit the length of every answer. `token_limits` has the parameters with which they do so.
+    `chat_model` is ``BACKEND:NAME`` of the model whose request rules apply; it is empty unless a chat server answers.
     """
 
     embeds: bool
@@ -145,6 +146,7 @@ class ModelSpec(msgspec.Struct, frozen=True):
     limits_answers: bool = False
     system: str | None = None
     token_limits: dict[str, Any] = {}
+    chat_model: str = ""
 
 
 class HandlerSpec(msgspec.Struct, frozen=True):

@@ -35,7 +35,7 @@ T = TypeVar("T")
 TIMEOUT_S: Final = 600.0
 
 
-class OpenAiModel(Backend):
+class OpenAiModel(Backend, Instance):
     """Implements `Model` with one request per generated text, and one per list of texts to embed.
 
     An input that is a whole request is sent to its own URL, whatever `api` is, and its output is the whole response.
@@ -53,6 +53,7 @@ class OpenAiModel(Backend):
         self.names = sorted({str(each.model) for each in self.endpoints})
         self._api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
         self.batch_size = BATCH_SIZE if self.api == "embeddings" else 1
+        self.chat_model = f"{config.backend}:{config.family or self.endpoints[0].model}" if self.api == "chat" else ""
         self.on_allowance = lambda _: None
         self._batch_tokens = config.batch_tokens or ENDPOINT_TOKENS
         self._name = name
@@ -76,8 +77,8 @@ class OpenAiModel(Backend):
         return self._api
 
     async def create(self, _index: int) -> Instance:
-        """Return this model, with a limit on the tokens of an embeddings request."""
-        return TokenLimited(self, self._batch_tokens, self.relay)
+        """Return this model. If it computes vectors, it gets a limit on the tokens of a request."""
+        return TokenLimited(self, self._batch_tokens, self.relay) if self.api == "embeddings" else self
 
     def revision(self) -> Revision:
         """Return the addresses of the servers."""
@@ -129,11 +130,13 @@ class OpenAiModel(Backend):
 
     async def generate(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Request all texts concurrently. With the parameter ``stream``, a text is streamed and then joined."""
-        calls = [
-            _or_error(self._failover.call(partial(self._generate, given), [given], at_most_once=given.at_most_once))
-            for given in inputs
-        ]
-        return [await calls[0]] if len(calls) == 1 else await asyncio.gather(*calls)
+        if len(inputs) != 1:
+            return [each for (each,) in await asyncio.gather(*(self.generate([given]) for given in inputs))]
+        try:
+            send = partial(self._generate, inputs[0])
+            return [await self._failover.call(send, inputs, at_most_once=inputs[0].at_most_once)]
+        except Exception as error:  # noqa: BLE001  # it fails only its own input
+            return [error]
 
     async def stream(self, given: ModelInput) -> AsyncGenerator[ModelOutput, None]:
         """Yield a text as it is generated. Failover is possible only before the first piece."""

@@ -13,7 +13,7 @@ from wsaios.engines.invoke.verdicts import RetryAfter
 from wsaios.engines.provider.classify import blames_input
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.model_rules import apply_rules
-from wsaios.inference.formats.requests import RESPONSES, plain_request
+from wsaios.inference.formats.requests import INPUT_FIELDS, RESPONSES, plain_request
 from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.openai.adapter import Adapter, explained, outline_of
 from wsaios.inference.openai.answers import piece_of, rejected_answer, vectors_of, whole_response
@@ -243,7 +243,8 @@ def _is_about_the_rest(error: ApiError, reading: Reading) -> bool:
     """Return whether a refusal blames a line's messages or one of its own parameters. A wrong guess may cost a day."""
     if isinstance(error, UnsupportedAttachment) or blames_input(error):
         return True
-    return not set(re.findall(r"\w+", str(error))).isdisjoint(reading.param_names)
+    params = {*reading.outline, *reading.added} - {*INPUT_FIELDS.values(), "response_format"}
+    return not params.isdisjoint(re.findall(r"\w+", str(error)))
 
 
 def _again(ref: Ref, saved: Checkpoint, reason: str) -> list[Report]:

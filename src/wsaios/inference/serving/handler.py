@@ -15,7 +15,7 @@ from wsaios.inference.errors import InvalidField
 from wsaios.inference.formats.requests import is_request, is_responses, request_input
 from wsaios.inference.pool import Pool
 from wsaios.inference.serving.cache import AnswerCache
-from wsaios.inference.serving.calls import Answer, Call
+from wsaios.inference.serving.calls import Call
 from wsaios.inference.serving.conversations import Conversations
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.serving.online import OnlineRows

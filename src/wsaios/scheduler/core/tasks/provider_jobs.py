@@ -142,7 +142,7 @@ class ProviderJobs:
             margin += read + written
             read, written = read + row.input_tokens, written + (row.output_tokens or 0)
             charge = Charge(job.handler, read, written, service_tier=BATCH_TIER)
-            nanocost = price.nanocost(charge, table.now_us) if price is not None and left else 0
+            nanocost = price.most_nanocost(charge, table.now_us) if price is not None and left else 0
             total += Spend(tokens=read + written, nanocost=nanocost)
         return len(rows), total, margin
 
