@@ -3,13 +3,10 @@
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from wsaios.config.models import Api, EndpointConfig
 from wsaios.kernel.ports.model import Model, ModelInput, ModelOutput
-
-if TYPE_CHECKING:
-    from wsaios.inference.openai.adapter import Adapters
 
 BATCH_SIZE: Final = 32
 """The default number of rows per call of a transformers model or an embeddings API."""
@@ -65,7 +62,6 @@ class Backend(ABC):
         batch_size: The default number of rows per call.
         key_function: Returns the key for its servers, if the user gave such a function.
         on_allowance: Receives the rate limits that responses announce. Set it before an instance loads.
-        adapters: Prepare the requests to its endpoints. Only a `remote` backend has them.
     """
 
     remote = False
@@ -82,7 +78,6 @@ class Backend(ABC):
     batch_size = 1
     key_function: KeyFunction | None = None
     on_allowance: OnAllowance
-    adapters: "Adapters"
 
     @property
     @abstractmethod
@@ -115,6 +110,10 @@ class Backend(ABC):
     def stores_responses(self) -> bool:
         """Return whether a server of the model is known to have the Responses API."""
         return False
+
+    def warn_of_shutdowns(self) -> None:
+        """Warn, as its first request would, if the model has been shut down or soon will be."""
+        return
 
     def reasons(self, _params: Mapping[str, Any], /) -> bool | None:
         """Return whether the model reasons before it answers a request with these parameters; None if unknown."""

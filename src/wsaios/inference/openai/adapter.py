@@ -184,11 +184,6 @@ class Adapters:
         """Return the adapter of one of the model's endpoints."""
         return self._by_server[server.base_url, server.model]
 
-    def warn_of_shutdowns(self) -> None:
-        """Give the warnings that the first requests would give."""
-        for adapter in self.all:
-            adapter.warn_of_shutdown()
-
     def _say(self, message: str) -> None:
         if message not in self._said:
             self._said.add(message)

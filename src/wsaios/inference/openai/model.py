@@ -100,6 +100,11 @@ class OpenAiModel(Backend, Instance):
         problems = [verdicts.get(index) for index in range(len(self.endpoints))]
         return ["unchecked" if each is None else "unhealthy" if each else "healthy" for each in problems]
 
+    def warn_of_shutdowns(self) -> None:
+        """Warn once for each model behind the endpoints."""
+        for adapter in self.adapters.all:
+            adapter.warn_of_shutdown()
+
     def reasons(self, params: Mapping[str, Any]) -> bool | None:
         """Return whether the model reasons about a request with these parameters, on any of its servers."""
         known = [each.rules for each in self.adapters.all if each.rules != UNKNOWN or params.get(EFFORT)]

@@ -5,7 +5,7 @@ import hashlib
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 
 import msgspec
 
@@ -14,6 +14,7 @@ from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.adapter import Adapter
 from wsaios.inference.openai.api_key import public_url
 from wsaios.inference.openai.failover import origin_of
+from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.pdf_parts import is_gemini
 from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.openai.server import Server, server_of
@@ -56,6 +57,12 @@ class Account(NamedTuple):
     origin: Origin | None
 
 
+def adapter_of(model: ServedModel) -> Adapter:
+    """Return what prepares the requests to the endpoint that gets the batches of a model with a batch API."""
+    backend = cast("OpenAiModel", model.backend)
+    return backend.adapters.of(next(each for each in backend.endpoints if each.weight))
+
+
 class Host:
     """Every method that waits raises `NotRunning` once the owner stops.
 
@@ -85,11 +92,6 @@ class Host:
         """Return the endpoints of a handler's model, those that are only for failover last."""
         model = self.model(handler)
         return [] if model is None else sorted(model.backend.endpoints, key=lambda each: not each.weight)
-
-    def adapter(self, handler: str) -> Adapter | None:
-        """Return what prepares the requests to the endpoint that gets a handler's batches."""
-        model = self.model(handler)
-        return None if model is None else model.backend.adapters.of(self.endpoints(handler)[0])
 
     def account(self, handler: str, backend: str, endpoint: EndpointConfig) -> Account:
         """Return an endpoint's batch API. Raises `ModelUnavailable` if its key is missing."""

@@ -10,7 +10,7 @@ import msgspec
 from wsaios.engines.invoke.outcomes import failed, raised
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.provider_batches.api import BatchApi, Status, row_of
-from wsaios.inference.provider_batches.host import Host
+from wsaios.inference.provider_batches.host import Host, adapter_of
 from wsaios.inference.provider_batches.queue_quota import is_queue_full, stated_limit
 from wsaios.inference.provider_batches.rows import AnswerReader, Outcome, SentRows, attempt_of
 from wsaios.kernel.batch_definition import Stop
@@ -36,8 +36,8 @@ class JobResults:
         self._status = status
         self._invalid = {row: error for row, error in status.errors if row is not None and 0 <= row < job.rows}
         self._stop: Stop | None = None
-        holds = host.definition(job.batch).holds(job.handler)
-        self._reader = AnswerReader(api, job, host.writer, host.adapter(job.handler), holds=holds)
+        model, holds = host.model(job.handler), host.definition(job.batch).holds(job.handler)
+        self._reader = AnswerReader(api, job, host.writer, model and adapter_of(model), holds=holds)
 
     async def commit(self, commit: Commit) -> None:
         """Download the results, and commit those that are not committed yet."""

@@ -18,7 +18,15 @@ from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.errors import ApiError
-from wsaios.inference.provider_batches.host import BACKOFF, FIRST_POLL_S, LAST_POLL_S, Account, Failures, Host
+from wsaios.inference.provider_batches.host import (
+    BACKOFF,
+    FIRST_POLL_S,
+    LAST_POLL_S,
+    Account,
+    Failures,
+    Host,
+    adapter_of,
+)
 from wsaios.inference.provider_batches.job import RunningJob
 from wsaios.inference.provider_batches.online_check import online_refusal, reasoning_may_use_up_limit
 from wsaios.inference.provider_batches.queue_quota import QueueQuota, is_queue_full
@@ -189,8 +197,7 @@ class Sender:
     ) -> Sequence[Report]:
         """Add a row's line, or return its failure."""
         try:
-            adapter = model.backend.adapters.of(self._host.endpoints(self._handler.name)[0])
-            line = line_for(attempt, given, account.api, adapter, model, key)
+            line = line_for(attempt, given, account.api, adapter_of(model), model, key)
         except InvalidRequest as error:
             return raised([attempt], error)
         if _bytes_of(line) > account.api.limits.size_bytes:

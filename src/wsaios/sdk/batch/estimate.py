@@ -66,8 +66,8 @@ def estimate(
     estimator = CostEstimator(_candidate(model), None if cheap is None else _candidate(cheap), now_us)
     requests = SentRequests(_candidate(model).chat_model)
     for each in (model, cheap):
-        if isinstance(each, ServedModel) and each.backend.remote:
-            each.backend.adapters.warn_of_shutdowns()
+        if isinstance(each, ServedModel):
+            each.backend.warn_of_shutdowns()
     for count, row in enumerate(rows, 1):
         try:
             given = model.input_of(row)
