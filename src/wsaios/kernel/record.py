@@ -10,6 +10,10 @@ import msgspec
 MAX_KEY_BYTES: Final = 1000
 MAX_WRITE_BYTES: Final = 8 << 20
 """The most bytes of keys and values in one write, so that it fits into one message between processes."""
+MODEL_CACHE: Final = "model_cache"
+"""The collection of records with the cached answers of models. Each key is a hash that includes the tenant."""
+CACHED_BY_BATCH: Final = "model_cache.batches"
+"""The collection that tells which batch put an answer into the cache: ``BATCH/KEY``, without a value."""
 TRANSIENT_RESULTS: Final = "transient_results"
 """The collection that holds the result of an online call, by task number, until a standby has read it."""
 TRANSIENT_RESULT_US: Final = 60_000_000

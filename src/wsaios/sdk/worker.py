@@ -31,10 +31,10 @@ from wsaios.inference.serving.identity import setting_digests
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, UnknownHandler
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.telemetry import LaneLoad
+from wsaios.kernel.record import MODEL_CACHE
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
 from wsaios.kernel.version import __version__
 from wsaios.monitoring.traces.setup import trace_exporter
-from wsaios.scheduler.api.call_rules import MODEL_CACHE
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, Request
 from wsaios.scheduler.planning.calls import amounts_of, check_integer, seconds

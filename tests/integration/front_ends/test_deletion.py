@@ -16,6 +16,8 @@ from wsaios import AsyncClient, Client, Scheduler
 from wsaios.kernel import blobs
 from wsaios.kernel.errors import Forbidden, NotPossible, UnknownBatch, UnknownTask
 from wsaios.kernel.ids import decode
+from wsaios.kernel.record import RecordChange
+from wsaios.scheduler.core.tasks.kept_answers import KEPT_ANSWERS
 from wsaios.sdk.admin.maintenance import prune, reading_of
 
 LEDGER = "sqlite:///work.db"
@@ -70,6 +72,34 @@ async def test_only_answers_that_no_other_batch_has_are_paid_for_again(ledger, p
         await run(scheduler, 3)
         assert provider.prompts == ["row 0", "row 1", "row 2", "row 2"]
         assert (await scheduler.usage())[0].tokens == sum(provider.bill)
+
+
+async def test_a_deletion_takes_the_answers_that_the_batch_put_into_the_cache(ledger, provider, tmp_path):
+    async def prompts_after_asking(*rows):
+        for row in rows:
+            await (await scheduler.submit("model/cached", {"prompt": f"row {row}"})).result()
+        return sorted(provider.prompts)
+
+    (tmp_path / "wsaios.toml").write_text('[models.cached]\ncache = true\n')
+    async with Scheduler(ledger) as scheduler:
+        await prompts_after_asking(0)
+        batch = await scheduler.submit_many("model/cached", rows_of(2), keep=True)
+        await batch.wait()
+        assert await prompts_after_asking(0) == ["row 0", "row 1"]
+        await scheduler.delete_batch(batch.id)
+        assert not any(b"ROW 1" in path.read_bytes() for path in tmp_path.glob("work.db*") if path.is_file())
+        assert await prompts_after_asking(0, 1) == ["row 0", "row 1", "row 1"]
+
+
+async def test_a_deletion_takes_the_answers_that_a_provider_returned_for_its_cancelled_rows(ledger):
+    async with Scheduler(ledger) as scheduler:
+        batches = [await scheduler.submit_many(HANDLER, rows_of(1), delay_s=3600) for _ in range(2)]
+        records, rows = scheduler._wiring.service.records, [str(decode(each[0].id)) for each in batches]  # noqa: SLF001
+        await records.write([RecordChange(KEPT_ANSWERS, row, b"an answer") for row in rows])
+        for batch in batches:
+            await scheduler.cancel(batch.id)
+        await scheduler.delete_batch(batches[0].id)
+        assert [each.key for each in await records.get(KEPT_ANSWERS, rows)] == rows[1:]
 
 
 async def test_an_attachment_goes_with_the_last_batch_that_uses_it(ledger):

@@ -18,8 +18,8 @@ from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.record import CACHED_BY_BATCH, MODEL_CACHE, Record
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
-from wsaios.scheduler.api.call_rules import MODEL_CACHE
 from wsaios.scheduler.api.records import Records
 
 ANSWERS: Final = MODEL_CACHE
@@ -57,16 +57,20 @@ class AnswerCache:
         if self._model is None:
             self._model = await asyncio.to_thread(self._find_model)
         keys = {given.row: _key(self._model, attempts[given.row].tenant, given) for given in inputs}
+        batches = {key: attempts[row].batch for row, key in keys.items()}
         answers: dict[int, Answer] = {}
         if fresh := [given for given in inputs if attempts[given.row].fresh]:
             answers |= zip((given.row for given in fresh), await call(fresh), strict=True)
-            await self.keep({keys[row]: each for row, each in answers.items() if isinstance(each, ModelOutput)})
+            outputs = {keys[row]: each for row, each in answers.items() if isinstance(each, ModelOutput)}
+            await self.keep(outputs, batches)
         if others := [given for given in inputs if given.row not in answers]:
-            found = await self._answer(call, others, [keys[given.row] for given in others])
+            found = await self._answer(call, others, [keys[given.row] for given in others], batches)
             answers |= zip((given.row for given in others), found, strict=True)
         return [answers[given.row] for given in inputs]
 
-    async def _answer(self, call: Call, inputs: Sequence[ModelInput], keys: Sequence[str]) -> list[Answer]:
+    async def _answer(
+        self, call: Call, inputs: Sequence[ModelInput], keys: Sequence[str], batches: Mapping[str, int]
+    ) -> list[Answer]:
         distinct = dict(zip(keys, inputs, strict=True))
         awaited = {key: self._in_flight[key] for key in distinct if key in self._in_flight}
         own = {key: given for key, given in distinct.items() if key not in awaited}
@@ -74,14 +78,15 @@ class AnswerCache:
         answers: dict[str, Answer] = {}
         asked: set[str] = set()
         try:
-            answers = await self._find_or_ask(call, own, asked)
+            answers = await self._find_or_ask(call, own, batches, asked)
         finally:
             for key in own:
                 self._in_flight.pop(key).set_result(answers.get(key))
         for key, future in awaited.items():
             if isinstance(answer := await asyncio.shield(future), ModelOutput) and is_reusable(answer):
                 answers[key] = answer
-        answers |= await self._find_or_ask(call, {key: distinct[key] for key in awaited if key not in answers}, asked)
+        unanswered = {key: distinct[key] for key in awaited if key not in answers}
+        answers |= await self._find_or_ask(call, unanswered, batches, asked)
         self.hits += sum(isinstance(answers[key], ModelOutput) for key in keys) - len(asked)
         return [shared(each) if isinstance(each := answers[key], ModelOutput) else each for key in keys]
 
@@ -96,10 +101,15 @@ class AnswerCache:
         self.hits += sum(key in found for key in keys)
         return keys, {key: shared(each) for key, each in found.items()}
 
-    async def keep(self, outputs: Mapping[str, ModelOutput]) -> None:
-        """Store answers under their keys."""
-        if (records := self._records()) is not None:
-            await asyncio.gather(*(self._store(records, key, output) for key, output in outputs.items()))
+    async def keep(self, outputs: Mapping[str, ModelOutput], batches: Mapping[str, int]) -> None:
+        """Store answers under their keys. `batches` has the batch, or 0, whose deletion deletes each of them."""
+        if (records := self._records()) is None:
+            return
+        expires_us = round((time.time() + self._ttl_s) * 1e6)
+        writes = [self._store(records, key, output, expires_us) for key, output in outputs.items()]
+        if links := [Record(f"{batches[key]}/{key}", b"", expires_us) for key in outputs if batches[key]]:
+            writes.insert(0, _put(records.sibling(CACHED_BY_BATCH), links))
+        await asyncio.gather(*writes)
 
     async def _find(self, inputs: Mapping[str, ModelInput]) -> dict[str, ModelOutput]:
         if inputs and (records := self._records()) is not None:
@@ -114,17 +124,19 @@ class AnswerCache:
                 }
         return {}
 
-    async def _find_or_ask(self, call: Call, inputs: Mapping[str, ModelInput], asked: set[str]) -> dict[str, Answer]:
+    async def _find_or_ask(
+        self, call: Call, inputs: Mapping[str, ModelInput], batches: Mapping[str, int], asked: set[str]
+    ) -> dict[str, Answer]:
         """Return an answer for each key, and add to `asked` the keys that `call` answered successfully."""
         answers = dict[str, Answer](await self._find(inputs))
         if missing := [key for key in inputs if key not in answers]:
             answers |= zip(missing, await call([inputs[key] for key in missing]), strict=True)
             outputs = {key: answer for key in missing if isinstance(answer := answers[key], ModelOutput)}
             asked.update(outputs)
-            await self.keep(outputs)
+            await self.keep(outputs, batches)
         return answers
 
-    async def _store(self, records: Records, key: str, output: ModelOutput) -> None:
+    async def _store(self, records: Records, key: str, output: ModelOutput, expires_us: int) -> None:
         if not is_reusable(output):
             return
         more = {name: value for name in _ALSO_STORED if (value := getattr(output, name))}
@@ -132,8 +144,12 @@ class AnswerCache:
         rest = [more, msgspec.to_builtins(output.origin)] if output.origin else [more] if more else []
         data = self._writer.write([output.value, output.finish_reason, *rest])
         if isinstance(data, bytes):  # otherwise the task fails too
-            with suppress(WsaiosError):
-                await records.put(key, data, round((time.time() + self._ttl_s) * 1e6))
+            await _put(records, [Record(key, data, expires_us)])
+
+
+async def _put(records: Records, new: list[Record]) -> None:
+    with suppress(WsaiosError):
+        await records.write(new)
 
 
 def shared(output: ModelOutput) -> ModelOutput:

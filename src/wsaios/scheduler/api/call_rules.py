@@ -12,13 +12,12 @@ from msgspec.structs import replace
 from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownBatch, UnknownRun, UnknownTask
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.engine import Attempt
+from wsaios.kernel.record import CACHED_BY_BATCH, MODEL_CACHE
 from wsaios.kernel.task import DEFAULT_TENANT
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.requests import Request
 from wsaios.scheduler.service.service import Service
 
-MODEL_CACHE: Final = "model_cache"
-"""The collection of records with the cached answers of models. Each key is a hash that includes the tenant."""
 RESPONSE_IDS: Final = "response_ids"
 """The collection that says who owns a provider's stored response. A key is a hash of a tenant and an id."""
 Kind = Literal["task", "batch", "run"]
@@ -130,7 +129,7 @@ async def _locked(caller: Caller, request: requests.LockAct) -> requests.LockAct
 
 async def _of_models(_: Caller, request: requests.GetRecords | requests.PutRecords) -> Request[Any]:
     named = request.edits if isinstance(request, requests.PutRecords) else [request]
-    if any(each.collection not in {MODEL_CACHE, RESPONSE_IDS} for each in named):
+    if any(each.collection not in {MODEL_CACHE, CACHED_BY_BATCH, RESPONSE_IDS} for each in named):
         raise Forbidden("a call can use no records but those that models keep")
     return request
 

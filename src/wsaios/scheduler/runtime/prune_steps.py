@@ -1,4 +1,4 @@
-"""Delete the steps, events, logs and accounts of pruned work, and allow its children and keys to be pruned too."""
+"""Delete the steps, events, logs, answers and accounts of pruned work, and let its children and keys be pruned too."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -23,6 +23,7 @@ from wsaios.kernel.ports.ledger import (
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.task_log import LOGGED, LOGS, log_keys, task_in
 from wsaios.kernel.usage import DAY_US
+from wsaios.scheduler.core.tasks.kept_answers import KEPT_ANSWERS
 
 _PAGE: Final = 1000
 _TASKS_PER_STEP: Final = 100
@@ -57,6 +58,11 @@ class StepSweep:
             yield True
         for page in self._pages(LOGGED, ""):
             self._delete_logs([record.key for record in page])
+            yield True
+        for page in self._pages(KEPT_ANSWERS, ""):
+            gone = sorted(self._gone({int(record.key) for record in page}))
+            changes = [RecordChange(KEPT_ANSWERS, str(task), None) for task in gone]
+            self._write(Commit(self._epoch, self._now_us, records=changes))
             yield True
         for page in self._pages(KEPT, ""):
             parents = self._gone({_parent(record) for record in page})

@@ -5,12 +5,14 @@ from typing import Final
 from wsaios.kernel.durable import KEPT, prefix_of
 from wsaios.kernel.errors import NotPossible, UnknownTask
 from wsaios.kernel.ids import encode
+from wsaios.kernel.record import CACHED_BY_BATCH, MODEL_CACHE, RecordChange
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.service.inspect import Inspector
 from wsaios.scheduler.service.records import RecordService
 
 _MAX_PARENTS: Final = 1000
+_PAGE: Final = 500
 
 
 class BatchDeletion:
@@ -39,6 +41,9 @@ class BatchDeletion:
         if view.finished and (waiting := self._inspector.batches_waiting_for(view)):
             state = f"still at its provider, and {waiting[0]} waits for those answers"
             raise NotPossible("delete", view.id, state, "try again when the provider has returned them")
+        if view.finished:
+            # First, because after a crash nothing would come back to the entries of a batch that is gone.
+            await self._delete_cached_answers(number)
         if await self._pruning.delete_batch(number):
             return view
         view = await self._inspector.batch(number)
@@ -46,6 +51,12 @@ class BatchDeletion:
             raise NotPossible("delete", view.id, "not completely uploaded", "try again later")
         state = f"unfinished ({view.done:,} of {view.rows:,} rows have finished)"
         raise NotPossible("delete", view.id, state, "wait for it or cancel it first")
+
+    async def _delete_cached_answers(self, number: int) -> None:
+        prefix = f"{number}/"
+        while page := await self._records.scan(CACHED_BY_BATCH, prefix, "", _PAGE, descending=False):
+            answers = [RecordChange(MODEL_CACHE, each.key.removeprefix(prefix), None) for each in page]
+            await self._records.write([*answers, *(RecordChange(CACHED_BY_BATCH, each.key, None) for each in page)])
 
     async def _is_unfinished(self, task: int) -> bool:
         try:

@@ -16,7 +16,7 @@ from wsaios.kernel.usage import DAY_US, NOTHING, Spend
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.reports import Reports
 
-_COLLECTION: Final = "provider_batch.answers"
+KEPT_ANSWERS: Final = "provider_batch.answers"
 """The record collection of the answers, by task number."""
 _KEPT_US: Final = 30 * DAY_US
 
@@ -43,13 +43,13 @@ class KeptAnswers:
         """Store the result of an obsolete attempt that has succeeded."""
         value = msgspec.msgpack.encode(KeptAnswer(handler, report.result, report.thinking, spend, report.origin))
         expires_us = self._table.now_us + _KEPT_US
-        self._table.commit.records.append(RecordChange(_COLLECTION, str(report.task), value, expires_us))
+        self._table.commit.records.append(RecordChange(KEPT_ANSWERS, str(report.task), value, expires_us))
 
     def look_up(self, numbers: Sequence[int]) -> None:
         """Ask the ledger for the answers of these tasks, whose jobs must have committed all their results."""
         if new := [number for number in numbers if number not in self._asked]:
             self._asked.update(new)
-            query = RecordsByKey(_COLLECTION, tuple(map(str, new)), self._table.now_us)
+            query = RecordsByKey(KEPT_ANSWERS, tuple(map(str, new)), self._table.now_us)
             self._table.ask(query, partial(self._found, new))
 
     def _found(self, numbers: list[int], answer: Answer) -> None:
@@ -61,7 +61,7 @@ class KeptAnswers:
             task.body.flags &= ~Flag.LEFT_AT_PROVIDER
             table.touch(task)
             if task.id in stored:
-                table.commit.records.append(RecordChange(_COLLECTION, str(task.id), None))
+                table.commit.records.append(RecordChange(KEPT_ANSWERS, str(task.id), None))
                 self._use(task, msgspec.msgpack.decode(stored[task.id], type=KeptAnswer))
 
     def _use(self, task: Task, kept: KeptAnswer) -> None:
