@@ -361,3 +361,9 @@ async def _visited(session: Session, text: str, given: list[Any]) -> set[str]:
     scans = [line for line in lines if "Scan" in line and " on " in line and "never executed" not in line]
     assert not [line for line in scans if "Seq Scan on outcome" in line or "Seq Scan on payload" in line]
     return {word for line in scans for word in line.split(" on ")[1].split()[:1] if word.startswith(FAMILIES)}
+
+
+async def test_tasks_are_pruned_on_time_although_a_wrong_clock_has_raised_their_ids(place: Place) -> None:
+    place.run(TODAY + 365, 1, ended_us=start_us(TODAY - 10))
+    place.round(start_us(TODAY - 7))
+    assert place.left() == []
