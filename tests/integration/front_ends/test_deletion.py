@@ -80,7 +80,7 @@ async def test_a_deletion_takes_the_answers_that_the_batch_put_into_the_cache(le
             await (await scheduler.submit("model/cached", {"prompt": f"row {row}"})).result()
         return sorted(provider.prompts)
 
-    (tmp_path / "wsaios.toml").write_text('[models.cached]\ncache = true\n')
+    (tmp_path / "wsaios.toml").write_text("[models.cached]\ncache = true\n")
     async with Scheduler(ledger) as scheduler:
         await prompts_after_asking(0)
         batch = await scheduler.submit_many("model/cached", rows_of(2), keep=True)
