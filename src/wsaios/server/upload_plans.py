@@ -65,7 +65,7 @@ class UploadPlan:
         if stores is None and not self.definition:
             lacking = (each.columns.keys() != each.arguments.keys() for each in self._entries())
             stores = form.expect is not None or any(lacking)
-        self.definition |= {"store_columns": True} if stores else {}
+        self.definition |= {"store_columns": True} if stores or plan.table.findings.failed_rows else {}
 
     @property
     def meta(self) -> dict[str, Any]:
@@ -77,7 +77,7 @@ class UploadPlan:
         return {name: value for name, value in meta.items() if value is not None}
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
-        return (entry.arguments for entry in self._entries())
+        return (entry.arguments for entry in self._entries() if not entry.failure)
 
     def ids(self) -> list[str | int]:
         """Return each row's value in the id column."""
@@ -120,7 +120,8 @@ def _preview(table: InputTable, count: int) -> FilePreview:
     rows = [row.values for row in islice(table.rows(), min(count, _SEARCHED_ROWS))]
     columns = list(dict.fromkeys(name for row in rows for name in row))
     shown = [[text(row.get(name, "")) for name in columns] for row in rows[:_SHOWN_ROWS]]
-    return FilePreview(columns, shown, _spelled(table.notes), table.kind, table.digest)
+    findings = table.findings
+    return FilePreview(columns, shown, _spelled(table.notes), table.kind, findings.sheet, findings.sheets, table.digest)
 
 
 def _request(form: UploadForm, registry: Registry) -> BatchRequest:

@@ -197,12 +197,27 @@ def test_a_front_end_gives_the_same_rows_notes_estimate_and_grades(kind, request
 def test_a_preview_names_the_sheets_and_shows_the_one_that_a_run_reads(request, options):
     upload = Upload(request, options)
     cover = upload.post("/batches/preview/upload", {})
+    assert (cover["sheet"], cover["sheets"]) == ("Read me", ["Read me", "Tickets"])
     assert "'Tickets'" in cover["notes"][0]
     by_prompt = upload.post("/batches/preview/upload", {"prompt": options["prompt"]})
-    assert by_prompt["rows"][0] == list(TICKETS[0])
+    assert (by_prompt["sheet"], by_prompt["rows"][0]) == ("Tickets", list(TICKETS[0]))
     assert upload.post("/batches/preview/upload", {"sheet": "Tickets", "header_line": 3})["rows"] == by_prompt["rows"]
     planned = upload.post("/batches/estimate/upload")["preview"]
-    assert [row[0] for row in planned["rows"]] == [row[0] for row in ROWS]
+    assert (planned["sheet"], [row[0] for row in planned["rows"]]) == ("Tickets", [row[0] for row in ROWS])
+
+
+@pytest.mark.parametrize("form", [{"prompt": "Say {prompt}"}, {}])
+def test_an_uploaded_row_that_cannot_be_read_fails_alone_and_is_not_estimated(form, request, options, provider):
+    book = openpyxl.Workbook()
+    for row in (["prompt"], ["=A3"], ["Cold food"]):
+        book.active.append([*row, "n"])
+    book.save(FILE)
+    upload, form = Upload(request, options), form | {"handler": "model/chat"}
+    assert upload.post("/batches/estimate/upload", form)["rows"] == 1
+    path, _ = upload.finished(form)
+    unreadable, sent = upload.http.get(f"{path}/results").json()["items"]
+    assert "has no stored result" in unreadable["failure"]["message"]
+    assert (sent["result"], len(provider.requests)) == ("food", 1)
 
 
 def test_wrong_rows_are_listed_with_their_text_a_page_at_a_time(request, options):

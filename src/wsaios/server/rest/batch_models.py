@@ -30,13 +30,16 @@ class UploadForm(NamedTuple):
 class FilePreview(msgspec.Struct):
     """The columns of a file's first 100 rows, and the first five rows as texts of at most 500 characters.
 
-    `notes` say what was detected or skipped. `digest` is the file's SHA-256, by which its trials are listed.
+    `notes` say what was detected or skipped. `sheet` is the one of a workbook's `sheets` that was read. `digest` is the
+    file's SHA-256, by which its trials are listed.
     """
 
     columns: list[str]
     rows: list[list[str]]
     notes: list[str]
     format: str
+    sheet: str | None
+    sheets: list[str]
     digest: str
 
 
@@ -58,7 +61,7 @@ class Upload(Protocol):
         """What the batch records about the file, its sample and its expected answers."""
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
-        """Yield the handler's arguments for each row."""
+        """Yield the handler's arguments for each row that makes a call."""
 
     def ids(self) -> list[str | int]:
         """Return each row's value in the id column."""

@@ -47,6 +47,7 @@ class Findings:
             results are never matched with other rows than their own. Do not rename them.
         blank_rows: the numbers of the rows that have no text for their prompt.
         failed_rows: the numbers of the rows that fail without being sent.
+        sheet, sheets: the sheet of a workbook that was read, and the names of all.
     """
 
     def __init__(self) -> None:
@@ -54,6 +55,8 @@ class Findings:
         self.adjusted: set[str] = set()
         self.blank_rows: set[int] = set()
         self.failed_rows: set[int] = set()
+        self.sheet: str | None = None
+        self.sheets: list[str] = []
 
     def add(self, topic: str, note: str, *, adjusts: bool = False) -> None:
         """Record a note, replacing an earlier one on the same topic."""
