@@ -47,7 +47,7 @@ class UploadPlan:
     """
 
     def __init__(self, view: SchedulerView, form: UploadForm) -> None:
-        file, registry, notes = UploadedFile(form.file, form.name), _registry(view, form), list[str]()
+        file, registry, notes = _file(form), _registry(view, form), list[str]()
         attachments = None
         if form.attach:
             attachments = UploadedAttachments(form.attach, file.name, form.attachments, view.max_payload_bytes)
@@ -61,7 +61,8 @@ class UploadPlan:
         self.id_column, self.count = plan.request.id_column, plan.checked.rows
         self.notes = _spelled(notes)
         self.definition = definition_options(plan.intake, plan.request.then)
-        stores = plan.request.store_columns
+        # A row that fails without a call can only be stored with its columns.
+        stores = bool(plan.table.findings.failed_rows) or plan.request.store_columns
         if stores is None and not self.definition:
             lacking = (each.columns.keys() != each.arguments.keys() for each in self._entries())
             stores = form.expect is not None or any(lacking)
@@ -109,8 +110,12 @@ def preview_file(form: UploadForm) -> FilePreview:
     template, id_column = form.options.get("prompt"), form.options.get("id_column")
     prompts = template and Prompts(embeds=False, template=Template.parse(template, "prompt", allow_constant=True))
     wanted = (*wanted_columns(form.mapping, id_column, frozenset(), None, prompts), *form.attach)
-    table = UploadedFile(form.file, form.name).table(form.reading, wanted, text_column(wanted, id_column))
+    table = _file(form).table(form.reading, wanted, text_column(wanted, id_column))
     return _preview(table, _SEARCHED_ROWS)
+
+
+def _file(form: UploadForm) -> UploadedFile:
+    return UploadedFile([(form.file, form.name), *form.others])
 
 
 def _preview(table: InputTable, count: int) -> FilePreview:

@@ -13,6 +13,7 @@ from wsaios.kernel.errors import InputError
 from wsaios.server.rest.row_work import bounded_calls
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.formats.rows import Row
+from wsaios.tables.joined import JoinedTable, digest_of, label_of_parts
 from wsaios.tables.options import TableOptions
 from wsaios.tables.source import InputTable, Source
 
@@ -23,21 +24,26 @@ MAX_JSON_BYTES: Final = 512 << 20
 
 
 class UploadedFile(Source):
-    """The server's own copy of a file. Its name is only shown, and is never opened.
+    """The server's own copy of one or several tables. Their names are only shown, and are never opened.
 
     Until `is_checked` is set, reading its rows enforces the bounds, and each pass must stay in one thread.
     """
 
-    def __init__(self, file: IO[bytes], name: str) -> None:
-        """Read the file once. Raises `InputError` if it is empty, or expands to too much."""
-        name = storable(name)
-        super().__init__(name, Path(name), Content(file, name))
+    def __init__(self, files: Sequence[tuple[IO[bytes], str]]) -> None:
+        """Read the named files once. Raises `InputError` if they are empty, or together expand to too much."""
+        self._parts = sorted((Content(file, storable(name)) for file, name in files), key=lambda each: each.name)
+        name = label_of_parts([each.name for each in self._parts])
+        super().__init__(name, Path(name), self._parts[0])
+        self.size_bytes = sum(each.size_bytes for each in self._parts)
         if not self.size_bytes:
             raise InputError(name, "", "the file has no data rows")
-        _check_expanded_size(self.content)
+        if any(size > MAX_EXPANDED_BYTES for size in accumulate(map(_expanded_size, self._parts))):
+            raise InputError(name, "", f"an upload may expand to at most {MAX_EXPANDED_BYTES >> 20} MiB")
         self.max_bytes = MAX_EXPANDED_BYTES
         self.is_checked = False
-        self._digest = super().digest()
+        self._digest = (
+            super().digest() if len(files) == 1 else digest_of((each.name, each.digest()) for each in self._parts)
+        )
 
     def digest(self) -> str:
         """Return the digest of the copy, which cannot change."""
@@ -52,6 +58,8 @@ class UploadedFile(Source):
         only_wanted: bool = False,  # noqa: ARG002  # a file is read whole
     ) -> InputTable:
         """Return its table."""
+        if len(self._parts) > 1:
+            return _BoundedTables(self, self._parts, options, wanted, text_column)
         return _BoundedTable(self, options, wanted, text_column)
 
 
@@ -74,15 +82,19 @@ class _BoundedTable(InputTable):
             yield row
 
 
-def _check_expanded_size(content: Content) -> None:
-    """Refuse a small gzip file or workbook that expands to a huge one."""
-    too_large = any(size > MAX_EXPANDED_BYTES for size in accumulate(map(len, content.chunks())))
-    if not too_large:
-        with content.open() as stream:
-            try:
-                with zipfile.ZipFile(stream) as archive:
-                    too_large = sum(each.file_size for each in archive.infolist()) > MAX_EXPANDED_BYTES
-            except (zipfile.BadZipFile, ValueError, NotImplementedError):
-                return
-    if too_large:
-        raise InputError(content.name, "", f"an upload may expand to at most {MAX_EXPANDED_BYTES >> 20} MiB")
+class _BoundedTables(_BoundedTable, JoinedTable):
+    pass
+
+
+def _expanded_size(content: Content) -> int:
+    """Return the size of a gzip file or workbook when it is unpacked, or any size above the limit."""
+    size_bytes = 0
+    for size_bytes in accumulate(map(len, content.chunks())):
+        if size_bytes > MAX_EXPANDED_BYTES:
+            return size_bytes
+    with content.open() as stream:
+        try:
+            with zipfile.ZipFile(stream) as archive:
+                return max(size_bytes, sum(each.file_size for each in archive.infolist()))
+        except (zipfile.BadZipFile, ValueError, NotImplementedError):
+            return size_bytes

@@ -1,7 +1,8 @@
 """Read several tables as one, with their columns matched by name."""
 
+import hashlib
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -16,6 +17,19 @@ from wsaios.tables.source import InputTable, Source
 from wsaios.tables.table import Table
 
 FILE_COLUMN: Final = "source_file"
+
+
+def digest_of(files: Iterable[tuple[str, str]]) -> str:
+    """Return the hex SHA-256 of several files, from the name and the digest of each."""
+    digest = hashlib.sha256()
+    for name, own in files:
+        digest.update(f"{name}\0{own}\0".encode(errors="surrogatepass"))
+    return digest.hexdigest()
+
+
+def label_of_parts(names: Sequence[str]) -> str:
+    """Return the name of several inputs in messages."""
+    return f"{names[0]} and {amount(len(names) - 1, 'other')}" if len(names) > 1 else names[0]
 
 
 class JoinedTable(InputTable):

@@ -136,6 +136,18 @@ def test_an_upload_can_say_how_its_file_is_written(http):
         assert field in refused["detail"].replace("-", "_")
 
 
+def test_several_tables_are_uploaded_as_one(http):
+    def sent(*tables):
+        files = [("file", table) for table in tables]
+        return http.post("/batches/upload", files=files, data={"handler": "add", "skip": "headers"})
+
+    batch = ok(sent(("2.csv", "b,a\n1,2\nb,a\n2,3\n"), ("1.csv", "a,b\n1,1\n")), 201)
+    assert results(http, batch) == [2, 3, 5]
+    assert [each["input_id"] for each in all_pages(http, f"/batches/{batch['id']}/results", limit=9)] == [1, 2, 4]
+    refused = problem(sent(("1.csv", "a\n1\n"), ("2.csv", "b\n2\n")), 422)
+    assert "2.csv, line 2: no column 'a'" in refused["detail"]
+
+
 def test_concurrent_requests_with_one_key_make_one_batch(http):
     def post(a):
         return http.post("/batches", json={"handler": "add", "rows": [{"a": a}]}, headers={"Idempotency-Key": key})

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.scheduler.planning.rendering import why_unreadable
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.server.rest.batch_models import UploadForm
 from wsaios.server.upload_plans import UploadPlan
@@ -43,6 +44,17 @@ def uploaded(function, name, data, **options):
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+
+
+def test_a_formula_without_a_result_is_stored_as_a_row_that_fails():
+    book, file, scheduler = pytest.importorskip("openpyxl").Workbook(), io.BytesIO(), Scheduler()
+    for text in ("text", "a", "=A2"):
+        book.active.append([text, "b"])
+    book.save(file)
+    scheduler.add_handler("work", shout)
+    plan = planned(scheduler, file.getvalue(), "in.xlsx", "work", store_columns=False)
+    assert list(plan) == [{"text": "a"}]
+    assert [why_unreadable(row) is None for row in plan.stored()] == [True, False]
 
 
 def test_a_number_in_a_workbook_is_text_for_a_str_argument():

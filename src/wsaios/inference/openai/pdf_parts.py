@@ -48,7 +48,10 @@ def _part(part: Any) -> Any:
 def with_way_round(error: ApiError) -> ApiError:
     """Return an `UnsupportedAttachment` if a server says that it takes no PDF in this form, and otherwise the error."""
     if _NO_PDFS.search(str(error)):
-        way_round = "this server's chat API takes no PDFs, so send their text, or attach their pages as images"
+        way_round = (
+            "this server's chat API takes no PDFs, so send their text ({text} in the prompt, with their folder as the "
+            "input), or attach their pages as images"
+        )
     elif _NO_URLS.search(str(error)):
         way_round = "this server takes no PDF by URL, so download the files and attach them by their paths"
     else:

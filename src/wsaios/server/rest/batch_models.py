@@ -11,7 +11,10 @@ from wsaios.tables.options import DETECT, TableOptions
 
 
 class UploadForm(NamedTuple):
-    """The fields of an upload. `options` are those of the batch, and `then` has the names of its later handlers."""
+    """The fields of an upload. `options` are those of the batch, and `then` has the names of its later handlers.
+
+    `others` are further tables, each with its name, that are read as one with `file`.
+    """
 
     file: IO[bytes]
     name: str
@@ -25,6 +28,7 @@ class UploadForm(NamedTuple):
     expect: str | None = None
     attach: tuple[str, ...] = ()
     attachments: IO[bytes] | None = None
+    others: tuple[tuple[IO[bytes], str], ...] = ()
 
 
 class FilePreview(msgspec.Struct):

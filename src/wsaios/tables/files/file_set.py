@@ -1,6 +1,5 @@
 """Several files as the input of one batch: either tables, which are read as one, or documents."""
 
-import hashlib
 import io
 import os
 from array import array
@@ -17,7 +16,7 @@ from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTabl
 from wsaios.tables.files.listing import Listing
 from wsaios.tables.formats.header import folded
 from wsaios.tables.input_file import is_text
-from wsaios.tables.joined import JoinedTable
+from wsaios.tables.joined import JoinedTable, digest_of
 from wsaios.tables.options import TableOptions
 from wsaios.tables.source import InputTable, Source
 from wsaios.tables.table import SUFFIXES, Table
@@ -49,14 +48,7 @@ class FileSet(Source):
 
     def digest(self) -> str:
         """Return the hex SHA-256 of the files' names and content."""
-        digest = hashlib.sha256()
-        for name, size_bytes in zip(self._names, self._sizes, strict=True):
-            own = str(size_bytes)
-            if self._are_tables or size_bytes <= MAX_DOCUMENT_BYTES:
-                with suppress(InputError):  # reading the rows reports it
-                    own = self._content(name).digest()
-            digest.update(f"{name}\0{own}\0".encode(errors="surrogatepass"))
-        return digest.hexdigest()
+        return digest_of(zip(self._names, map(self._digest, self._names, self._sizes), strict=True))
 
     def id_column(self, options: TableOptions, wanted: Sequence[str]) -> str | None:
         """Return ``path`` for documents."""
@@ -85,6 +77,12 @@ class FileSet(Source):
 
     def _content(self, name: str) -> Content:
         return Content(self._root / name, name)
+
+    def _digest(self, name: str, size_bytes: int) -> str:
+        if self._are_tables or size_bytes <= MAX_DOCUMENT_BYTES:
+            with suppress(InputError):  # reading the rows reports it
+                return self._content(name).digest()
+        return str(size_bytes)
 
     def _choose(self) -> None:
         """Decide between tables and documents by the extensions, and drop the files that are neither or our own."""

@@ -8,13 +8,13 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from wsaios.kernel.errors import InputError
-from wsaios.kernel.views import amount
 from wsaios.tables.content import Content
 from wsaios.tables.files.addresses import download, is_address, without_credentials
 from wsaios.tables.files.document_text import DOCUMENT_SUFFIXES, suffix_of
 from wsaios.tables.files.file_set import FileSet
 from wsaios.tables.files.listing import WILDCARD, Listing
 from wsaios.tables.input_file import STANDARD_INPUT, InputFile, is_text
+from wsaios.tables.joined import label_of_parts
 from wsaios.tables.options import DETECT, TableOptions
 from wsaios.tables.source import Source
 
@@ -35,8 +35,7 @@ def names_of(named: Named) -> tuple[str, ...]:
 
 def label_of(named: Named) -> str:
     """Return the input's name for messages, which has no credentials."""
-    first, *others = map(without_credentials, names_of(named))
-    return f"{first} and {amount(len(others), 'other')}" if others else first
+    return label_of_parts([without_credentials(each) for each in names_of(named)])
 
 
 def named_in(data: object) -> Named | None:

@@ -35,6 +35,7 @@ routes: Final = Routes("batches")
 MAX_JSON_ROWS: Final = 100_000
 _CHUNK_ROWS: Final = 500
 _CHUNK_BYTES: Final = 1 << 20
+_MAX_FILES: Final = 100
 _DIGEST: Final = "request_digest"
 _IN_FORM: Final = {"prompt": "prompt", "system": "system", "id": "id_column"}
 """The fields of an upload's form that stand for an option."""
@@ -44,7 +45,7 @@ UPLOAD_FORM: Final[dict[str, Any]] = {
     "required": ["file", "handler"],
     "additionalProperties": False,
     "properties": {
-        "file": {"type": "string", "format": "binary", "description": "A table, in a format that `batch run` reads."},
+        "file": {"type": "string", "format": "binary", "description": "A table. Repeat it to read several as one."},
         "handler": {"type": "string"},
         "map": {"type": "array", "items": {"type": "string"}, "description": "`argument=column`, once for each."},
         "prompt": {
@@ -166,25 +167,27 @@ async def uploaded(call: Call) -> AsyncIterator[tuple[UploadForm, BatchOptions, 
 @asynccontextmanager
 async def upload_form(call: Call, schema: Mapping[str, Any]) -> AsyncIterator[tuple[UploadForm, BatchOptions]]:
     """Read a form that has the fields of this schema, and yield it with its options in the tenant's turn for files."""
-    form = await bodies.form(call.request, bodies.UPLOAD_BYTES, files=2 if "attachments" in schema["properties"] else 1)
+    form = await bodies.form(call.request, bodies.UPLOAD_BYTES, files=_MAX_FILES + 1)
     try:
-        file, handler, needs_handler = form.get("file"), _text(form, "handler"), "handler" in schema["required"]
+        handler, needs_handler = _text(form, "handler"), "handler" in schema["required"]
+        files = [(each.file, each.filename or "") for each in form.getlist("file") if isinstance(each, UploadFile)]
         if (
             form.keys() - schema["properties"].keys()
             or (needs_handler and not handler)
-            or not isinstance(file, UploadFile)
+            or not 0 < len(files) == len(form.getlist("file"))
         ):
             others = ", ".join(name for name in schema["properties"] if name not in schema["required"])
             needed = "a file named `file`" + (" and `handler`" if needs_handler else "")
             raise InvalidInput("form", f"needs {needed}, and may have {others}")
+        if len(files) > _MAX_FILES or len(form.getlist("attachments")) > 1:
+            raise InvalidInput("form", f"may have at most {_MAX_FILES} tables, and one file of attachments")
         given = _OPTIONS.decode(_text(form, "options").encode(errors="replace"))
         attach, archive = tuple(filter(None, _texts(form, "attach"))), form.get("attachments")
         if archive is not None and not (attach and isinstance(archive, UploadFile)):
             reason = "must be a ZIP file, and `attach` must name the column that has its paths"
             raise InvalidInput("attachments", reason)
         fields = UploadForm(
-            file.file,
-            file.filename or "",
+            *files[0],
             handler,
             _with_form(given.given("name", "keep"), form),
             ColumnMapping.parse(_texts(form, "map")),
@@ -195,6 +198,7 @@ async def upload_form(call: Call, schema: Mapping[str, Any]) -> AsyncIterator[tu
             expect=_text(form, "expect") or None,
             attach=attach,
             attachments=None if archive is None else archive.file,
+            others=tuple(files[1:]),
         )
         # A tenant's files are read one after the other, because some formats are held in memory.
         async with turn("file", call.identity.tenant):
