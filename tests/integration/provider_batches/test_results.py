@@ -137,6 +137,15 @@ async def test_cache_answers_repeated_rows(openai, tmp_path):
     assert sorted(openai.billed_prompts.values()) == [1, 1, 1]
 
 
+async def test_a_deleted_batch_leaves_no_answer_in_the_cache(openai, tmp_path):
+    configure(tmp_path, "cache = true\n")
+    view, *_ = await run(rows_of(2))
+    async with Scheduler(LEDGER) as scheduler:
+        await scheduler.delete_batch(view.id)
+    await run(rows_of(2))
+    assert sorted(openai.billed_prompts.values()) == [2, 2]
+
+
 async def test_tenants_do_not_share_a_batch(openai):
     async with Scheduler(LEDGER) as scheduler:
         for batch in [await submit(scheduler, [{"prompt": name}] * 3, tenant=name) for name in "ab"]:

@@ -63,7 +63,7 @@ class JobResults:
                     answers[sent.cache_key] = outcome.answer
                 if len(reports) >= _COMMIT_ROWS or size_bytes >= _COMMIT_BYTES or count == job.rows:
                     if model is not None and model.cache is not None:
-                        await model.cache.keep(answers)
+                        await model.cache.keep(answers, dict.fromkeys(answers, job.batch))
                     await self._stop_batch()
                     await commit(count, reports)
                     reports, answers, size_bytes = [], {}, 0

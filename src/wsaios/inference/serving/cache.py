@@ -101,13 +101,13 @@ class AnswerCache:
         self.hits += sum(key in found for key in keys)
         return keys, {key: shared(each) for key, each in found.items()}
 
-    async def keep(self, outputs: Mapping[str, ModelOutput], batches: Mapping[str, int] | None = None) -> None:
+    async def keep(self, outputs: Mapping[str, ModelOutput], batches: Mapping[str, int]) -> None:
         """Store answers under their keys. `batches` has the batch, or 0, whose deletion deletes each of them."""
         if (records := self._records()) is None:
             return
         expires_us = round((time.time() + self._ttl_s) * 1e6)
         writes = [self._store(records, key, output, expires_us) for key, output in outputs.items()]
-        if links := [Record(f"{batches[key]}/{key}", b"", expires_us) for key in outputs if batches and batches[key]]:
+        if links := [Record(f"{batches[key]}/{key}", b"", expires_us) for key in outputs if batches[key]]:
             writes.insert(0, _put(records.sibling(CACHED_BY_BATCH), links))
         await asyncio.gather(*writes)
 
