@@ -1,5 +1,6 @@
 """What a batch reads its rows from: a name, a digest, and a table whose rows can be read again."""
 
+import os
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from pathlib import Path
@@ -43,6 +44,10 @@ class Source:
     def id_column(self, options: TableOptions, wanted: Sequence[str]) -> str | None:  # noqa: ARG002  # for subclasses
         """Return the column that identifies the rows if the user names none, or None if their numbers do."""
         return ROW_COLUMN if options.skipped else None
+
+    def covers(self, path: str) -> bool:
+        """Return whether an earlier batch whose input was at `path` read this source, or a part of it."""
+        return os.path.realpath(path) == os.path.realpath(self.path)
 
     def attachment_folders(self, working: Path) -> list[Path]:
         """Return where the relative paths in its rows start, given the working directory."""

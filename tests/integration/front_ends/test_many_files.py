@@ -94,6 +94,13 @@ def test_tables_say_which_file_a_row_came_from_and_skipped_rows_renumber_no_othe
     assert sorted(provider.prompts) == ["a", "b", "c", "new"]
 
 
+def test_a_pattern_that_a_shell_expands_to_one_file_and_then_to_two_needs_no_overwrite(command, provider):
+    write({"in/2.csv": "text\nb\n"})
+    for names in (["in/1.csv"], ["in/1.csv", "in/2.csv"]):
+        command("batch", "run", *names, *ASK, "--out", "out.csv")
+    assert provider.prompts == ["a", "b"]
+
+
 def test_a_file_without_a_needed_column_is_named_before_any_call(command, provider):
     write({"in/3.csv": "body\nd\n"})
     assert "3.csv, line 2: no column 'text'" in command("batch", "run", "in", *ASK, "--out", "out.csv", status=2)

@@ -85,6 +85,7 @@ def test_our_own_outputs_are_skipped_with_a_note():
         ("a.htm", '<meta charset="koi8-r"><p>Да'.encode("koi8-r"), "Да"),
         ("a.docx", word(), "Before\nTea | 5\nAfter"),
         ("a.PDF", pdf("One", "Two"), "One\n\nTwo"),
+        ("b.pdf", pdf("One", in_forms=True), "One"),
     ],
     ids=lambda each: each[:8] if isinstance(each, str) else "",
 )
@@ -119,7 +120,8 @@ def test_a_document_that_is_too_large_as_stored_or_unpacked_fails(monkeypatch):
         archive.writestr("word/document.xml", " " * 6000)
     long = "x" * 6000
     write({"a.txt": long, "b.md.gz": gzip.compress(long.encode()), "c.docx": packed.getvalue(), "d.pdf": pdf(long)})
-    assert [row.failure for row in opened(".").rows()] == [document_text.TOO_LARGE] * 4
+    write({"e.pdf": pdf(long, in_forms=True)})
+    assert [row.failure for row in opened(".").rows()] == [document_text.TOO_LARGE] * 5
 
 
 def test_a_single_text_file_has_a_row_for_each_line_unless_it_is_called_a_document():

@@ -1,7 +1,6 @@
 """Decide whether a batch run may replace its output files, so that it destroys nothing that a user has made."""
 
 import asyncio
-import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -187,7 +186,7 @@ class OutputGuard:
     def _is_my_input(self, source: object) -> bool:
         if not isinstance(source, str) or not source or STANDARD_INPUT in {source, self._plan.file.name}:
             return False
-        return os.path.realpath(source) == os.path.realpath(self._plan.file.path)
+        return self._plan.file.covers(source)
 
 
 def _written_by(batch: BatchView) -> Written:

@@ -6,6 +6,7 @@ import re
 import warnings
 import zipfile
 from collections.abc import Callable, Iterator
+from itertools import accumulate
 from pathlib import PurePosixPath
 from typing import Any, Final
 
@@ -100,13 +101,30 @@ def _pdf_text(data: bytes, name: str) -> str:
         raise InputError(name, "", "the PDF needs a password; save a copy without one")
     if len(reader.pages) > MAX_PAGES:
         raise InputError(name, "", f"the PDF has more than {MAX_PAGES:,} pages; split it")
-    size_bytes = 0
-    for page in reader.pages:
-        # Unpacking is fast and extracting is slow, so all pages are measured first.
-        size_bytes += 0 if (stream := page.get_contents()) is None else len(stream.get_data())
-        if size_bytes > MAX_DOCUMENT_BYTES:
-            raise InputError(name, "", TOO_LARGE)
+    # Unpacking is fast and extracting is slow, so all pages are measured first.
+    sizes = (len(stream.get_data()) for page in reader.pages for stream in _pdf_streams(page))
+    if any(size > MAX_DOCUMENT_BYTES for size in accumulate(sizes)):
+        raise InputError(name, "", TOO_LARGE)
     return "\n\n".join(page.extract_text().strip() for page in reader.pages)
+
+
+def _pdf_streams(page: Any) -> Iterator[Any]:
+    """Yield the streams that extracting a page's text reads: its own, and those of the forms that it may draw."""
+    if (contents := page.get_contents()) is not None:
+        yield contents
+    holders, seen = [page], set[int]()
+    while holders:
+        for each in _pdf_entry(_pdf_entry(holders.pop(), "/Resources"), "/XObject").values():
+            form = each.get_object()
+            if isinstance(form, dict) and form.get("/Subtype") == "/Form" and id(form) not in seen:
+                seen.add(id(form))
+                holders.append(form)
+                yield form
+
+
+def _pdf_entry(holder: Any, key: str) -> dict[str, Any]:
+    found = holder[key] if key in holder else None  # noqa: SIM401 - unlike `get`, this follows a reference
+    return found if isinstance(found, dict) else {}
 
 
 def _word_text(data: bytes, name: str) -> str:

@@ -54,6 +54,11 @@ class FileSet(Source):
         """Return ``path`` for documents."""
         return super().id_column(options, wanted) if self._is_table(wanted) else PATH_COLUMN
 
+    def covers(self, path: str) -> bool:
+        """Return true also for one of the files, to which a shell may have expanded the same pattern before."""
+        is_inside = Path(path).is_relative_to(self._root)
+        return super().covers(path) or (is_inside and Path(path).relative_to(self._root).as_posix() in self._names)
+
     def attachment_folders(self, working: Path) -> list[Path]:
         """Return where the paths in its rows start."""
         return [working, self._root] if self._are_tables else [self._root]

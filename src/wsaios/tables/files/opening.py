@@ -5,6 +5,7 @@ import shutil
 import tempfile
 import weakref
 from collections.abc import Collection, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
 from wsaios.kernel.errors import InputError
@@ -86,17 +87,26 @@ def _downloaded(addresses: Sequence[str], label: str, options: TableOptions) -> 
     if len(set(map(without_credentials, addresses))) < len(set(addresses)):
         raise InputError(label, "", "two addresses differ only in their queries; download the files first")
     folder, path = Path(tempfile.mkdtemp(prefix="wsaios-")), Path(without_credentials(addresses[0]))
+    opened = ExitStack()
     try:
         copies = [str(download(each, folder)) for each in addresses]
         if len(copies) == 1 and _is_one_table(copies[0], options):
-            source = Source(label, path, Content(Path(copies[0]), label))
-            if not source.size_bytes:
-                raise InputError(label, "", "the file is empty")  # noqa: TRY301 - the copy is removed either way
+            stream = opened.enter_context(Path(copies[0]).open("rb"))  # noqa: SIM115 - closed with the source
+            source = Source(label, path, Content(stream, label))
+            # POSIX can delete a file that is open, so that even a kill leaves nothing behind.
+            shutil.rmtree(folder, ignore_errors=True)
         else:
             source = FileSet(label, path, Listing(copies), options)
     except BaseException:
-        shutil.rmtree(folder, ignore_errors=True)
+        _remove(folder, opened)
         raise
-    weakref.finalize(source, shutil.rmtree, folder, ignore_errors=True)
+    weakref.finalize(source, _remove, folder, opened)
+    if not source.size_bytes:
+        raise InputError(label, "", "the file is empty")
     source.can_reopen = False
     return source
+
+
+def _remove(folder: Path, opened: ExitStack) -> None:
+    opened.close()
+    shutil.rmtree(folder, ignore_errors=True)
