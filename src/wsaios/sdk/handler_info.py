@@ -44,7 +44,7 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
     api = config.api if spec.model is None else "embeddings" if spec.model.embeds else "chat"
     schema = config.schema if spec.model is None else spec.model.schema
     # The system text and the parameters are the operator's, so only what planning needs is told.
-    settings = {
+    settings: dict[str, Any] = {
         "api": api,
         "schema": schema if isinstance(schema, dict) else None,
         "params": {_LIMIT: config.params[_LIMIT]} if _LIMIT in config.params else {},

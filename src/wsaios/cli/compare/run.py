@@ -14,7 +14,10 @@ from wsaios.cli.flags import flag_spelling
 from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import print_json, print_lines, printable
 from wsaios.kernel.message import Option, spell
+from wsaios.scheduler.planning import credentials
+from wsaios.sdk.batch.text_forms import parse_params
 from wsaios.sdk.compare.function import run_comparison
+from wsaios.sdk.compare.result import ComparisonResult
 from wsaios.system import shell, signals
 from wsaios.tables.files.addresses import without_credentials
 from wsaios.tables.files.listing import WILDCARD
@@ -27,6 +30,7 @@ def run_compare(flags: dict[str, Any]) -> None:
     START_UP.finish()
     with signals.handling(lambda *_: sys.exit(TERMINATED), signals.TERMINATE), reporting_errors(as_json=as_json):
         result = run_comparison(NamedInput(source), flags, flag_spelling)
+    _hide_credentials(result)
     chosen = result.recommended or result.leader
     command = None if chosen is None else full_run_command(source, chosen.options)
     if as_json:
@@ -39,6 +43,14 @@ def run_compare(flags: dict[str, Any]) -> None:
             print_lines([f"to run {'it' if result.recommended else 'the leader'} on all rows:", f"  {command}"])
             if shell.MAY_DROP_QUOTES and '"' in chosen.options.get("prompt", "") + chosen.options.get("system", ""):
                 print_lines(["PowerShell before 7.3 drops the double quotes; there, use --prompt-file and wsaios.toml"])
+
+
+def _hide_credentials(result: ComparisonResult) -> None:
+    """Hide the credentials among the candidates' parameters, since their options are printed."""
+    for options in (each.options for each in result.candidates):
+        if any(credentials.credentials_in(params := parse_params(options.get("params", ())))):
+            shown = credentials.without_credentials(params).items()
+            options["params"] = [f"{name}={msgspec.json.encode(value).decode()}" for name, value in shown]
 
 
 def full_run_command(source: Named, options: Mapping[str, Any]) -> str:

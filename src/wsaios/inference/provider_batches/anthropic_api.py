@@ -14,7 +14,7 @@ from wsaios.inference.anthropic.requests import translate
 from wsaios.inference.anthropic.responses import chat_response
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.server import Server
-from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, error_of, row_of
+from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, enclosed, error_of, row_of
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.kernel.provider_batch import Job
 
@@ -64,7 +64,7 @@ class AnthropicBatches:
 
     async def create(self, job: Job, path: str, lines: Sequence[bytes]) -> Status:  # noqa: ARG002
         """Create the batch."""
-        return _status(await self._http.send(self.server, _BATCHES, b'{"requests":[%s]}' % b",".join(lines)))
+        return _status(await self._http.send(self.server, _BATCHES, enclosed(b'{"requests":[', lines, b",", b"]}")))
 
     async def find(self, job: Job, others: Container[str]) -> Search:
         """Pick the batches of the job's time and size, and check the ids of those that have ended.

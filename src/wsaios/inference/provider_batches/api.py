@@ -104,6 +104,11 @@ def line_of(token: str, row: int, request: bytes) -> bytes:
     return b'{"custom_id":"%s",%s' % (row_id(token, row).encode(), request[1:])
 
 
+def enclosed(head: bytes, lines: Sequence[bytes], separator: bytes, tail: bytes) -> bytes:
+    """Return separated lines between a head and a tail. They are copied only once, since they may fill 200 MB."""
+    return b"".join([head, *[part for line in lines for part in (separator, line)][1:], tail])
+
+
 def error_of(server: Server, status_code: int, error: object) -> ApiError:
     """Return the error that a provider reports for a row or a batch, as an online call would raise it."""
     body = server.key.redact_error(error)

@@ -130,8 +130,8 @@ class RunningJob:
     async def _create(self, api: BatchApi, lines: list[Line]) -> Status | None:
         """Request the creation. Afterwards the job has an id, is unconfirmed, or certainly does not exist."""
         job, path = self.job, lines[0].path
-        encoded = [line_of(job.token, row, line.request) for row, line in enumerate(lines)]
-        lines.clear()
+        # Each line is freed as soon as it has been copied.
+        encoded = [line_of(job.token, row, lines.pop().request) for row in reversed(range(len(lines)))][::-1]
         try:
             files = await api.upload(job, encoded)
         except Exception as error:  # noqa: BLE001  # the sender decides what follows

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.server import AZURE_URL, DEPLOYMENT, Server
-from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, error_of
+from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, enclosed, error_of
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.kernel.provider_batch import Job
 
@@ -70,7 +70,7 @@ class OpenAiBatches:
         part = f"--{boundary}\r\nContent-Disposition: form-data; name="
         head = f'{part}"purpose"\r\n\r\nbatch\r\n{part}"file"; filename="{_file_name(job)}"\r\n'
         head += "Content-Type: application/jsonl\r\n\r\n"
-        data = b"".join((head.encode(), b"\n".join(lines), f"\n\r\n--{boundary}--\r\n".encode()))
+        data = enclosed(head.encode(), lines, b"\n", f"\n\r\n--{boundary}--\r\n".encode())
         file = await self._http.send(self.server, "/files", data, f"multipart/form-data; boundary={boundary}")
         for _ in range(_FILE_CHECKS):
             if file.get("status") not in {"pending", "running"}:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Any, Final, cast
 
 import msgspec
@@ -136,7 +137,13 @@ def line_for(
     schema = formats[0] if formats else body.get("response_format")
     read = estimate_input(given) + (estimate_text_tokens(msgspec.json.encode(schema).decode()) if schema else 0)
     size = RowSize((attempt.task, attempt.fence), read, limit, *_attachments_of(given))
-    return Line(size, path, msgspec.json.encode(request), msgspec.json.encode(reading), key)
+    return Line(size, path, msgspec.json.encode(request), _held_once(msgspec.json.encode(reading)), key)
+
+
+@lru_cache(maxsize=16)
+def _held_once(reading: bytes) -> bytes:
+    """Return an equal object that earlier lines have, if there is one, since it may include a large schema."""
+    return reading
 
 
 def sent_rows(lines: Sequence[Line]) -> SentRows:

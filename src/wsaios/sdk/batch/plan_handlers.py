@@ -24,10 +24,12 @@ from wsaios.scheduler.planning.batch_definitions import new_definition, no_effec
 from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS
 from wsaios.scheduler.planning.calls import stages_of
 from wsaios.scheduler.planning.cascade_options import WHOLE_REQUEST
+from wsaios.scheduler.planning.credentials import KEY_ADVICE
 from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.scheduler.planning.provider_batch_options import check_url
 from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.sdk.batch.attachments import RUNNING_WITH_ATTACHMENTS
+from wsaios.sdk.batch.given_key import give_key
 from wsaios.sdk.batch.on_workers import (
     function_or_stand_in,
     is_stand_in,
@@ -62,6 +64,10 @@ def registry_with_models(request: BatchRequest, folder: Path, given: Supplied) -
         raise no_effect("cache", "applies only to a model, and not to the built-in one")
     if base_url is not None and models.served.keys() <= models.config.models.keys():
         raise no_effect("base_url", "applies only to a model that is not declared or built in, such as openai:NAME")
+    if request.api_key is not None:
+        give_key(request.api_key, request.model, models)
+    if request.model in models.served:
+        models.served[request.model].warn_of_misplaced(request.params or {})
     for model in models.served.values():
         # The checks of the rows need its kind, and the reuse of answers needs the version of its weights.
         model.backend.find()
@@ -91,6 +97,8 @@ def check_model_settings(request: BatchRequest, models: Models) -> None:
             raise no_effect(name, "applies only to a model that is not built in; to limit calls, use " + option("rate"))
     if request.model is not None and _remote_lane(request, models):
         refuse_model_settings(models.config.models.get(request.model), base_url=request.base_url, cache=request.cache)
+    if request.api_key is not None and _remote_lane(request, models):
+        raise no_effect("api_key", f"does not reach workers; on them, {KEY_ADVICE}")
     if request.request_timeout_s is None:
         return
     on_server = {name for name, model in models.served.items() if model.backend.remote}

@@ -11,6 +11,7 @@ from wsaios.config.labels_file import read_labels
 from wsaios.config.models import check_base_url
 from wsaios.config.prices import Price
 from wsaios.config.schema_file import read_schema
+from wsaios.inference.openai.api_key import GivenKey
 from wsaios.kernel.batch_definition import OUTAGE_TIMEOUT_S
 from wsaios.kernel.cascade import AGREEMENT, CONFIDENCE
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -33,6 +34,7 @@ from wsaios.scheduler.planning.calls import ATTEMPT_CHECKS, check_name, seconds
 from wsaios.scheduler.planning.cascade_options import cascade_fields
 from wsaios.scheduler.planning.limits import MAX_TASKS
 from wsaios.scheduler.planning.template import Template
+from wsaios.sdk.batch.given_key import check_key
 from wsaios.sdk.batch.rows.reader import MAX_ROWS
 from wsaios.sdk.trial.trial import MAX_SAMPLE, check_sample
 from wsaios.tables.options import TableOptions
@@ -80,6 +82,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
 
     batch_size: Annotated[int | None, Rule(integer(1, MAX_BATCH_SIZE), identity=True, setting=True)] = None
     base_url: Annotated[str | None, Rule(_url, setting=True)] = None
+    api_key: Annotated[GivenKey | None, Rule(check_key, setting=True)] = None
     request_timeout_s: Annotated[float | None, Rule(_timeout, setting=True)] = None
     cache: Annotated[bool, Rule(setting=True)] = False
     running: Annotated[int | None, Rule(integer(1, MAX_TASKS), setting=True)] = None

@@ -10,6 +10,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import Spelling, option
+from wsaios.sdk.batch.backups import back_up, backup_note
 from wsaios.sdk.batch.result_files import refuse_held, temp_path
 from wsaios.sdk.compare.findings import side_by_side
 from wsaios.sdk.compare.report import Comparison, page
@@ -47,7 +48,10 @@ async def write_files(rounds: Rounds, result: Comparison, spelling: Spelling) ->
                 table = Table(columns, io.BytesIO(msgspec.json.Encoder().encode_lines(rows)), threading.Event())
                 warnings += (writer_for(path) or write_jsonl)(table, temporary)
             async with rounds.host() as host:
+                is_foreign = rounds.options.overwrite and path.is_file() and not await host.written_files([_key(path)])
                 await host.record_written({_key(temporary): b"1"})
+            if is_foreign and (copy := back_up(path, temporary)):
+                warnings.append(backup_note(path, copy))
             files.replace(temporary, path)
         except OSError as error:
             reason = f"{path} cannot be written: {error.strerror or error}; a repeated comparison pays nothing again"

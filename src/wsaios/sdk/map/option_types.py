@@ -64,6 +64,7 @@ class MapOptions(TypedDict, total=False):
     confidence: float | None
 
     base_url: str | None
+    api_key: str | None
     lane: str | None
     batch_size: int | None
     running: int | None

@@ -10,11 +10,14 @@ from typing import Annotated, Any, Final, NoReturn
 import msgspec
 
 from wsaios.bootstrap.settings import GRACE_S
+from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.inference.answer_schema import answer_schema
+from wsaios.inference.openai.api_key import GivenKey
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.scheduler.planning.batch_options import Rule, check_options, refuse_max_tokens, text
+from wsaios.scheduler.planning.credentials import CONNECTION_ADVICE, KEY_ADVICE, is_credential_name
 from wsaios.sdk.batch.request import BatchRequest, request_of
 from wsaios.sdk.batch.text_forms import parse_params, parse_price
 from wsaios.sdk.map.option_types import MapOptions
@@ -88,7 +91,14 @@ def _refuse(name: str) -> NoReturn:
     if name == "max_tokens":
         refuse_max_tokens()
     close = get_close_matches(name, sorted(NAMES - REFUSED.keys()), 1, 0.75)
-    hint = f"did you mean {close[0]}?" if close else f'for a parameter of the model, give params={{"{name}": …}}'
+    if is_credential_name(name) or name in {"key", "token", "auth"}:
+        hint = f"give the key as api_key=…, or {KEY_ADVICE}"
+    elif name in CONNECTION_ADVICE:
+        hint = CONNECTION_ADVICE[name]
+    elif name in ModelConfig.__struct_fields__ and name not in NAMES:
+        hint = "declare the model in wsaios.toml, and give it that setting"
+    else:
+        hint = f"did you mean {close[0]}?" if close else f'for a parameter of the model, give params={{"{name}": …}}'
     raise InvalidInput(option(name), REFUSED.get(name, f"map has no such option; {hint}"), code="unknown_option")
 
 
@@ -100,6 +110,8 @@ def _convert(name: str, value: Any, functions: dict[str, Callable[..., Any]]) ->
     items = list(value) if isinstance(value, list | tuple) else [value]
     if name == "schema" and not isinstance(value, str):
         value = answer_schema(value, option(name))
+    elif name == "api_key" and isinstance(value, str):
+        value = GivenKey(value)
     elif name == "handler":
         value = _handler_name(value, functions)
     elif name == "then":

@@ -20,6 +20,7 @@ from wsaios.kernel.task import MODEL, Batch
 from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Request
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.scheduler.planning.batch_options import declared
+from wsaios.scheduler.planning.credentials import KEY_ADVICE
 from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host, Rows
 from wsaios.sdk.batch.estimate import estimate_plan
 from wsaios.sdk.batch.plan import BatchPlan
@@ -123,6 +124,9 @@ class SharedScheduler(Host):
         for name in (*request.stages, *request.cheap_handlers):
             if not self._adds(name, call):
                 offered[name] = await self._described(name)
+        model = next((each for each in request.stages if each.startswith(MODEL)), None)
+        if request.api_key is not None and model in offered:
+            raise no_effect("api_key", f"the scheduler already has {model}; where it runs, {KEY_ADVICE}")
         for setting in sorted(call.given.keys() & _OF_HANDLER):
             owners = request.cheap_handlers if setting == "cheap_price" else (request.callee,)
             for name in offered.keys() & owners:

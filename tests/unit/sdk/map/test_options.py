@@ -12,6 +12,7 @@ from wsaios.cli.batch.flags import RunFlags
 from wsaios.config.prices import Price
 from wsaios.kernel.errors import InvalidInput
 from wsaios.sdk.batch.request import BatchRequest
+from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.options import ALIASES, NAMES, RunOptions, parse
 from wsaios.tables.options import TableOptions
@@ -26,7 +27,7 @@ def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
     command = typer.main.get_command(batch).commands["run"]
     flags = {flag[2:].replace("-", "_") for each in command.params for flag in each.opts if flag.startswith("--")}
     assert flags - NAMES == {"out", "overwrite", "json", "max_tokens"}
-    assert NAMES - flags - set(ALIASES.values()) == {"hold", "into", "on_stop", "reuse", "store_columns"}
+    assert NAMES - flags - set(ALIASES.values()) == {"api_key", "hold", "into", "on_stop", "reuse", "store_columns"}
 
 
 def test_the_typed_options_are_those_that_are_declared():
@@ -64,6 +65,12 @@ def test_the_text_forms_of_the_command_line_are_accepted_too():
         ({"keep_failed": False}, "keep_failed: map always returns"),
         ({"temperature": 0}, 'temperature: map has no such option; for a parameter of the model, give params={"temp'),
         ({"promt": "x"}, "promt: map has no such option; did you mean prompt?"),
+        ({"openai_api_key": "k"}, "openai_api_key: map has no such option; give the key as api_key="),
+        ({"api_base": "x"}, "api_base: map has no such option; give the address as base_url"),
+        ({"headers": {}}, "headers: map has no such option; declare the model with headers_env"),
+        ({"proxy": "x"}, "proxy: map has no such option; set the environment variable HTTPS_PROXY"),
+        ({"api_key_env": "X"}, "api_key_env: map has no such option; declare the model"),
+        ({"api_key": "two\nlines"}, "api_key: must be one line"),
         ({"limit": 0}, "limit: must be an integer from 1 to"),
         ({"running": "8"}, "running: must be an integer"),
         ({"id": "a", "id_column": "b"}, "id_column: is another name for id"),
@@ -113,6 +120,6 @@ def test_a_set_is_accepted_for_an_option_with_several_values():
 def test_a_call_that_forbids_reuse_does_not_get_the_batch_of_a_call_that_allowed_it():
     def key(**options):
         asked = {"model": "openai:m", "base_url": "http://127.0.0.1:1/v1", "prompt": "{text}", "quiet": True}
-        return MapJob([{"text": "a"}], asked | options).prepare().key
+        return MapJob([{"text": "a"}], asked | options).prepare(Supplied()).key
 
     assert key() == key(reuse=True) != key(reuse=False)

@@ -1,0 +1,33 @@
+"""The option ``api_key`` of `map`: a key for the models of one call, which never leaves this process."""
+
+from wsaios.inference.openai.api_key import GivenKey
+from wsaios.inference.serving.registry import Models
+from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.planning.batch_definitions import no_effect
+from wsaios.scheduler.planning.credentials import KEY_ADVICE
+
+
+def check_key(field: str, value: object) -> GivenKey:
+    """Return a key that a Python program has given. Any other source, such as a file or a request, would store it."""
+    if not isinstance(value, GivenKey):
+        raise InvalidInput(field, f"only map takes a key, as a string; otherwise, {KEY_ADVICE}")
+    if not (value() and value().isascii() and value().isprintable()):
+        raise InvalidInput(field, "must be one line of ASCII text")
+    return value
+
+
+def give_key(key: GivenKey, first: str | None, models: Models) -> None:
+    """Give a key to the model `first`, or else to the first that was found, and to others on the same servers.
+
+    Raises:
+        InvalidInput: that model is on no server, or has a key of its own.
+    """
+    model = next(iter(models.served.values()), None) if first is None else models.served.get(first)
+    if model is None or not model.backend.remote:
+        raise no_effect("api_key", "applies only to a model on a server")
+    servers = {each.base_url for each in model.backend.endpoints if not (each.api_key_env or each.api_key_file)}
+    if not servers:
+        raise no_effect("api_key", f"the model {model.name} is declared with a key of its own")
+    for other in models.served.values():
+        if other is model or (other.backend.remote and {each.base_url for each in other.backend.endpoints} <= servers):
+            other.backend.key_function = key
