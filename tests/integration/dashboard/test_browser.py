@@ -4,6 +4,7 @@ import csv
 import json
 import re
 
+import openpyxl
 import pytest
 
 from tests.acceptance.model_service import chat, error
@@ -257,17 +258,19 @@ def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp
         assert [row["prompt"] for row in csv.DictReader(file)] == [f"row {n}" for n in range(5)]
 
 
-def fill_in(page, key, file, rows, *, chinese=False):
-    """Sign in, choose a file and the model `big`, and return the function that translates the page's words."""
-    file.write_text("review,stars\n" + "".join(f"order {n},five\n" for n in range(1, rows + 1)))
+def open_form(page, key, *, chinese=False):
+    """Sign in, open the form for a new batch, and return the function that translates the page's words."""
     sign_in(page, key, "#/upload")
     expect(page.locator("form.new-batch")).to_be_visible()
     if chinese:
         press(page, "中文")
+    return lambda text, *values: (CHINESE[text] if chinese else text).format(*values)
 
-    def t(text, *values):
-        return (CHINESE[text] if chinese else text).format(*values)
 
+def fill_in(page, key, file, rows, *, chinese=False):
+    """Open the form, choose a file and the model `big`, and return the function that translates the page's words."""
+    file.write_text("review,stars\n" + "".join(f"order {n},five\n" for n in range(1, rows + 1)))
+    t = open_form(page, key, chinese=chinese)
     page.get_by_label(t("Model"), exact=True).select_option("model/big")
     page.get_by_label(t("File"), exact=True).set_input_files(file)
     page.get_by_label(t("Prompt template")).fill("Classify: ")
@@ -290,7 +293,7 @@ def test_a_file_is_previewed_tried_and_run_and_a_failed_row_shows_its_prompt(pag
     assert provider.requests == []
 
     press(page, t("Try {0} rows", 10))
-    expect(page.locator("#trial dl")).to_contain_text(f"10 / 10{t('Cost')}0.09")
+    expect(page.locator("#trial dl").first).to_contain_text(f"10 / 10{t('Cost')}0.09")
     press(page, t("Start batch"))
     shows_state(page, t("partly failed"))
     assert asked(provider, "big") == dict.fromkeys(range(1, 15), 1)
@@ -308,17 +311,18 @@ def test_a_file_is_previewed_tried_and_run_and_a_failed_row_shows_its_prompt(pag
 def test_the_form_and_its_trials_are_still_there_after_going_back(page, key, tmp_path):
     fill_in(page, key, tmp_path / "reviews.csv", 30, chinese=False)
     press(page, "Try 10 rows")
-    expect(page.locator("#trial dl")).to_contain_text("All 30 rows online")
+    expect(page.locator("#trial")).to_contain_text("All 30 rows online")
     expect(page.locator("#trial td.number")).to_have_text([str(each) for each in sorted(random_order(30, 10))])
     page.get_by_label("Prompt template").fill("Judge: {review}")
     press(page, "Try 10 rows")
-    prompts = [re.compile("Judge: {review}.*10 / 10"), re.compile("Classify: {review}.*10 / 10")]
-    expect(page.locator("#trial dl")).to_have_text(prompts)
+    prompts = ["Judge: {review}", "Classify: {review}"]
+    expect(page.locator("#trials .clamp")).to_have_text(prompts)
 
     page.locator("#trial dl a").first.click()
     shows_state(page, "succeeded")
     page.go_back()
-    expect(page.locator("#trial dl")).to_have_text(prompts)
+    expect(page.locator("#trials .clamp")).to_have_text(prompts)
+    expect(page.locator("#trial dl").first).to_contain_text(prompts[0])
     expect(page.get_by_label("Model", exact=True)).to_have_value("model/big")
     expect(page.locator("#first-prompts")).to_contain_text("Judge: order 1")
     press(page, "Start batch")
@@ -327,6 +331,76 @@ def test_the_form_and_its_trials_are_still_there_after_going_back(page, key, tmp
     press(page, "Sign out")
     sign_in(page, key, "#/upload")
     expect(page.get_by_label("Prompt template")).to_have_value("")
+
+
+def write_workbook(path, rows):
+    """Write a cover sheet, and a sheet of orders whose column `parity` has the right label."""
+    book = openpyxl.Workbook()
+    book.active.title = "Cover"
+    for row in (["report"], ["Orders of May"]):
+        book.active.append(row)
+    orders = book.create_sheet("Orders")
+    for row in (["review", "parity"], *([f"<b>order</b> {n}", ("even", "odd")[n % 2]] for n in range(1, rows + 1))):
+        orders.append(row)
+    book.save(path)
+
+
+def label_with_mistakes(request):
+    """Answer with the parity. The model `small` calls every multiple of 3 even."""
+    number = number_in(request)
+    is_even = number % 2 == 0 or (request.body["model"] == "small" and number % 3 == 0)
+    return chat(json.dumps({"label": "even" if is_even else "odd"}))
+
+
+@pytest.mark.parametrize("chinese", [False, True], ids=["English", "Chinese"])
+def test_a_workbook_goes_through_graded_trials_to_a_download(page, key, provider, tmp_path, chinese):
+    provider.script = label_with_mistakes
+    write_workbook(tmp_path / "orders.xlsx", 30)
+    t = open_form(page, key, chinese=chinese)
+    expect(page.get_by_label(t("Sheet"))).to_be_hidden()
+    page.get_by_label(t("File"), exact=True).set_input_files(tmp_path / "orders.xlsx")
+    expect(page.locator("#first-rows th")).to_have_text(["report"])
+    expect(page.locator(".file-note")).to_contain_text("Orders")
+    page.get_by_label(t("Sheet")).select_option("Orders")
+    expect(page.locator("#first-rows th")).to_have_text(["review", "parity"])
+    page.get_by_label(t("Prompt template")).fill("Classify: {review}")
+    page.get_by_label(t("Labels"), exact=True).fill("even\nodd")
+    page.get_by_label(t("Sample size")).fill("20")
+    page.get_by_label(t("Column of expected answers")).fill("parity")
+    for count, model in enumerate(("big", "small"), 1):
+        page.get_by_label(t("Model"), exact=True).select_option(f"model/{model}")
+        press(page, t("Try {0} rows", 20))
+        expect(page.locator("#trials tbody tr")).to_have_count(count)
+
+    wrong = sorted(n for n in asked(provider, "small") if n % 6 == 3)
+    accuracy = f"{1 - len(wrong) / 20:.1%}"
+    assert wrong
+    expect(page.locator("#trials strong")).to_have_text([accuracy, "100.0%"])
+    expect(page.locator("#trials tbody tr").last).to_contain_text("0.18 USD≈ 0.27 USD")
+    expect(card(page, t("Summary"))).to_contain_text(f"{t('Accuracy')}{accuracy}{t('95% interval')}")
+    expect(page.locator(".grades table").last.locator("td")).to_have_text(["odd", "even", str(len(wrong))])
+    expect(page.locator(".wrong-rows tbody tr")).to_have_text([f"{n}<b>order</b> {n}oddeven" for n in wrong])
+    page.screenshot(path=tmp_path / "trials.png", full_page=True)
+
+    page.locator("#trials tbody tr").last.get_by_role("button", name=t("Run on all rows")).click()
+    shows_state(page, t("succeeded"))
+    expect(card(page, t("Summary"))).to_contain_text(f"{t('Correct')}30 / 30")
+    assert asked(provider, "big") == dict.fromkeys(range(1, 31), 1)
+    page.screenshot(path=tmp_path / "batch.png", full_page=True)
+    with page.expect_download() as download:
+        press(page, "CSV")
+    with download.value.path().open(encoding="utf-8-sig", newline="") as file:
+        rows = [(row["result"] == row["parity"], row["correct"]) for row in csv.DictReader(file)]
+    assert rows == [(True, "true")] * 30
+
+
+def test_the_file_options_unfold_when_an_error_asks_for_one(page, key, tmp_path):
+    (tmp_path / "in.csv").write_bytes("prompt\nGrüße\n".encode("cp1252") + b"\x81\n")
+    open_form(page, key)
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
+    expect(page.locator("#first-rows .error")).to_contain_text("encoding")
+    page.get_by_label("Encoding").fill("latin-1")
+    expect(page.locator("#first-rows td").first).to_have_text("Grüße")
 
 
 def test_a_cheap_model_is_estimated_and_each_row_names_its_model(served, page, key, tmp_path):

@@ -16,12 +16,16 @@ export const credential = {
   },
 };
 
-/** A failed request. `status` is 0 if the server did not answer, and `code` is the cause that it names. */
+/**
+ * A failed request. `status` is 0 if the server did not answer. `code` is the cause that it names,
+ * and `options` are the options that it mentions.
+ */
 export class ApiError extends Error {
-  constructor(status, message, retryAfterS = 0, code = "") {
+  constructor(status, message, retryAfterS = 0, code = "", options = []) {
     super(message);
     this.status = status;
     this.code = code;
+    this.options = options;
     this.retryAfterS = retryAfterS;
   }
 
@@ -44,7 +48,13 @@ export async function request(path, { query = {}, key = credential.get(), header
   const problem = await response.json().catch(() => ({}));
   if (response.status === 401 && key === credential.get()) credential.forget();
   const retryAfterS = Number(response.headers.get("Retry-After")) || 0;
-  throw new ApiError(response.status, problem.detail ?? `HTTP ${response.status}`, retryAfterS, problem.code);
+  throw new ApiError(
+    response.status,
+    problem.detail ?? `HTTP ${response.status}`,
+    retryAfterS,
+    problem.code,
+    problem.options,
+  );
 }
 
 /** Keep every digit of an integer that is too large for a number, where the browser can. */

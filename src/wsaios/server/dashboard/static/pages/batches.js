@@ -24,6 +24,7 @@ import {
   tiles,
 } from "../lib/widgets.js";
 import { cascadeCard, errorsCard, GROUPED_ERRORS, providerCard, statusCard, templateCard } from "./batch/cards.js";
+import { gradeCards, readGrades } from "./batch/grades.js";
 import { rowReader, rowTable } from "./batch/rows.js";
 
 const FORMATS = ["csv", "xlsx", "jsonl", "parquet"];
@@ -145,6 +146,7 @@ export function batchPage({ root, id, query, signal }) {
   const [path, readRows] = [`/batches/${id}`, rowReader(id)];
   let counted = { failed: 0, errors: [] };
   let doneBefore = null;
+  let grades = null;
   return follow(path, signal, async () => {
     const batch = await get(path);
     const failed = unsuccessful(batch.ended);
@@ -159,6 +161,10 @@ export function batchPage({ root, id, query, signal }) {
         ? counted.errors
         : items("/tasks", { batch: id, state: ["failed", "lost", "expired"], limit: GROUPED_ERRORS }),
     ]);
+    // A summary reads every row, so it is read only while no rows finish, and once for each such pause.
+    const isGraded = hasRole("submitter") && (batch.finished || batch.paused);
+    if (!isGraded) grades = null;
+    else if (grades?.done !== batch.done) grades = { ...(await readGrades(id)), done: batch.done };
     const isFirst = doneBefore === null;
     [counted, doneBefore] = [{ failed, errors }, batch.done];
     update(
@@ -187,6 +193,7 @@ export function batchPage({ root, id, query, signal }) {
         "div",
         {},
         templateCard(batch),
+        grades && gradeCards(grades, batch.handler),
         cascadeCard(batch),
         providerCard(batch),
         errors.length > 0 && errorsCard(errors, failed),

@@ -1,16 +1,16 @@
 // Start a batch from a file of prompts, after a preview, an estimate and a trial.
 import { items, post } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
-import { shortened } from "../lib/format.js";
+import { number } from "../lib/format.js";
 import { t } from "../lib/language.js";
-import { showError } from "../lib/notice.js";
 import { conversation } from "../lib/prompts.js";
 import { currencyOf } from "../lib/usage.js";
-import { busy, card, empty, heading, note, table } from "../lib/widgets.js";
+import { busy, card, empty, heading, note } from "../lib/widgets.js";
 import { capsIn, costLabel } from "./batch/caps.js";
 import { currentDraft, restoreFields, saveFields } from "./batch/draft.js";
-import { steps, uploadOf } from "./batch/form.js";
-import { showTrial, startTrial, TRIAL_ROWS } from "./batch/trial.js";
+import { FILE_OPTIONS, filePreview, resetFileOptions, revealFileOptions } from "./batch/file.js";
+import { fullRunOf, steps, uploadOf } from "./batch/form.js";
+import { sampleSize, trialBoard } from "./batch/trial.js";
 import { offerWays, showEstimate, wayOptions } from "./batch/ways.js";
 import { noModels } from "./resources.js";
 
@@ -30,57 +30,32 @@ const ESTIMATED_FIELDS = [
   "id",
   "attach",
   "cheap_model",
+  "expect",
+  "reuse",
+  ...FILE_OPTIONS,
 ];
 
-/** The server's advice for a missing template names fields of the API, which the form labels differently. */
-function rethrowPlainly(error) {
-  if (error.code !== "no_prompt") throw error;
-  throw Object.assign(new Error(t("The file has no column “prompt”, so write a prompt template.")), { isHint: true });
+const reuseIn = ({ elements: { reuse } }) => (reuse.disabled ? {} : { reuse: reuse.checked || null });
+
+/** Post an upload. If the server refuses it, unfold the options that it asks for, and say so in the form's words. */
+async function postUpload(form, path, body) {
+  try {
+    return await post(path, body);
+  } catch (error) {
+    revealFileOptions(form, error);
+    if (error.code !== "no_prompt") throw error;
+    throw Object.assign(new Error(t("The file has no column “prompt”, so write a prompt template.")), { isHint: true });
+  }
 }
 
-function insertPlaceholder(textarea, column) {
-  textarea.setRangeText(`{${column}}`, textarea.selectionStart, textarea.selectionEnd, "end");
-  textarea.focus();
-  textarea.dispatchEvent(new Event("input", { bubbles: true }));
-}
-
-async function showColumns(form) {
-  const [file] = form.elements.file.files;
-  const body = new FormData();
-  body.set("file", file ?? "");
-  const {
-    columns = [],
-    rows = [],
-    error,
-  } = file ? await post("/batches/preview/upload", body).catch((error) => ({ error })) : {};
-  if (file !== form.elements.file.files[0]) return;
-  update(
-    form.querySelector("#first-rows"),
-    table(
-      rows,
-      columns.map((name, index) => [name, (row) => shortened(row[index], 60)]),
-      error && h("p", { class: "error" }, error.message),
-    ),
-  );
-  update(
-    form.querySelector("#columns"),
-    columns.map((value) => h("option", { value })),
-  );
-  update(
-    form.querySelector("#placeholders"),
-    columns.map((name) =>
-      h("button", { type: "button", onclick: () => insertPlaceholder(form.elements.prompt, name) }, `{${name}}`),
-    ),
-  );
-}
-
-const firstPrompts = ({ first, notes }) => [
+// The notes on the file itself stand below its first rows.
+const firstPrompts = ({ first, notes, preview }) => [
   first.map((messages, index) => h("section", {}, h("h3", {}, t("Row {0}", index + 1)), conversation(messages))),
-  notes.map(note),
+  notes.filter((each) => !preview.notes.includes(each)).map(note),
 ];
 
-/** Keep the first prompts in `panel`, and the form's costs, in line with its fields. */
-function livePreview(form, panel, signal) {
+/** Keep the first prompts in `panel`, the first rows in `rows`, and the form's costs in line with its fields. */
+function livePreview(form, panel, rows, signal) {
   let [version, timer, estimate] = [0, null, null];
   function show(found, ...content) {
     estimate = found;
@@ -91,9 +66,11 @@ function livePreview(form, panel, signal) {
   async function load() {
     const asked = version;
     try {
-      const body = await uploadOf(form, { cheap_model: form.elements.cheap_model.value || null });
-      const found = await post("/batches/estimate/upload", body).catch(rethrowPlainly);
-      if (asked === version) show(found, firstPrompts(found));
+      const options = { cheap_model: form.elements.cheap_model.value || null, ...reuseIn(form) };
+      const found = await postUpload(form, "/batches/estimate/upload", await uploadOf(form, options));
+      if (asked !== version) return;
+      show(found, firstPrompts(found));
+      rows.show(found.preview);
     } catch (error) {
       if (asked === version)
         show(null, error.isHint ? empty(error.message) : h("p", { class: "error" }, error.message));
@@ -127,34 +104,29 @@ export async function uploadPage({ root, query, signal }) {
   if (!models.length) return root.append(card(null, noModels()));
 
   const draft = currentDraft();
-  const [prompts, trials] = [h("div", { id: "first-prompts" }), h("div", { id: "trial" })];
-  const options = (data, name) => ({ name, keep: true, hold: true, reuse: data.has("reuse") || null, ...capsIn(data) });
+  const prompts = h("div", { id: "first-prompts" });
+  const options = (data, name) => ({ name, keep: true, hold: true, ...reuseIn(form), ...capsIn(data) });
   const nameOf = (data) => data.get("file").name.slice(0, 50).toWellFormed();
-  const onsubmit = busy(async () => {
+  /** Start the batch whose upload `uploadWith` returns for the form's caps and way of running, and open its page. */
+  async function run(uploadWith) {
     const data = new FormData(form);
-    const body = await uploadOf(form, { ...options(data, nameOf(data)), ...wayOptions(data), on_stop: "pause" });
-    location.hash = `#/batches/${(await post("/batches/upload", body).catch(rethrowPlainly)).id}`;
-  });
-  // A batch that starts before a trial has ended would pay for the trial's rows again.
-  async function whileTrying(work) {
-    start.disabled = tryButton.disabled = true;
-    try {
-      await work();
-    } finally {
-      start.disabled = tryButton.disabled = false;
-    }
+    const body = await uploadWith({ ...options(data, nameOf(data)), ...wayOptions(data), on_stop: "pause" });
+    location.hash = `#/batches/${(await postUpload(form, "/batches/upload", body)).id}`;
   }
-  const tryRows = busy(async () => {
-    if (!form.elements.file.reportValidity()) return;
-    const data = new FormData(form);
-    await whileTrying(async () => {
-      const upload = await uploadOf(form, options(data, t("{0} (trial)", nameOf(data))));
-      const trial = await startTrial(upload).catch(rethrowPlainly);
-      draft.trials.push(trial);
-      await showTrial(trials, trial, signal, { scroll: true });
-    });
+  const onsubmit = busy(() => run((chosen) => uploadOf(form, chosen)));
+  // A batch that starts before a trial has ended would pay for the trial's rows again.
+  const trials = trialBoard(signal, {
+    runAll: async (trial) => form.reportValidity() && run((chosen) => fullRunOf(form, trial, chosen)),
+    onRunning: (isRunning) => (start.disabled = tryButton.disabled = isRunning),
   });
-  const tryButton = h("button", { type: "button", onclick: tryRows }, t("Try {0} rows", TRIAL_ROWS));
+  const tryRows = busy(async () => {
+    if (!form.elements.file.reportValidity() || !form.elements.sample.reportValidity()) return;
+    const data = new FormData(form);
+    const upload = await uploadOf(form, options(data, t("{0} (trial)", nameOf(data))));
+    upload.set("sample", sampleSize(form));
+    await trials.start(() => postUpload(form, "/batches/upload", upload));
+  });
+  const tryButton = h("button", { type: "button", onclick: tryRows });
   const start = h("button", { class: "primary" }, t("Start batch"));
   // Enter in a field must not spend money.
   const onkeydown = (event) =>
@@ -163,21 +135,24 @@ export async function uploadPage({ root, query, signal }) {
     "form",
     { class: "new-batch", onsubmit, onkeydown },
     h("div", { class: "steps" }, h("div", {}, steps(models, query.get("model"))), card(t("First prompts"), prompts)),
-    trials,
+    trials.element,
     h("footer", {}, tryButton, start),
   );
-  const preview = livePreview(form, prompts, signal);
+  const rows = filePreview(form, trials.choose);
+  const preview = livePreview(form, prompts, rows, signal);
 
   function adapt() {
     const model = models.find((each) => each.handler === form.elements.handler.value);
     offerWays(form, model, models);
+    tryButton.textContent = t("Try {0} rows", number(sampleSize(form)));
     form.elements.max_cost.labels[0].textContent = costLabel(currencyOf(model.handler));
     form.elements.reuse.disabled = !model.reuse;
     form.elements.reuse.parentElement.hidden = !model.reuse;
   }
   form.addEventListener("input", ({ target }) => {
     adapt();
-    if (target.name === "file") showColumns(form);
+    if (target.name === "file") resetFileOptions(form);
+    if (target.name === "file" || FILE_OPTIONS.includes(target.name)) rows.load();
     // A cheap model that the server refuses must not block the estimate of the other ways.
     const dropsCheap =
       target.name === "way" && form.elements.cheap.disabled && form.elements.cheap_model.value && !preview.rows();
@@ -188,10 +163,6 @@ export async function uploadPage({ root, query, signal }) {
   adapt();
   restoreFields(form, draft, query.has("model") ? ["handler"] : [], adapt);
   signal.addEventListener("abort", () => saveFields(form, draft));
-  if (form.elements.file.files.length) showColumns(form);
+  rows.load();
   preview.outdate();
-  const unlessDeleted = (error) => error.status === 404 || showError(error);
-  await whileTrying(() =>
-    Promise.all(draft.trials.map((each) => showTrial(trials, each, signal).catch(unlessDeleted))),
-  );
 }

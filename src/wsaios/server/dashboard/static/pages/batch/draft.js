@@ -1,4 +1,4 @@
-// Keep the fields and the trials of a new batch while other pages are shown. They last until the tab is reloaded.
+// Keep the fields of a new batch while other pages are shown. They last until the tab is reloaded.
 import { credential } from "../../lib/api.js";
 
 let draft = null;
@@ -8,7 +8,7 @@ addEventListener("wsaios:refresh", () => {
 });
 
 export function currentDraft() {
-  draft ??= { key: credential.get(), fields: [], trials: [] };
+  draft ??= { key: credential.get(), fields: [] };
   return draft;
 }
 
@@ -25,6 +25,8 @@ export function restoreFields(form, { fields }, skipped, adapt) {
     if (!saved || skipped.includes(field.name)) return;
     if (field.type === "file") field.files = saved.files;
     else if (["radio", "checkbox"].includes(field.type)) field.checked = saved.checked;
+    // The sheets are not known until the file has been read again.
+    else if (field.name === "sheet" && saved.value) field.append(new Option(saved.value, saved.value, false, true));
     else if (!field.options || [...field.options].some(({ value }) => value === saved.value)) field.value = saved.value;
     if (field.value) field.closest("details")?.setAttribute("open", "");
     adapt();

@@ -5,6 +5,8 @@ import { t } from "../../lib/language.js";
 import { note } from "../../lib/widgets.js";
 import { zip } from "../../lib/zip.js";
 import { capFields } from "./caps.js";
+import { fileBody, fileOptions } from "./file.js";
+import { trialFields } from "./trial.js";
 import { wayFields } from "./ways.js";
 
 const SCHEMA_EXAMPLE =
@@ -26,6 +28,7 @@ export const steps = (models, chosen) => [
       t("CSV, Excel, JSON Lines, Parquet, or text with one prompt on each line. Each row becomes one task."),
     ),
     h("div", { id: "first-rows" }),
+    fileOptions(),
     more(
       t("IDs and attachments"),
       field(
@@ -86,8 +89,9 @@ export const steps = (models, chosen) => [
       field(t("Parameters"), "input", { name: "params", placeholder: '{"temperature": 0}' }),
     ),
   ),
+  step("3", t("How to try it"), trialFields()),
   step(
-    "3",
+    "4",
     t("How to run it"),
     wayFields(),
     field(t("Most tokens per answer"), "input", {
@@ -147,9 +151,8 @@ function archiveOf([...files]) {
 
 /** Return the upload for what the form asks, with these further options. */
 export async function uploadOf(form, options) {
-  const [data, body] = [new FormData(form), new FormData()];
-  body.set("file", data.get("file"));
-  for (const name of ["handler", "prompt", "system", "id", "attach"])
+  const [data, body] = [new FormData(form), fileBody(form)];
+  for (const name of ["handler", "prompt", "system", "id", "attach", "expect"])
     if (data.get(name).trim()) body.set(name, data.get(name));
   const { files } = form.elements.attachments;
   if (files.length && !body.has("attach")) throw new Error(t("Name the column that lists the attachments."));
@@ -160,5 +163,17 @@ export async function uploadOf(form, options) {
     "options",
     JSON.stringify({ ...options, schema, labels: labelsIn(data), ...(Object.keys(params).length && { params }) }),
   );
+  return body;
+}
+
+/** Return the upload that runs all rows of the form's file as `trial` ran its sample, with these further options. */
+export function fullRunOf(form, trial, options) {
+  const body = new FormData();
+  for (const file of form.elements.file.files) body.append("file", file);
+  for (const [name, values] of Object.entries(trial.form))
+    for (const value of [values].flat()) body.append(name, value);
+  // The caps are those that the form has now, and not the trial's.
+  const asked = { ...JSON.parse(trial.form.options), max_cost: undefined, token_budget: undefined };
+  body.set("options", JSON.stringify({ ...asked, ...options }));
   return body;
 }

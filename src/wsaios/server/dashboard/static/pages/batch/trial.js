@@ -1,51 +1,57 @@
-// Try a new batch on random rows. The full run reuses their answers.
+// Try a new batch on random rows, and compare the trials of its file. The full run reuses their answers.
 import { get, items, post } from "../../lib/api.js";
 import { h, update } from "../../lib/dom.js";
+import { field, fieldRow } from "../../lib/fields.js";
 import { number, shortened } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { follow } from "../../lib/live.js";
+import { showError } from "../../lib/notice.js";
 import { unsuccessful } from "../../lib/samples.js";
-import { cost, currencyOf, money } from "../../lib/usage.js";
-import { busy, card, facts, link } from "../../lib/widgets.js";
+import { cost } from "../../lib/usage.js";
+import { busy, card, facts, link, note, table } from "../../lib/widgets.js";
 import { statusCard } from "./cards.js";
+import { accuracyText, gradeCards, intervalText, projectionText, readGrades } from "./grades.js";
 import { rowReader, rowTable } from "./rows.js";
 
-export const TRIAL_ROWS = 10;
+const SAMPLE_ROWS = 10;
+const SHOWN_ROWS = 10;
 
-/** Return what all rows would cost online at the trial's cost per row, if that is known. */
-function projected(batch, usage) {
-  const rows = batch.meta.input_rows;
-  const paid = (batch.ended.succeeded ?? 0) - batch.reused;
-  return (
-    batch.finished &&
-    rows &&
-    paid > 0 &&
-    !usage.unpriced &&
-    `≈ ${money((usage.cost / paid) * rows, currencyOf(batch.handler))}`
+const modelOf = ({ handler }) => handler.replace(/^model\//, "");
+
+export const trialFields = () =>
+  fieldRow(
+    field(
+      t("Sample size"),
+      "input",
+      { type: "number", name: "sample", min: 1, step: 1, placeholder: SAMPLE_ROWS },
+      t("A trial runs this many random rows. About 200 are needed to measure accuracy."),
+    ),
+    field(
+      t("Column of expected answers"),
+      "input",
+      { name: "expect", list: "columns" },
+      t("Optional. Answers are graded against it, and a trial prefers the rows that have one."),
+    ),
   );
-}
 
-/** Submit a sample of an upload, and return the trial. */
-export async function startTrial(upload) {
-  upload.set("sample", TRIAL_ROWS);
-  return { id: (await post("/batches/upload", upload)).id, prompt: upload.get("prompt") };
-}
+export const sampleSize = (form) => Number(form.elements.sample.value) || SAMPLE_ROWS;
 
-/** Show a trial above those in `list`, and keep it current until it has finished or paused. */
-export async function showTrial(list, { id, prompt }, signal, { scroll = false } = {}) {
-  const [path, readRows, panel] = [`/batches/${id}`, rowReader(id), h("div")];
-  list.prepend(panel);
-  let shown = !scroll;
+/** Show a trial in `panel`, and keep it current until it has finished or paused. */
+async function followTrial(panel, id, signal) {
+  const [path, readRows] = [`/batches/${id}`, rowReader(id)];
   await follow(path, signal, async () => {
     const batch = await get(path);
-    const [[usage], rows, hold] = await Promise.all([
+    const hasStopped = batch.finished || batch.paused;
+    const [[usage], rows, hold, grades] = await Promise.all([
       items("/usage", { batch: id }),
-      readRows({ limit: TRIAL_ROWS }),
+      readRows({ limit: SHOWN_ROWS }),
       !batch.finished && get(`${path}/why`),
+      hasStopped && readGrades(id),
     ]);
+    if (signal.aborted) return true;
     const cancel = h(
       "button",
-      { class: "danger", "data-path": path, onclick: busy(() => post(`${path}/cancel`)) },
+      { type: "button", class: "danger", "data-path": path, onclick: busy(() => post(`${path}/cancel`)) },
       t("Cancel"),
     );
     update(
@@ -53,27 +59,99 @@ export async function showTrial(list, { id, prompt }, signal, { scroll = false }
       h("div", {}, statusCard(batch, hold, { changeable: false })),
       card(
         null,
-        h(
-          "header",
-          {},
-          h("h2", {}, t("Trial")),
-          h("div", { class: "actions" }, !batch.finished && !batch.paused && cancel),
-        ),
+        h("header", {}, h("h2", {}, t("Trial")), h("div", { class: "actions" }, !hasStopped && cancel)),
         facts(
-          [t("Model"), batch.handler.replace(/^model\//, "")],
-          [t("Prompt template"), prompt && shortened(prompt, 400)],
+          [t("Model"), modelOf(batch)],
+          [t("Prompt template"), shortened(batch.definition.prompt ?? batch.prompt_start ?? "", 400)],
           [t("Succeeded"), `${number(batch.ended.succeeded ?? 0)} / ${number(batch.rows)}`],
           [t("Failed"), unsuccessful(batch.ended) || null],
           [t("Reused"), batch.reused || null],
           [t("Cost"), cost(usage)],
-          [t("All {0} rows online, at this rate", number(batch.meta.input_rows)), projected(batch, usage)],
           [t("Batch"), link("batches", id)],
         ),
         rowTable(batch, rows),
+        batch.rows > SHOWN_ROWS && note(t("The page of the batch has all {0} rows.", number(batch.rows))),
       ),
+      h("div", {}, grades && gradeCards(grades, batch.handler)),
     );
-    if (!shown) panel.scrollIntoView({ block: "start", behavior: "smooth" });
-    shown = true;
-    return batch.finished || batch.paused;
+    return hasStopped;
   });
+}
+
+function comparison(trials, shown, { show, runAll }) {
+  const button = (label, trial, work, attributes) =>
+    h("button", { type: "button", onclick: busy(() => work(trial)), ...attributes }, label);
+  const accuracy = ({ summary }) => [
+    h("strong", {}, accuracyText(summary.accuracy) ?? "–"),
+    summary.accuracy && h("small", {}, intervalText(summary.accuracy)),
+  ];
+  const prompt = (trial) => [
+    h("div", { class: "clamp" }, shortened(trial.prompt ?? "", 400)),
+    trial.system && h("div", { class: "clamp asked" }, shortened(trial.system, 400)),
+  ];
+  // A full run that starts before its trial has ended would pay for the trial's rows again.
+  const actions = (trial) => [
+    button(t("Show"), trial, ({ id }) => show(id), { class: "quiet", disabled: trial.id === shown && "" }),
+    trial.form && button(t("Run on all rows"), trial, runAll, { disabled: !trial.summary.finished && "" }),
+  ];
+  return card(
+    t("Trials of this file"),
+    table(trials, [
+      [t("Model"), modelOf],
+      [t("Prompt template"), prompt, "value"],
+      [t("Rows"), ({ summary }) => number(summary.rows), "number"],
+      [t("Accuracy"), accuracy, "number"],
+      [t("Cost"), ({ summary }) => (summary.usage ? cost(summary.usage) : "–"), "number"],
+      [t("Cost of all rows"), (trial) => projectionText(trial.summary.projection, trial.handler) ?? "–", "number"],
+      ["", actions, "fit"],
+    ]),
+  );
+}
+
+/**
+ * Return the element that lists the trials of one file and shows one of them, and the functions that change it.
+ * `runAll` starts the full run of a trial, and `onRunning` is told whether the shown trial is still running.
+ */
+export function trialBoard(signal, { runAll, onRunning }) {
+  const [list, panel] = [h("div", { id: "trials" }), h("div", { id: "trial" })];
+  let [digest, trials, shown, following] = [null, [], null, new AbortController()];
+  signal.addEventListener("abort", () => following.abort());
+  const draw = () => list.replaceChildren(trials.length ? comparison(trials, shown, { show, runAll }) : "");
+  async function reload() {
+    const asked = digest;
+    const found = asked ? await items("/trials", { digest: asked }) : [];
+    if (asked === digest) trials = found;
+    draw();
+  }
+  /** Show one trial, or none. This returns when the trial has finished or paused, or another one is shown. */
+  async function show(id) {
+    following.abort();
+    const own = new AbortController();
+    [shown, following] = [id, own];
+    panel.replaceChildren();
+    draw();
+    onRunning(id !== null);
+    if (id === null) return;
+    await followTrial(panel, id, own.signal).finally(() => own.signal.aborted || onRunning(false));
+    if (!own.signal.aborted) await reload();
+  }
+  return {
+    element: h("div", {}, list, panel),
+    /** Show the trial that `submit` starts, until it has finished or paused. */
+    async start(submit) {
+      onRunning(true);
+      const { id } = await submit().finally(() => onRunning(false));
+      list.scrollIntoView({ block: "start", behavior: "smooth" });
+      await show(id);
+    },
+    /** List the trials of the file with this digest, and show the newest. */
+    async choose(chosen = null) {
+      if (chosen === digest) return;
+      digest = chosen;
+      const before = following;
+      await reload().catch(showError);
+      // A trial that was started meanwhile stays in view.
+      if (chosen === digest && following === before) await show(trials[0]?.id ?? null).catch(showError);
+    },
+  };
 }

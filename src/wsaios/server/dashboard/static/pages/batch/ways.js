@@ -126,6 +126,7 @@ export function showEstimate(form, estimate) {
   const lines = estimate
     ? [
         t("Rows: {0}. Input tokens: about {1}.", number(estimate.rows), number(estimate.input_tokens)),
+        estimate.reused > 0 && t("Rows that already have an answer, and cost nothing: {0}.", number(estimate.reused)),
         estimate.max_output_tokens === null && t("Limit the tokens of each answer to see the whole cost."),
         form.elements.attach.value && t("The estimate leaves out the attachments."),
       ]

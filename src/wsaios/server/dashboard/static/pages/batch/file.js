@@ -1,0 +1,126 @@
+// The options that say how a new batch's file is read, and the preview of its first rows.
+import { post } from "../../lib/api.js";
+import { h, update } from "../../lib/dom.js";
+import { field, fieldRow } from "../../lib/fields.js";
+import { shortened } from "../../lib/format.js";
+import { t } from "../../lib/language.js";
+import { table } from "../../lib/widgets.js";
+
+export const FILE_OPTIONS = ["sheet", "header_line", "encoding", "delimiter", "quoting", "skip"];
+const ENCODINGS = ["utf-8", "utf-16", "cp1252", "gb18030", "shift_jis"];
+
+const choices = (...entries) => entries.map(([value, label]) => h("option", { value }, label));
+const detected = () => ["", t("Detect")];
+
+export const fileOptions = () =>
+  h(
+    "details",
+    { id: "file-options" },
+    h("summary", {}, t("File options")),
+    fieldRow(
+      field(t("Sheet"), "select", { name: "sheet" }, null, choices(detected())),
+      field(t("Header line"), "input", { type: "number", name: "header_line", min: 1, placeholder: t("Detect") }),
+    ),
+    fieldRow(
+      field(t("Encoding"), "input", { name: "encoding", list: "encodings", placeholder: t("Detect") }),
+      field(t("Delimiter"), "input", { name: "delimiter", list: "delimiters", placeholder: t("Detect") }),
+    ),
+    fieldRow(
+      field(
+        t("Quotation marks"),
+        "select",
+        { name: "quoting" },
+        null,
+        choices(detected(), ["standard", t("They enclose cells")], ["none", t("They are ordinary text")]),
+      ),
+      field(
+        t("Leave out"),
+        "select",
+        { name: "skip" },
+        null,
+        choices(
+          ["", t("No rows")],
+          ["headers", t("Extra header rows")],
+          ["hidden", t("Hidden rows")],
+          ["headers,hidden", t("Extra header rows and hidden rows")],
+        ),
+      ),
+    ),
+    h("datalist", { id: "encodings" }, choices(...ENCODINGS.map((name) => [name]))),
+    h("datalist", { id: "delimiters" }, choices([","], [";"], ["tab"], ["|"])),
+  );
+
+/** Return a request's body with the chosen file, and with the options by which it is read. */
+export function fileBody(form) {
+  const body = new FormData();
+  for (const file of form.elements.file.files) body.append("file", file);
+  for (const name of FILE_OPTIONS) if (form.elements[name].value) body.set(name, form.elements[name].value);
+  return body;
+}
+
+/** Unfold the file options if an error asks for one of them. */
+export function revealFileOptions(form, { options = [] }) {
+  if (options.some((name) => FILE_OPTIONS.includes(name))) form.querySelector("#file-options").open = true;
+}
+
+/** Reset the options, which were chosen for another file. */
+export function resetFileOptions(form) {
+  for (const name of FILE_OPTIONS) form.elements[name].value = "";
+}
+
+function insertPlaceholder(textarea, column) {
+  textarea.setRangeText(`{${column}}`, textarea.selectionStart, textarea.selectionEnd, "end");
+  textarea.focus();
+  textarea.dispatchEvent(new Event("input", { bubbles: true }));
+}
+
+function offerSheets(form, { sheet, sheets }) {
+  const select = form.elements.sheet;
+  const chosen = select.value;
+  const automatic = sheet && !chosen ? ["", t("Detected: {0}", sheet)] : detected();
+  update(select, choices(automatic, ...sheets.map((name) => [name, name])));
+  select.value = chosen;
+}
+
+function showPreview(form, preview, error) {
+  const { columns = [], rows = [], notes = [], sheets = [] } = preview;
+  update(
+    form.querySelector("#first-rows"),
+    table(
+      rows,
+      columns.map((name, index) => [name, (row) => shortened(row[index], 60)]),
+      error && h("p", { class: "error" }, error.message),
+    ),
+    notes.map((words) => h("p", { class: "file-note" }, words)),
+  );
+  update(form.querySelector("#columns"), choices(...columns.map((name) => [name])));
+  update(
+    form.querySelector("#placeholders"),
+    columns.map((name) =>
+      h("button", { type: "button", onclick: () => insertPlaceholder(form.elements.prompt, name) }, `{${name}}`),
+    ),
+  );
+  if (error) revealFileOptions(form, error);
+  else offerSheets(form, { ...preview, sheets });
+  if (sheets.length > 1) revealFileOptions(form, { options: ["sheet"] });
+}
+
+/**
+ * Keep the first rows of the chosen file in view, and tell `onDigest` which file that is. `load` asks the server, and
+ * `show` takes the preview of an estimate, which also knows the columns that the prompt needs.
+ */
+export function filePreview(form, onDigest) {
+  let version = 0;
+  function show(preview, error) {
+    version += 1;
+    showPreview(form, preview, error);
+    onDigest(preview.digest);
+  }
+  async function load() {
+    if (!form.elements.file.files.length) return show({});
+    const asked = ++version;
+    const found = await post("/batches/preview/upload", fileBody(form)).catch((error) => ({ error }));
+    if (asked === version) show(found, found.error);
+  }
+  return { load, show };
+}
