@@ -1,6 +1,7 @@
 """Polars frames, Arrow tables, and the other frames that narwhals supports, whose columns each have one type."""
 
 import sys
+from array import array
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
@@ -15,6 +16,9 @@ from wsaios.tables.output.column_types import Misfit, converted
 from wsaios.tables.output.table import json_text
 
 _MAX_SPARSE_FIELDS: Final = 32
+_VECTOR_LENGTH: Final = 64
+"""A list of at least so many floats is kept as an array, which takes a quarter of the memory."""
+_CHUNK_ROWS: Final = 64
 _DECLARED: Final = {"integer": nw.Int64, "number": nw.Float64, "boolean": nw.Boolean, "date": nw.Date}
 
 
@@ -39,13 +43,28 @@ class ArrowFrame(ColumnFrame):
         """Return the rows at these positions."""
         return ArrowFrame(self._frame[positions, :], self._restore)
 
+    def compact(self, result: Any) -> Any:
+        """Return a vector as an array of 64-bit floats, and any other result as it is."""
+        if type(result) is list and len(result) >= _VECTOR_LENGTH and set(map(type, result)) == {float}:
+            return array("d", result)
+        return result
+
     def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:
         """Return a new frame. A column whose values have no common type holds them as JSON text."""
         added = []
         for name, values in columns.items():
-            cells, kind = _typed_cells(name, values, types.get(name), warn)
+            if name not in types and set(map(type, values)) - {type(None)} == {array}:
+                added.append(self._vectors(name, values))
+                continue
+            cells, kind = _typed_cells(name, _as_lists(values), types.get(name), warn)
             added.append(nw.new_series(name, cells, kind, backend=self._frame.implementation))
         return self._restore(self._frame.head(rows).with_columns(added).to_native())
+
+    def _vectors(self, name: str, values: list[Any]) -> "nw.Series[Any]":
+        """Return a column of vectors. Only a few of them are lists of Python floats at a time."""
+        parts = (_as_lists(values[at : at + _CHUNK_ROWS]) for at in range(0, len(values), _CHUNK_ROWS))
+        columns = [nw.new_series(name, each, nw.List(nw.Float64), backend=self._frame.implementation) for each in parts]
+        return nw.concat([each.to_frame() for each in columns]).get_column(name)
 
 
 def arrow_frame(data: Any) -> ArrowFrame | None:
@@ -70,6 +89,10 @@ def _unchanged(frame: Any) -> Any:
 def _record_batch(table: Any) -> Any:
     columns = [each.combine_chunks() for each in table.columns]
     return sys.modules["pyarrow"].RecordBatch.from_arrays(columns, schema=table.schema)
+
+
+def _as_lists(values: list[Any]) -> list[Any]:
+    return [each.tolist() if type(each) is array else each for each in values]
 
 
 def _typed_cells(name: str, values: list[Any], declared: ValueType | None, warn: Warn) -> tuple[list[Any], Any]:

@@ -36,6 +36,10 @@ class Frame(ABC):
     def take(self, positions: list[int]) -> "Frame":
         """Return a frame of the rows at these positions, counted from 0."""
 
+    def compact(self, result: Any) -> Any:
+        """Return a row's result in the form in which it is kept until `with_columns` gets it."""
+        return result
+
     @abstractmethod
     def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:
         """Return the first `rows` rows with these further columns, as the kind of object that the user gave.

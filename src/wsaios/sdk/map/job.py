@@ -158,7 +158,7 @@ class MapJob:
             await driver.announce(found, await self._previous(host))
             batch = await driver.start(found)
         await driver.follow(batch)
-        await self._results.read(self.plan, host.ask, batch.id, self.listener)
+        await self._results.read(self.plan, host.ask, batch.id, self.listener, self._frame)
         if driver.stopped is None:
             self.projection = await project(self.plan, host.ask, batch)
 

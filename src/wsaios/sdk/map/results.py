@@ -8,7 +8,7 @@ from wsaios.sdk.batch.driver import BatchListener
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_reader import Ask
 from wsaios.sdk.batch.tally import Tally
-from wsaios.sdk.map.frames import Columns
+from wsaios.sdk.map.frames import Columns, Frame
 from wsaios.sdk.trial.report import TrialResults
 from wsaios.tables.output.column_types import declared_types
 from wsaios.tables.output.layout import ResultLayout, free_name, free_names
@@ -35,14 +35,14 @@ class Results:
         self.tally = Tally(None)
         self.trial: TrialResults | None = None
 
-    async def read(self, plan: BatchPlan, ask: Ask, batch: int, listener: BatchListener) -> None:
-        """Read all rows of the plan's batch, finished or not."""
+    async def read(self, plan: BatchPlan, ask: Ask, batch: int, listener: BatchListener, frame: Frame) -> None:
+        """Read all rows of the plan's batch, finished or not, for this frame."""
         listener.phase("write", plan.checked.rows)
         reader = plan.reader(ask, batch)
         self.tally, self.trial = reader.tally, reader.trial
         async for page in reader.pages():
             placed = list(enumerate(page, len(self.values)))
-            self.values += [row.value for row in page]
+            self.values += [frame.compact(row.value) for row in page]
             self.errors += [row.error for row in page]
             self.truncated.update(at for at, row in placed if row.outcome.truncated)
             self.thinking.update((at, row.outcome.thinking) for at, row in placed if row.outcome.thinking)

@@ -5,6 +5,7 @@ import os
 import signal
 import string
 import threading
+import tracemalloc
 from datetime import UTC, datetime
 from decimal import Decimal
 
@@ -243,3 +244,40 @@ def test_into_result_names_the_columns_that_a_call_without_into_has_left(capsys)
     rows = run([{"n": 1}], lambda n: n)
     run(rows, lambda n: -n, into="result")
     assert "does not write 'error'" in capsys.readouterr().err
+
+
+async def vector(n):
+    if n == 2:
+        raise wsaios.GiveUp("not two")
+    return [n + at / 7 for at in range(100)]
+
+
+@pytest.mark.parametrize("make", [pl.DataFrame, pa.table], ids=["polars", "arrow"])
+def test_vectors_become_an_exact_list_column_of_doubles(make):
+    out = pl.DataFrame(run(make({"n": range(150)}), vector))
+    assert out["result"].dtype == pl.List(pl.Float64)
+    assert out["result"].to_list() == [None if n == 2 else [n + at / 7 for at in range(100)] for n in range(150)]
+
+
+def test_vectors_among_other_results_stay_json():
+    async def mixed(n):
+        return [0.5] * 100 if n else "none"
+
+    assert run(pl.DataFrame({"n": [0, 1]}), mixed)["result"].to_list() == ['"none"', f"[{','.join(['0.5'] * 100)}]"]
+
+
+@pytest.mark.slow
+def test_vectors_are_not_all_held_as_python_floats():
+    async def wide(n):
+        return [n + 0.5] * 1000
+
+    def peak_bytes(rows):
+        tracemalloc.start()
+        try:
+            run(pl.DataFrame({"n": range(rows)}), wide, ledger=f"{rows}.db")
+            return tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+
+    # A Python float in a list takes 32 bytes, an array 8, and its JSON text about 6.
+    assert peak_bytes(300) / 300 < 1000 * 32
