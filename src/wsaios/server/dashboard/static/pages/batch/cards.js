@@ -19,6 +19,7 @@ const stopReasons = () => ({
   outage: t("The provider was down for too long."),
   account: t("The provider rejects every call. Check the key, the credit and the model."),
   refused: t("The provider refused all of the first rows for the same reason."),
+  attachment: t("The provider refuses these attachments."),
   unusable: t("None of the first rows gave a usable answer."),
   reuse: t("The answers of earlier batches could not be read."),
   provider_batch: t("The provider's batch API cannot be used."),
