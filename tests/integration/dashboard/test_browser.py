@@ -312,7 +312,7 @@ def test_the_form_and_its_trials_are_still_there_after_going_back(page, key, tmp
     fill_in(page, key, tmp_path / "reviews.csv", 30, chinese=False)
     press(page, "Try 10 rows")
     expect(page.locator("#trial")).to_contain_text("All 30 rows online")
-    expect(page.locator("#trial td.number")).to_have_text([str(each) for each in sorted(random_order(30, 10))])
+    expect(page.locator("#trial .rows td.number")).to_have_text([str(each) for each in sorted(random_order(30, 10))])
     page.get_by_label("Prompt template").fill("Judge: {review}")
     press(page, "Try 10 rows")
     prompts = ["Judge: {review}", "Classify: {review}"]
@@ -401,6 +401,17 @@ def test_the_file_options_unfold_when_an_error_asks_for_one(page, key, tmp_path)
     expect(page.locator("#first-rows .error")).to_contain_text("encoding")
     page.get_by_label("Encoding").fill("latin-1")
     expect(page.locator("#first-rows td").first).to_have_text("Grüße")
+
+
+def test_several_tables_run_as_one(page, key, tmp_path):
+    (tmp_path / "a.csv").write_text("prompt,n\nfirst,1\n")
+    (tmp_path / "b.csv").write_text("n,prompt\n2,second\n")
+    open_form(page, key)
+    page.get_by_label("Model", exact=True).select_option("model/echo")
+    page.get_by_label("File", exact=True).set_input_files([tmp_path / "a.csv", tmp_path / "b.csv"])
+    expect(page.locator("#first-rows th")).to_contain_text(["source_file"])
+    press(page, "Start batch")
+    expect(page.locator(".rows td.answer")).to_have_text(["first", "second"])
 
 
 def test_a_cheap_model_is_estimated_and_each_row_names_its_model(served, page, key, tmp_path):

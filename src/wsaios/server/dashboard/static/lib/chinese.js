@@ -43,7 +43,7 @@ export const CHINESE = {
   "Best setting": "最佳配置",
   "Blocked queues": "受阻队列",
   "Both": "两者结合",
-  "CSV, Excel, JSON Lines, Parquet, or text with one prompt on each line. Each row becomes one task.": "支持 CSV、Excel、JSON Lines、Parquet，或每行一条提示词的文本。每行生成一个任务。",
+  "CSV, Excel, JSON Lines, Parquet, or text with one prompt on each line. Several tables are read as one.": "支持 CSV、Excel、JSON Lines、Parquet，或每行一条提示词的文本。多个表格会合并读取。",
   "Cache write tokens": "写入缓存的 Token",
   "Cached input tokens": "命中缓存的输入 Token",
   "Calls": "调用次数",

@@ -24,8 +24,8 @@ export const steps = (models, chosen) => [
     field(
       t("File"),
       "input",
-      { type: "file", name: "file", required: true },
-      t("CSV, Excel, JSON Lines, Parquet, or text with one prompt on each line. Each row becomes one task."),
+      { type: "file", name: "file", required: true, multiple: true },
+      t("CSV, Excel, JSON Lines, Parquet, or text with one prompt on each line. Several tables are read as one."),
     ),
     h("div", { id: "first-rows" }),
     fileOptions(),

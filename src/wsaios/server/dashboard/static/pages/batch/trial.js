@@ -69,10 +69,13 @@ async function followTrial(panel, id, signal) {
           [t("Cost"), cost(usage)],
           [t("Batch"), link("batches", id)],
         ),
+      ),
+      h("div", {}, grades && gradeCards(grades, batch.handler)),
+      card(
+        t("Results"),
         rowTable(batch, rows),
         batch.rows > SHOWN_ROWS && note(t("The page of the batch has all {0} rows.", number(batch.rows))),
       ),
-      h("div", {}, grades && gradeCards(grades, batch.handler)),
     );
     return hasStopped;
   });
