@@ -115,7 +115,7 @@ class Reports:
 
     def take(self, reports: Sequence[Report]) -> None:  # noqa: C901, PLR0912  # a success takes no further call
         """Apply reports. A slot is freed exactly once, and an outcome counts only under the task's current fence."""
-        table, breakers = self._table, self._breakers
+        table, breakers, checks_caps = self._table, self._breakers, self._caps.active
         for report in reports:
             if type(report) is not Ended:
                 self._other(report)
@@ -123,7 +123,7 @@ class Reports:
             if report.spend is not None or report.thinking:
                 self._record_answer(report)
             if report.verdict == _SUCCEEDED:
-                if self._caps.active:
+                if checks_caps:
                     self._caps.record_success(report)
                 ref = (report.task, report.fence)
                 if report.freed:
