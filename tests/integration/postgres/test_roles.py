@@ -6,13 +6,12 @@ from typing import Any
 import asyncpg
 import pytest
 
+from tests.integration.postgres.older import stop_migrations_at
 from tests.servers.postgres import USER, PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.ledger.postgres import schema
 from wsaios.ledger.postgres.driver import watchdog
 from wsaios.ledger.postgres.driver.watchdog import Watchdog
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ledger.statements import migrations
 
 
 async def _sql(postgres: PostgresServer, text: str) -> list[Any]:
@@ -96,8 +95,7 @@ async def test_a_new_version_blocks_nothing_while_it_waits_for_a_long_transactio
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = postgres.fresh()
-    steps = migrations("postgres")
-    monkeypatch.setattr(schema, "migrations", lambda _: steps[:6])
+    stop_migrations_at(6, monkeypatch)
     ledger = PostgresLedger(url)
     ledger.open(1, "before")
     ledger.close()

@@ -12,6 +12,7 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, outcome, shard, task
+from tests.integration.postgres.older import stop_migrations_at
 from tests.servers.postgres import PostgresServer
 from wsaios import Scheduler
 from wsaios.cli.root import app
@@ -142,8 +143,8 @@ async def test_an_interrupted_upgrade_leaves_nothing_of_any_of_its_migrations(
 async def test_facts_of_an_older_ledger_are_kept_and_continue_counting(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ledger, steps = PostgresLedger(postgres.fresh()), migrations("postgres")
-    monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda _: steps[:5])
+    ledger = PostgresLedger(postgres.fresh())
+    stop_migrations_at(5, monkeypatch)
     ledger.open(1, "me")
     ledger.close()
     await _sql(ledger, "INSERT INTO fact VALUES ('state', 'a', '1', 3, 7), ('state', 'b', '2', 1, 7)")
@@ -229,8 +230,8 @@ async def test_every_statement_fits_the_schema_and_goes_by_index(postgres: Postg
 async def test_a_standby_of_a_newer_version_takes_over_when_the_older_owner_stops(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    url, steps = postgres.fresh(), migrations("postgres")
-    monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda _: steps[:9])
+    url = postgres.fresh()
+    stop_migrations_at(9, monkeypatch)
     with closing(PostgresLedger(url, lease_s=60)) as older:
         older.open(1, "the version before")
         monkeypatch.undo()

@@ -66,6 +66,18 @@ def test_a_run_is_signalled_and_followed(http):
         assert list(stream)[-1][1]["state"] == "succeeded"
 
 
+def test_a_run_pauses_at_its_cap_until_that_is_raised(http):
+    definition = {"name": unique(), "steps": [{"id": "a", "handler": "chatter"}]}
+    path = start(http, definition=definition, max_cost=0)
+    with http.stream("GET", f"{path}/updates") as response:
+        next(update for _, update in events(response) if update["state"] == "paused")
+    assert "reaches its max_cost of 0" in ok(http.get(path))["stopped"]
+    problem(http.patch(path, json={"max_cost": -1}), 422)
+    raised = ok(http.patch(path, json={"max_cost": 1}))
+    assert (raised["max_cost"], raised["state"], raised["stopped"]) == (1, "running", None)
+    ok(http.post(f"{path}/cancel"))
+
+
 def test_a_failed_run_can_be_retried(http):
     name = unique()
     ok(http.post("/workflows", json={"name": name, "steps": [{"id": "a", "handler": "fail"}]}), 201)

@@ -1,0 +1,41 @@
+"""A provider's batch stays within the cap of the work that started it."""
+
+import pytest
+
+from tests.integration.durable.conftest import LIMIT_S, until
+from tests.integration.provider_batches.helpers import LEDGER, submit
+from wsaios import Scheduler
+
+ROWS = 40
+CAP = 0.2
+
+
+@pytest.fixture
+async def scheduler(openai):
+    async with Scheduler(LEDGER) as made:
+
+        @made.handler()
+        async def parent():
+            return (await made.wait(await submit(made, ROWS, params={"max_tokens": 5}))).ended
+
+        yield made
+
+
+async def test_the_rows_beyond_a_tasks_cap_fail_without_being_sent(scheduler, openai):
+    task = await scheduler.submit("parent", max_cost=CAP)
+    ended = await task.result(LIMIT_S)
+    usage = (await task.status()).usage
+    assert 0 < ended["succeeded"] == usage.calls == len(openai.billed_prompts) < ROWS
+    assert CAP <= usage.cost < CAP + 2 * usage.cost / usage.calls
+
+
+async def test_the_rows_beyond_a_runs_cap_are_sent_when_it_is_raised(scheduler, openai):
+    async def stopped():
+        return (await run.status()).stopped
+
+    run = await scheduler.run_workflow({"name": "job", "steps": [{"id": "a", "handler": "parent"}]}, max_cost=CAP)
+    await until(stopped)
+    assert len(openai.billed_prompts) < ROWS
+    await scheduler.update_run(run.id, max_cost=100)
+    assert await run.result(LIMIT_S) == {"a": {"succeeded": ROWS}}
+    assert sorted(openai.billed_prompts.values()) == [1] * ROWS
