@@ -16,7 +16,7 @@ from wsaios.kernel.usage import format_cost, format_usage
 from wsaios.kernel.views import BatchView, Status, Transition, about, amount, format_rate
 
 if TYPE_CHECKING:
-    from wsaios.sdk.batch.result_reader import RowId
+    from wsaios.sdk.batch.results.reader import RowId
     from wsaios.sdk.remote.client import Client
 
 UNSUCCESSFUL: Final = ("failed", "cancelled", "expired", "lost")

@@ -16,9 +16,9 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.ledger.location import is_service
 from wsaios.ledger.ownership import Holder
-from wsaios.sdk.batch.driver import CommandHost
-from wsaios.sdk.batch.estimate import estimate_alone
-from wsaios.sdk.batch.supplied import Supplied
+from wsaios.sdk.batch.costs.estimate import estimate_alone
+from wsaios.sdk.batch.hosts.driver import CommandHost
+from wsaios.sdk.batch.plan.supplied import Supplied
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT

@@ -5,9 +5,9 @@ from contextlib import contextmanager, nullcontext
 
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.ledger.location import is_service
-from wsaios.sdk.batch.driver import CommandHost
-from wsaios.sdk.batch.run_scheduler import RunScheduler
-from wsaios.sdk.batch.supplied import Supplied
+from wsaios.sdk.batch.hosts.driver import CommandHost
+from wsaios.sdk.batch.hosts.run_scheduler import RunScheduler
+from wsaios.sdk.batch.plan.supplied import Supplied
 from wsaios.sdk.plugin_handlers import plugin_handlers
 from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
 

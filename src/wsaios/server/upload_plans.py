@@ -15,13 +15,13 @@ from wsaios.kernel.task import MODEL
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.scheduler.planning.batch_options import OPTIONS, check_options
 from wsaios.scheduler.planning.template import Template
-from wsaios.sdk.batch.on_workers import refuse_untyped
-from wsaios.sdk.batch.plan import PROMPT_OPTIONS, prepare
-from wsaios.sdk.batch.request import BatchRequest
+from wsaios.sdk.batch.plan.on_workers import refuse_untyped
+from wsaios.sdk.batch.plan.planner import PROMPT_OPTIONS, prepare
+from wsaios.sdk.batch.plan.request import BatchRequest
+from wsaios.sdk.batch.plan.supplied import Supplied
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import InputEntry, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
-from wsaios.sdk.batch.supplied import Supplied
 from wsaios.sdk.embedded.view import SchedulerView
 from wsaios.sdk.handler_info import function_stand_in, model_stand_in
 from wsaios.sdk.registry import Registry

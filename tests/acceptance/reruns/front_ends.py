@@ -21,7 +21,7 @@ from wsaios import AsyncClient, BatchStopped, Client, Scheduler
 from wsaios.cli.application import build_app
 from wsaios.cli.exit_codes import TRY_AGAIN
 from wsaios.inference.provider_batches import host, job, sender
-from wsaios.sdk.batch import driver
+from wsaios.sdk.batch.hosts import driver
 from wsaios.server.app import Server
 
 _POLL_S = 0.01

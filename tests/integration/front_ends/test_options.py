@@ -21,7 +21,7 @@ from wsaios.kernel.ids import decode
 from wsaios.kernel.message import Option
 from wsaios.scheduler.api.requests import BatchDefinitionOf
 from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS
-from wsaios.sdk.batch.driver import BatchDriver
+from wsaios.sdk.batch.hosts.driver import BatchDriver
 
 ROWS = [{"id": "a", "text": "tea"}]
 LEDGER = "sqlite:///work.db"

@@ -9,8 +9,8 @@ import pytest
 import wsaios
 from tests.acceptance.model_dialects import LOGPROBS, Dialect
 from tests.unit.sdk.batches import Listener, request_with
-from wsaios.sdk.batch.plan import prepare
-from wsaios.sdk.batch.run import BatchRun
+from wsaios.sdk.batch.plan.planner import prepare
+from wsaios.sdk.batch.run.file_run import BatchRun
 
 DOSE = {"type": "object", "properties": {"mg": {"type": "integer"}}, "required": ["mg"]}
 

@@ -9,8 +9,8 @@ import pytest
 from tests.acceptance.model_service import error
 from tests.unit.sdk.batches import Listener, request_with
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
-from wsaios.sdk.batch.plan import BatchPlan, prepare
-from wsaios.sdk.batch.run import BatchRun
+from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
+from wsaios.sdk.batch.run.file_run import BatchRun
 
 MESSAGES = [{"role": "user", "content": "tea"}]
 

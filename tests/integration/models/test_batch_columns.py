@@ -7,9 +7,9 @@ import pytest
 
 from tests.unit.sdk.batches import Listener, request_with
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.sdk.batch.plan import prepare
+from wsaios.sdk.batch.plan.planner import prepare
 from wsaios.sdk.batch.rows.prompts import Prompts
-from wsaios.sdk.batch.run import BatchRun
+from wsaios.sdk.batch.run.file_run import BatchRun
 
 ASK = {"role": "user", "content": "tea"}
 ANSWER = {"role": "assistant", "content": "milk"}

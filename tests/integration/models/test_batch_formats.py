@@ -8,8 +8,8 @@ import pytest
 from tests.acceptance.model_service import Reply, chat, error
 from tests.unit.sdk.batches import Listener, request_with
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.sdk.batch.plan import prepare
-from wsaios.sdk.batch.run import BatchRun
+from wsaios.sdk.batch.plan.planner import prepare
+from wsaios.sdk.batch.run.file_run import BatchRun
 
 
 @pytest.fixture(autouse=True)

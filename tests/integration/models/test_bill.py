@@ -16,7 +16,7 @@ from wsaios.cli.batch.run import summary_lines
 from wsaios.cli.root import app
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.usage import format_usage
-from wsaios.sdk.batch.run import BatchRun
+from wsaios.sdk.batch.run.file_run import BatchRun
 from wsaios.sdk.embedded.scheduler import view_of
 
 PRICE = {"input": 1000, "output": 4000}

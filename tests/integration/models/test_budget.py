@@ -13,8 +13,8 @@ from tests.unit.sdk.batches import Listener
 from wsaios import Limit, Rate, Scheduler, Usage
 from wsaios.cli.batch.run import summary_lines
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.batch.estimate import estimate
-from wsaios.sdk.batch.run import BatchRun
+from wsaios.sdk.batch.costs.estimate import estimate
+from wsaios.sdk.batch.run.file_run import BatchRun
 
 LEDGER = "sqlite:///work.db"
 PRICE = "1000,4000"

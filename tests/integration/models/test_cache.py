@@ -11,8 +11,8 @@ from tests.unit.sdk.batches import Listener, request_with
 from wsaios import Scheduler
 from wsaios.cli.batch.run import summary_lines
 from wsaios.kernel.errors import TaskFailed
-from wsaios.sdk.batch.plan import prepare
-from wsaios.sdk.batch.run import BatchRun
+from wsaios.sdk.batch.plan.planner import prepare
+from wsaios.sdk.batch.run.file_run import BatchRun
 
 
 @pytest.fixture

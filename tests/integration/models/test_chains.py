@@ -13,7 +13,7 @@ from wsaios.config.file import Config
 from wsaios.config.models import ModelConfig
 from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.planning.chains import Chain
-from wsaios.sdk.batch.plan import prepare
+from wsaios.sdk.batch.plan.planner import prepare
 from wsaios.sdk.registry import Registry
 
 

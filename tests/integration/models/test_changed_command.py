@@ -12,8 +12,8 @@ from wsaios import AsyncClient
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.api.requests import WRITTEN_FILES, PutRecords, ScanRecords
-from wsaios.sdk.batch.plan import prepare
-from wsaios.sdk.batch.run import BatchRun
+from wsaios.sdk.batch.plan.planner import prepare
+from wsaios.sdk.batch.run.file_run import BatchRun
 
 LEDGER = "sqlite:///work.db"
 OUT = Path("out.jsonl")

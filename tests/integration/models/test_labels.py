@@ -20,9 +20,9 @@ from tests.unit.sdk.batches import Listener, request_with
 from tests.unit.sdk.read_back import read_back
 from wsaios import Scheduler
 from wsaios.kernel.errors import InputError
-from wsaios.sdk.batch.export import BatchExport
-from wsaios.sdk.batch.plan import prepare
-from wsaios.sdk.batch.run import BatchRun
+from wsaios.sdk.batch.plan.planner import prepare
+from wsaios.sdk.batch.results.export import BatchExport
+from wsaios.sdk.batch.run.file_run import BatchRun
 
 
 def first_line(request):

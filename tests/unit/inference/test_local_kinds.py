@@ -14,7 +14,7 @@ from wsaios.inference.huggingface.prompts import render_chat, text_messages
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 from wsaios.scheduler.planning.batch_options import BatchOptions
-from wsaios.sdk.batch.prompts import prompts_of
+from wsaios.sdk.batch.plan.prompts import prompts_of
 
 
 def backend_of(folder, architecture, api=None, **config):

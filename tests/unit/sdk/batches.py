@@ -6,11 +6,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from wsaios.sdk.batch.plan import BatchPlan, prepare
-from wsaios.sdk.batch.request import BatchRequest, request_of
-from wsaios.sdk.batch.run import BatchRun
-from wsaios.sdk.batch.summary import Summary
-from wsaios.sdk.batch.text_forms import parse_params, parse_price
+from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
+from wsaios.sdk.batch.plan.request import BatchRequest, request_of
+from wsaios.sdk.batch.plan.text_forms import parse_params, parse_price
+from wsaios.sdk.batch.run.file_run import BatchRun
+from wsaios.sdk.batch.run.summary import Summary
 
 HANDLERS = """
 from wsaios import RetryAfter

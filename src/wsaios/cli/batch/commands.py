@@ -162,8 +162,8 @@ def errors(
     from wsaios.cli.views import error_json, error_lines, unsuccessful
     from wsaios.kernel.errors import InputError
     from wsaios.kernel.ids import decode
-    from wsaios.sdk.batch.result_reader import RowId
-    from wsaios.sdk.batch.row_ids import ids_of, stored_ids
+    from wsaios.sdk.batch.results.reader import RowId
+    from wsaios.sdk.batch.results.row_ids import ids_of, stored_ids
     from wsaios.sdk.remote.client import AsyncClient
     from wsaios.sdk.trial.trial import sample_in
 

@@ -17,9 +17,9 @@ from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.ledger.location import is_service
 from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.sdk.batch.estimate import estimate_alone, estimate_plan
-from wsaios.sdk.batch.plan import BatchPlan, prepare
-from wsaios.sdk.batch.request import BatchRequest
+from wsaios.sdk.batch.costs.estimate import estimate_alone, estimate_plan
+from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
+from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.open_host import open_host
 from wsaios.sdk.working_dir import ledger_from
 

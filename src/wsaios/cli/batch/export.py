@@ -12,10 +12,10 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.views import BatchView, amount
 from wsaios.ledger.location import files_of, is_service, locate
-from wsaios.sdk.batch.backups import back_up
-from wsaios.sdk.batch.export import BatchExport
-from wsaios.sdk.batch.result_files import Paths, refuse_held, temp_path
-from wsaios.sdk.batch.row_ids import OriginalInput
+from wsaios.sdk.batch.results.export import BatchExport
+from wsaios.sdk.batch.results.files import Paths, refuse_held, temp_path
+from wsaios.sdk.batch.results.row_ids import OriginalInput
+from wsaios.sdk.batch.run.backups import back_up
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.trial.trial import EXPECT
 from wsaios.system import files

@@ -24,14 +24,14 @@ from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.cascade import describe_cascade
 from wsaios.kernel.message import Spelling, option, spell
 from wsaios.kernel.views import amount
-from wsaios.sdk.batch.changes import PAYS_AGAIN, describe_no_work, describe_usage
-from wsaios.sdk.batch.plan import prepare
-from wsaios.sdk.batch.provider_progress import WAITING
-from wsaios.sdk.batch.request import BatchRequest, request_of
-from wsaios.sdk.batch.run import BatchRun
-from wsaios.sdk.batch.summary import Summary
-from wsaios.sdk.batch.tally import label_lines, warning_lines
-from wsaios.sdk.batch.text_forms import parse_params, parse_price
+from wsaios.sdk.batch.costs.changes import PAYS_AGAIN, describe_no_work, describe_usage
+from wsaios.sdk.batch.hosts.provider_progress import WAITING
+from wsaios.sdk.batch.plan.planner import prepare
+from wsaios.sdk.batch.plan.request import BatchRequest, request_of
+from wsaios.sdk.batch.plan.text_forms import parse_params, parse_price
+from wsaios.sdk.batch.results.tally import label_lines, warning_lines
+from wsaios.sdk.batch.run.file_run import BatchRun
+from wsaios.sdk.batch.run.summary import Summary
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.open_host import open_host
 from wsaios.sdk.progress.displays import progress_for

@@ -15,7 +15,7 @@ from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import print_json, print_lines, printable
 from wsaios.kernel.message import Option, spell
 from wsaios.scheduler.planning import credentials
-from wsaios.sdk.batch.text_forms import parse_params
+from wsaios.sdk.batch.plan.text_forms import parse_params
 from wsaios.sdk.compare.function import run_comparison
 from wsaios.sdk.compare.result import ComparisonResult
 from wsaios.system import shell, signals

@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from wsaios.sdk.batch.error_counts import one_line
+from wsaios.sdk.batch.results.error_counts import one_line
 from wsaios.sdk.compare.report import Comparison
 from wsaios.sdk.compare.result import Agreement, CandidateResult
 from wsaios.sdk.compare.rounds import Answers, Rounds

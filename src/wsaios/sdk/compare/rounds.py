@@ -18,10 +18,10 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.usage import BILLION, NOTHING
-from wsaios.sdk.batch.driver import BatchDriver, CommandHost
-from wsaios.sdk.batch.plan import BatchPlan, prepare
-from wsaios.sdk.batch.projection import project
-from wsaios.sdk.batch.supplied import InputRows
+from wsaios.sdk.batch.costs.projection import project
+from wsaios.sdk.batch.hosts.driver import BatchDriver, CommandHost
+from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
+from wsaios.sdk.batch.plan.supplied import InputRows
 from wsaios.sdk.compare.decision import Decision, round_ends
 from wsaios.sdk.compare.options import Candidate, CompareOptions
 from wsaios.sdk.map.frames import Frame

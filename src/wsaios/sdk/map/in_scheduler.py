@@ -14,8 +14,8 @@ from wsaios.kernel.task import MODEL, Batch
 from wsaios.scheduler.api.call_rules import batch_key_of
 from wsaios.scheduler.api.requests import A, AnsweredRequests, BatchLookUp, BatchResume, PutBlob, Request
 from wsaios.scheduler.service.submit import SubmitService
-from wsaios.sdk.batch.driver import BatchListener
-from wsaios.sdk.batch.plan import BatchPlan, handler_options
+from wsaios.sdk.batch.hosts.driver import BatchListener
+from wsaios.sdk.batch.plan.planner import BatchPlan, handler_options
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.options import MapCall
 from wsaios.sdk.map.shared import SharedScheduler

@@ -18,14 +18,14 @@ from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.views import BatchView, amount
 from wsaios.scheduler.api.requests import ListBatches
 from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.sdk.batch.changes import PAYS_AGAIN, describe_no_work, describe_usage, is_related
-from wsaios.sdk.batch.driver import BatchDriver, Host
-from wsaios.sdk.batch.error_counts import one_line
-from wsaios.sdk.batch.kept_columns import typed_rows
-from wsaios.sdk.batch.plan import BatchPlan, prepare
-from wsaios.sdk.batch.projection import project
-from wsaios.sdk.batch.supplied import InputRows, Supplied
-from wsaios.sdk.batch.tally import label_lines, warning_lines
+from wsaios.sdk.batch.costs.changes import PAYS_AGAIN, describe_no_work, describe_usage, is_related
+from wsaios.sdk.batch.costs.projection import project
+from wsaios.sdk.batch.hosts.driver import BatchDriver, Host
+from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
+from wsaios.sdk.batch.plan.supplied import InputRows, Supplied
+from wsaios.sdk.batch.results.error_counts import one_line
+from wsaios.sdk.batch.results.kept_columns import typed_rows
+from wsaios.sdk.batch.results.tally import label_lines, warning_lines
 from wsaios.sdk.map.frames import DictRows, Frame
 from wsaios.sdk.map.inputs import frame_of
 from wsaios.sdk.map.options import parse

@@ -18,8 +18,8 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.scheduler.planning.batch_options import Rule, check_options, refuse_max_tokens, text
 from wsaios.scheduler.planning.credentials import CONNECTION_ADVICE, KEY_ADVICE, is_credential_name
-from wsaios.sdk.batch.request import BatchRequest, request_of
-from wsaios.sdk.batch.text_forms import parse_params, parse_price
+from wsaios.sdk.batch.plan.request import BatchRequest, request_of
+from wsaios.sdk.batch.plan.text_forms import parse_params, parse_price
 from wsaios.sdk.map.option_types import MapOptions
 from wsaios.tables.formats.mapping import ColumnMapping
 

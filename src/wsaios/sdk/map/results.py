@@ -4,10 +4,10 @@ from collections.abc import Collection
 from typing import Any, Final
 
 from wsaios.kernel.value_type import ValueType
-from wsaios.sdk.batch.driver import BatchListener
-from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.batch.result_reader import Ask
-from wsaios.sdk.batch.tally import Tally
+from wsaios.sdk.batch.hosts.driver import BatchListener
+from wsaios.sdk.batch.plan.planner import BatchPlan
+from wsaios.sdk.batch.results.reader import Ask
+from wsaios.sdk.batch.results.tally import Tally
 from wsaios.sdk.map.frames import Columns, Frame
 from wsaios.sdk.trial.report import TrialResults
 from wsaios.tables.output.column_types import declared_types

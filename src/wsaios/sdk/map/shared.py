@@ -21,11 +21,11 @@ from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Re
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.scheduler.planning.batch_options import declared
 from wsaios.scheduler.planning.credentials import KEY_ADVICE
-from wsaios.sdk.batch.driver import TICK_S, BatchListener, Host, Rows
-from wsaios.sdk.batch.estimate import estimate_plan
-from wsaios.sdk.batch.plan import BatchPlan
-from wsaios.sdk.batch.request import BatchRequest
-from wsaios.sdk.batch.supplied import Supplied
+from wsaios.sdk.batch.costs.estimate import estimate_plan
+from wsaios.sdk.batch.hosts.driver import TICK_S, BatchListener, Host, Rows
+from wsaios.sdk.batch.plan.planner import BatchPlan
+from wsaios.sdk.batch.plan.request import BatchRequest
+from wsaios.sdk.batch.plan.supplied import Supplied
 from wsaios.sdk.handler_info import function_stand_in, model_stand_in
 from wsaios.sdk.map.job import HANDLER_WAIT_S, MapJob
 from wsaios.sdk.map.options import MapCall

@@ -12,10 +12,10 @@ from wsaios.ledger.location import is_service
 from wsaios.ledger.ownership import Holder
 from wsaios.scheduler.api.requests import A, BatchResume, Request, Responder, WrittenFilesOf
 from wsaios.scheduler.planning.batch_options import declared
-from wsaios.sdk.batch.driver import BatchListener, CommandHost
-from wsaios.sdk.batch.plan import BatchPlan, source_of, with_request_lines
-from wsaios.sdk.batch.request import BatchRequest, check_combination
-from wsaios.sdk.batch.supplied import Supplied
+from wsaios.sdk.batch.hosts.driver import BatchListener, CommandHost
+from wsaios.sdk.batch.plan.planner import BatchPlan, source_of, with_request_lines
+from wsaios.sdk.batch.plan.request import BatchRequest, check_combination
+from wsaios.sdk.batch.plan.supplied import Supplied
 from wsaios.sdk.map.options import MapCall, RunOptions
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.map import RemoteScheduler

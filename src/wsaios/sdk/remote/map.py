@@ -11,7 +11,7 @@ from wsaios.kernel.errors import InvalidInput, Unacknowledged
 from wsaios.kernel.message import option
 from wsaios.kernel.task import Batch
 from wsaios.scheduler.api.requests import A, BatchLookUp, BatchOpen, BatchResume, Request
-from wsaios.sdk.batch.driver import TICK_S
+from wsaios.sdk.batch.hosts.driver import TICK_S
 from wsaios.sdk.map.options import MapCall
 from wsaios.sdk.map.shared import SharedScheduler
 from wsaios.sdk.operations import Operations

@@ -4,8 +4,8 @@ from msgspec.structs import replace
 
 from tests.unit.sdk.batches import request_with
 from wsaios.cli.batch.run import summary_lines
-from wsaios.sdk.batch.error_counts import ErrorCount
-from wsaios.sdk.batch.summary import Summary
+from wsaios.sdk.batch.results.error_counts import ErrorCount
+from wsaios.sdk.batch.run.summary import Summary
 
 IN = request_with(source="in.csv", out="out.jsonl")
 DONE = Summary(

@@ -11,8 +11,8 @@ from wsaios.cli.batch.commands import batch
 from wsaios.cli.batch.flags import RunFlags
 from wsaios.config.prices import Price
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.batch.request import BatchRequest
-from wsaios.sdk.batch.supplied import Supplied
+from wsaios.sdk.batch.plan.request import BatchRequest
+from wsaios.sdk.batch.plan.supplied import Supplied
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.options import ALIASES, NAMES, RunOptions, parse
 from wsaios.tables.options import TableOptions

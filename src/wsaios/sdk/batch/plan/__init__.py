@@ -1,0 +1,1 @@
+"""Check a batch's options and its whole input, before anything is created."""
