@@ -103,6 +103,14 @@ class Backend(ABC):
         """Look the model up, unless it is `found`. This may wait for the network."""
         return
 
+    def accounts(self) -> list[object]:
+        """Return the key and the proxy of each endpoint. They are secret. Raises `ModelUnavailable` without a key."""
+        return []
+
+    def is_portable(self) -> bool:
+        """Return whether another process can build the model from its settings, which then hold no key and no code."""
+        return False
+
     def health(self) -> list[str]:
         """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""
         return []

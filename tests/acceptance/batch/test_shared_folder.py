@@ -61,6 +61,31 @@ def upper(name, rows):
     return [text.upper() for text in texts(name, rows)]
 
 
+def test_a_run_on_postgresql_is_paused_and_cancelled(folder, service, started, postgres):
+    url = postgres.fresh()
+    arguments = command(folder.path, "a", "m", "--running", "1", "--ledger", url)
+    with HeldCalls(service) as calls, started(*arguments) as run, wsaios.Client(url) as client:
+        calls.wait_for(1)
+        task = client.submit("work:shout", {"text": "a"})
+        client.pause(batch := client.batches()[0].id)
+        run.wait_for("was paused")
+        client.cancel(batch)
+        assert run.finish() == 1, run.output
+        assert client.why(task.id).waits_for == "intake"
+    assert len(calls.asked) == 1
+
+
+def test_a_run_submits_its_batch_again_if_the_first_dies_during_the_upload(folder, service, started):
+    dying = {"WSAIOS_FAILPOINT": "ledger.accepted@2"}
+    with HeldCalls(service) as calls, started(*command(folder.path, "a", "m", rows=1), **dying) as first:
+        calls.wait_for(1)
+        with started(*command(folder.path, "b", "m", rows=3)) as second:
+            assert first.finish() != 0
+            calls.answer_until(lambda: second.process.poll() is not None)
+            assert second.finish() == 0, second.output
+    assert (results(folder.path, "b"), sorted(calls.asked)) == (upper("b", 3), ["a 0", *texts("b", 3)])
+
+
 @pytest.mark.parametrize("seed", [1, 6, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(7, 17))])
 def test_three_runs_with_two_models_are_killed_or_end_in_any_order(folder, service, started, seed):
     check_three_runs(folder.path, service, started, seed)

@@ -94,6 +94,15 @@ class OpenAiModel(Backend, Instance):
             for each in self.endpoints
         ]
 
+    def accounts(self) -> list[object]:
+        """Return the key and the proxy of each endpoint."""
+        return [(each.key.account, each.proxy) for each in self.servers()]
+
+    def is_portable(self) -> bool:
+        """Return whether the key comes from neither a function nor an address."""
+        in_address = any(each.key.redact_error(each.base_url) != each.base_url for each in self.servers())
+        return self.key_function is None and not in_address
+
     def health(self) -> list[str]:
         """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""
         verdicts = {} if self._checking is None else self._failover.checker.verdicts

@@ -8,7 +8,6 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.config.models import ModelConfig
-from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.limit import REQUESTS, TASKS, Limit
 from wsaios.kernel.task import MODEL
@@ -55,7 +54,7 @@ def needs_of(plan: BatchPlan) -> Needs:
         options = handler_options(plan, spec.name)
         if options.get("rates"):
             options["rates"] = {REQUESTS: plan.request.rate}
-        settings = _settings(model) if model is not None and _can_be_sent(model) else None
+        settings = _settings(model) if model is not None and model.backend.is_portable() else None
         handlers.append(HandlerNeed(spec.name, digests, limit, settings, options, spec.lane, spec.batch_size))
     return Needs(salt, handlers, plugins_of(plan))
 
@@ -82,8 +81,7 @@ def digests_of(registry: Registry, name: str, revision: str | None, salt: str) -
         settings += (shared, spec.fingerprints)
         if model.price is not None:
             aspects["price"] = model.price
-        if isinstance(model.backend, OpenAiModel):
-            aspects["key or proxy"] = [(each.key.account, each.proxy) for each in model.backend.servers()]
+        aspects["key or proxy"] = model.backend.accounts()
     texts = {each: json.dumps(msgspec.to_builtins(value, enc_hook=repr)) for each, value in aspects.items()}
     return {each: hmac.digest(salt.encode(), text.encode(), "sha256").hex() for each, text in texts.items()}
 
@@ -102,11 +100,3 @@ def _settings(model: ServedModel) -> ModelConfig:
     if model.config.endpoints or not model.backend.endpoints:
         return model.config
     return replace(model.config, base_url=model.backend.endpoints[0].base_url)
-
-
-def _can_be_sent(model: ServedModel) -> bool:
-    """Return whether a model is on a server, and neither a function nor its address holds its key."""
-    backend = model.backend
-    if not isinstance(backend, OpenAiModel) or backend.key_function is not None:
-        return False
-    return all(each.key.redact_error(each.base_url) == each.base_url for each in backend.servers())
