@@ -181,6 +181,7 @@ def test_fresh_bypasses_a_declared_cache_and_renews_it(server, options):
 def test_a_run_that_names_the_cache_and_fresh_says_that_the_cache_answers(server):
     declare(server, main=1)
     first, _ = batch_run("--cache")
+    assert "--fresh without --cache asks again" in batch_run("--cache")[1]
     again, said = batch_run("--cache", "--fresh")
     assert again == first
     assert "to ask again, leave out --cache" in said

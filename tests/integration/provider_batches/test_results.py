@@ -18,7 +18,7 @@ from tests.integration.provider_batches.helpers import (
     view_with,
 )
 from wsaios import Scheduler
-from wsaios.inference.provider_batches import anthropic_api, gemini_api, openai_api
+from wsaios.inference.provider_batches import anthropic_api, gemini_api, openai_api, sender
 from wsaios.inference.provider_batches.api import Limits
 from wsaios.kernel.errors import InvalidInput
 
@@ -48,6 +48,13 @@ async def test_rows_are_split_by_lines_and_bytes(provider, monkeypatch, limits):
     _, usage, results = await run(10)
     assert_paid_once(provider, results, usage)
     assert max(len(each.requests) for each in provider.jobs.values()) == 3
+
+
+async def test_jobs_stay_small_in_memory_but_a_larger_row_is_still_sent(openai, monkeypatch):
+    monkeypatch.setattr(sender, "_JOB_BYTES", 1)
+    _, usage, results = await run(3)
+    assert_paid_once(openai, results, usage)
+    assert len(openai.jobs) == 3
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.cascade import describe_cascade
 from wsaios.kernel.message import Spelling, option, spell
 from wsaios.kernel.views import amount
-from wsaios.sdk.batch.costs.changes import PAYS_AGAIN, describe_no_work, describe_usage
+from wsaios.sdk.batch.costs.changes import describe_no_work, describe_usage, how_to_ask_again
 from wsaios.sdk.batch.hosts.provider_progress import WAITING
 from wsaios.sdk.batch.plan.planner import prepare
 from wsaios.sdk.batch.plan.request import BatchRequest, request_of
@@ -47,7 +47,6 @@ _BEFORE_RESUMING: Final = {
     "uncounted": "remove the cap, and ",
     "cheap_model": "name another --cheap-model, or fix its server and ",
 }
-_PAYS_AGAIN: Final = spell(PAYS_AGAIN, flag_spelling)
 _SHOW_CURSOR: Final = b"\x1b[?25h"
 _CLEAR_LINE: Final = b"\r\x1b[2K"
 
@@ -188,7 +187,7 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         verb = "waits for the provider" if reason == WAITING else "stopped"
         yield f"{name} {verb}: {parts}, {summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
         yield from _error_lines(summary)
-        yield from _usage_lines(summary)
+        yield from _usage_lines(summary, request)
         yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{suffix} to resume"
         if reason in {"account", "outage", "refused", "unusable", "attachment"}:
             yield "if the error concerns only some rows, add --keep-going to let them fail"
@@ -201,13 +200,13 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     yield from _error_lines(summary)
     yield from map(printable, label_lines(summary.labels))
     yield from (spell(line, flag_spelling) for line in warning_lines(summary.prompt_warnings))
-    yield from _usage_lines(summary)
+    yield from _usage_lines(summary, request)
     yield from map(printable, trial_lines(summary.examples, summary.accuracy, summary.projection))
     if summary.ran:
         before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""
         yield f"{amount(summary.ran, 'row')} in {summary.seconds:.1f} s ({speed(summary.rate)} rows/s){before}"
     else:
-        yield spell(describe_no_work(at_provider=bool(summary.provider_batches)), flag_spelling)
+        yield spell(describe_no_work(request, at_provider=bool(summary.provider_batches)), flag_spelling)
     yield f"results: {summary.out}"
     if summary.errors:
         yield f"errors:  {summary.errors}"
@@ -217,7 +216,7 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield f"to run them again{where}: repeat the command with --retry-failed{suffix}"
 
 
-def _usage_lines(summary: Summary) -> Iterator[str]:
+def _usage_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     if summary.usage is not None and (summary.usage.tokens or summary.usage.cost):
         yield describe_usage(summary.usage, summary.rows, summary.ended - summary.ran)
         if summary.ran:
@@ -227,7 +226,8 @@ def _usage_lines(summary: Summary) -> Iterator[str]:
     if summary.cascade is not None and summary.finished:
         yield from map(printable, describe_cascade(summary.cascade, summary.rows))
     if summary.reused:
-        yield f"reused: {amount(summary.reused, 'row')} from earlier batches, at no cost ({_PAYS_AGAIN})"
+        again = spell(how_to_ask_again(request), flag_spelling)
+        yield f"reused: {amount(summary.reused, 'row')} from earlier batches, at no cost ({again})"
     if summary.cache_hits is not None and summary.ran:
         yield f"cache: {amount(summary.cache_hits, 'hit')}"
     if summary.truncated:

@@ -53,6 +53,8 @@ _STEP_ROWS: Final = 1000
 _STEP_BYTES: Final = 16 << 20
 _ID_BYTES: Final = 64
 _RECORD_BYTES: Final = 6 << 20
+_JOB_BYTES: Final = 32 << 20
+"""Providers take more, but each line repeats its schema, and an upload needs several times its size in memory."""
 _NO_API: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED)
 Start = Callable[[RunningJob, list[Line]], None]
 
@@ -123,7 +125,7 @@ class Sender:
                 await self._prepare(model, account)
             if self._may_run_out and not self._sends_trial_job and self._needs_trial():
                 await self._begin_trial()
-            is_full = len(self._lines) >= limits.lines or self._size_bytes >= limits.size_bytes
+            is_full = len(self._lines) >= limits.lines or self._size_bytes >= min(limits.size_bytes, _JOB_BYTES)
             if not is_full and await self._gets_more():
                 continue
             if self._lines:
@@ -259,7 +261,8 @@ class Sender:
             if quota.tokens is not None and queued + tokens > quota.tokens and (lines or queued):
                 # Filling each small gap in the queue would make many small batches.
                 return lines if not queued or tokens * 4 > quota.tokens else []
-            if lines and (len(lines) == limits.lines or size_bytes > limits.size_bytes or record_bytes > _RECORD_BYTES):
+            is_too_large = size_bytes > min(limits.size_bytes, _JOB_BYTES) or record_bytes > _RECORD_BYTES
+            if lines and (len(lines) == limits.lines or is_too_large):
                 break
             lines.append(line)
             readings.add(line.reading)

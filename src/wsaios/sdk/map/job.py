@@ -18,7 +18,7 @@ from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.views import BatchView, amount
 from wsaios.scheduler.api.requests import ListBatches
 from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.sdk.batch.costs.changes import PAYS_AGAIN, describe_no_work, describe_usage, is_related
+from wsaios.sdk.batch.costs.changes import describe_no_work, describe_usage, how_to_ask_again, is_related
 from wsaios.sdk.batch.costs.projection import project
 from wsaios.sdk.batch.hosts.driver import BatchDriver, Host
 from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
@@ -210,7 +210,8 @@ class MapJob:
         if driver.cascade.view is not None:
             yield from describe_cascade(driver.cascade.view, rows)
         if reused := driver.batch and driver.batch.meta.get(REUSED):
-            yield f"reused: {amount(reused, 'row')} from earlier batches, at no cost ({PAYS_AGAIN})"
+            again = how_to_ask_again(self.plan.request)
+            yield f"reused: {amount(reused, 'row')} from earlier batches, at no cost ({again})"
         if results.truncated:
             count = amount(len(results.truncated), "result")
             yield f"truncated: {count} may be incomplete (token limit or unknown finish reason)"
@@ -218,4 +219,4 @@ class MapJob:
             yield f"first error: {one_line(next(filter(None, results.errors)))}"
             yield "to run the failed rows again, add retry_failed=True"
         if driver.before >= rows:
-            yield describe_no_work(at_provider=bool(driver.provider.batches))
+            yield describe_no_work(self.plan.request, at_provider=bool(driver.provider.batches))

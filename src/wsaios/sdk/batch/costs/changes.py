@@ -13,6 +13,7 @@ from wsaios.kernel.usage import Usage, format_usage
 from wsaios.kernel.views import BatchView, amount
 from wsaios.sdk.batch.plan.identity import SCHEMA_FIELDS
 from wsaios.sdk.batch.plan.planner import BatchPlan
+from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.trial.trial import SAMPLE
 
 
@@ -20,7 +21,6 @@ def _any_of(*names: str) -> str:
     return joined(", ", map(option, names[:-1])) + " or " + option(names[-1])
 
 
-PAYS_AGAIN: Final = option("fresh", value=True) + " asks again and pays again"
 ROW_CONTENT: Final = frozenset({"digest", "attachments"})
 _LABELS: Final = {
     "digest": "the content of the input",
@@ -45,6 +45,12 @@ _LABELS: Final = {
     "cheap": _any_of("cheap_model", "agreement", "confidence"),
     "models": "the model's settings",
 }
+
+
+def how_to_ask_again(request: BatchRequest) -> str:
+    """Return the advice on how to get new answers. With the option ``cache``, the cache would give the old ones."""
+    without = " without " + option("cache", value=True) if request.cache else ""
+    return option("fresh", value=True) + without + " asks again and pays again"
 
 
 def differences(mine: Mapping[str, Any], meta: Mapping[str, Any]) -> list[str]:
@@ -97,10 +103,11 @@ def describe_usage(usage: Usage, rows: int, before: int) -> str:
     return f"usage: {format_usage(usage)}{earlier}"
 
 
-def describe_no_work(*, at_provider: bool) -> str:
+def describe_no_work(request: BatchRequest, *, at_provider: bool) -> str:
     """Return a summary's line for a run in which no row finished. A provider's answers may arrive before it begins."""
     what = "the provider has finished the batch; no request was sent"
-    return f"{what if at_provider else 'the batch had already finished; nothing was run'} (" + PAYS_AGAIN + ")"
+    what = what if at_provider else "the batch had already finished; nothing was run"
+    return f"{what} (" + how_to_ask_again(request) + ")"
 
 
 def functions_of(meta: Mapping[str, Any]) -> set[str]:
@@ -121,7 +128,7 @@ def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool
         what = f"an earlier release started {name} without sending {listed(unsent)}"
         if not own_file:
             return False, f"{what}, so its results are not reused"
-        plan.warn(f"{what}, and it stays that way for all its rows; " + PAYS_AGAIN)
+        plan.warn(f"{what}, and it stays that way for all its rows; " + how_to_ask_again(plan.request))
     if CACHED in found.meta and not _uses_cache(plan):
         return False, f"{name} used the cache and this run does not, so it is not continued"
     changed = {each: now for each, now in plan.revisions.items() if before.get(each, now) != now}
@@ -135,5 +142,5 @@ def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool
     is_other_model |= any(chooses_other_models(before[each], now) for each, now in changed.items())
     if not own_file or is_other_model or (is_code and plan.request.overwrite):
         return False, f"{what}, so it is not continued"
-    again = option("overwrite", value=True) + " runs them again" if is_code else PAYS_AGAIN
+    again = option("overwrite", value=True) + " runs them again" if is_code else how_to_ask_again(plan.request)
     return True, f"{what}; rows that have finished keep their results (" + again + ")"
