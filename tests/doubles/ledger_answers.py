@@ -5,6 +5,7 @@ from heapq import nsmallest
 from typing import Any, Final, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from tests.doubles.ledger_store import Tables, clone, counted
 from wsaios.kernel.chunks import tenant_key
@@ -338,7 +339,8 @@ def _view(tables: Tables, live: Task | None, outcome: Outcome | None) -> TaskVie
     row = live or outcome
     if row is None:
         return None
-    return TaskView(tables.shards[row.shard], clone(live) if live else None, clone(outcome) if outcome else None)
+    shard = replace(tables.shards[row.shard], accounts="")  # only an owner reads them
+    return TaskView(shard, clone(live) if live else None, clone(outcome) if outcome else None)
 
 
 def _id(row: Task | Outcome | Batch | Run) -> int:

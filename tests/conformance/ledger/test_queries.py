@@ -37,7 +37,7 @@ def test_ready_tasks_come_in_the_order_of_their_shard(owner: LedgerOwner) -> Non
 
 
 def test_returned_tasks_come_with_their_shards(owner: LedgerOwner) -> None:
-    owner.write(shards=[shard(2, concurrency_key="k"), shard(3), shard(4)])
+    owner.write(shards=[shard(2, concurrency_key="k", accounts="task_a run_b"), shard(3), shard(4)])
     lost = task(2, State.RUNNING, shard=3)
     owner.add(task(1, State.PENDING, shard=2, due_us=5), lost, task(3, shard=4))
     owner.end(outcome(lost, State.LOST))
@@ -46,7 +46,7 @@ def test_returned_tasks_come_with_their_shards(owner: LedgerOwner) -> None:
 
     told = owner.ledger.commit(Commit(owner.epoch, owner.now_us, questions=[named, *others]))
 
-    assert told.shards == [shard(2, concurrency_key="k"), shard(3)]
+    assert told.shards == [shard(2, concurrency_key="k", accounts="task_a run_b"), shard(3)]
     assert owner.ledger.commit(Commit(owner.epoch, owner.now_us, questions=[named])).shards == []
 
 
