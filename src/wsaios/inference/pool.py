@@ -73,8 +73,10 @@ class Pool:
 
     def use(self) -> AbstractAsyncContextManager[Instance]:
         """Lend the least busy instance for a block, after loading it if necessary."""
-        members = self._instances
-        return members[0] if len(members) == 1 else min(members, key=_Member.busyness)
+        if len(self._instances) == 1:
+            return self._instances[0]
+        least_busy = min(self._instances, key=lambda each: (each.calls, not each.ready))
+        return least_busy  # noqa: RET504  # mypy would infer the lambda's argument from the return type
 
     def check_fit(self) -> None:
         """Raise `ModelUnavailable` if the instances do not fit into the budget together."""
@@ -101,9 +103,6 @@ class _Member:
     def ready(self) -> bool:
         model = self._model
         return model is not None and self._evicting is None and not model.crashed
-
-    def busyness(self) -> tuple[int, bool]:
-        return self.calls, not self.ready
 
     async def __aenter__(self) -> Instance:
         while self._evicting is not None:

@@ -37,7 +37,8 @@ class JobResults:
         self._invalid = {row: error for row, error in status.errors if row is not None and 0 <= row < job.rows}
         self._stop: Stop | None = None
         model, holds = host.model(job.handler), host.definition(job.batch).holds(job.handler)
-        self._reader = AnswerReader(api, job, host.writer, model and adapter_of(model), holds=holds)
+        adapter = None if model is None else adapter_of(model)
+        self._reader = AnswerReader(api, job, host.writer, adapter, holds=holds)
 
     async def commit(self, commit: Commit) -> None:
         """Download the results, and commit those that are not committed yet."""
