@@ -60,7 +60,7 @@ def word():
 )
 def test_files_are_listed_once_in_a_fixed_order(named, paths):
     names = ("c[1].txt", "a/z.md", "a.txt", "B.txt", ".git/x.md", ".a.txt", "~$a.txt", "l.db", "l.db-wal", "Thumbs.db")
-    write({f"in[1]/{name}": name for name in names})
+    write({f"in[1]/{name}": name for name in (*names, "l.db.6447baecb504e7a8.lock", "l.db.replaced-1")})
     table = opened(named)
     assert column(table, "path") == column(table, "text") == paths
 

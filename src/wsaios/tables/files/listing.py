@@ -17,7 +17,7 @@ from wsaios.kernel.views import amount
 WILDCARD: Final = re.compile(r"[*?[]")
 _SYSTEM_FILES: Final = frozenset({"thumbs.db", "desktop.ini", "__macosx", "$recycle.bin"})
 _LEDGERS: Final = (".db", ".sqlite", ".sqlite3")
-_BESIDE_LEDGER: Final = re.compile(r"(?:-wal|-shm|-journal|\.lock|\.sock|\.port)$")
+_BESIDE_LEDGER: Final = re.compile(r"(?:\.[0-9a-f]{16}|\.replaced-\d+)?(?:-wal|-shm|-journal|\.lock|\.sock|\.port)?$")
 
 
 class Listing:
