@@ -24,7 +24,7 @@ from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
 from wsaios.sdk.batch.plan.supplied import InputRows
 from wsaios.sdk.compare.decision import Decision, round_ends
 from wsaios.sdk.compare.options import Candidate, CompareOptions
-from wsaios.sdk.map.frames import Frame
+from wsaios.sdk.map.frames import DictRows, Frame
 from wsaios.sdk.map.job import HANDLER_WAIT_S
 from wsaios.sdk.map.results import Results
 from wsaios.sdk.open_host import open_host
@@ -172,7 +172,7 @@ class Rounds:
             await host.finish()
             self.spent += driver.spent
             if (stop := driver.stopped) is None:
-                await results.read(plan, host.ask, batch.id, listener)
+                await results.read(plan, host.ask, batch.id, listener, DictRows([]))
                 self.answers[at].projections += filter(None, [await project(plan, host.ask, batch)])
                 return results
         if stop.reason == "cap":
