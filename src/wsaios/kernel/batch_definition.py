@@ -45,6 +45,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
         prompt: The template from which each row gets its prompt; None if the rows have their own.
         system, schema, params: The first model's system text, JSON Schema and parameters, for all rows.
         labels: The labels among which the first model chooses, each with its description or an empty text.
+        multi_label: Whether an answer is a list with any number of the labels, and not exactly one.
         then_prompts: The templates of later stages, by handler. They see the row and the previous answer.
         id_column: The column that identifies each row.
         store_columns: Store the rows' columns, even if no other field needs them.
@@ -79,6 +80,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     confidence: float = CONFIDENCE
     expensive_handler: str = ""
     labels: dict[str, str] | None = None
+    multi_label: bool = False
 
     @property
     def cheap_handler(self) -> str | None:
@@ -94,7 +96,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def answer_schema(self) -> dict[str, Any] | None:
         """The schema of the first model's answers: the batch's own, or the one that stands for its labels."""
-        return self.schema if self.labels is None else label_schema(self.labels)
+        return self.schema if self.labels is None else label_schema(self.labels, several=self.multi_label)
 
     @property
     def renders(self) -> bool:
@@ -146,9 +148,10 @@ _REASONS: Final = {
 _DEFAULT: Final = BatchDefinition()
 
 
-def label_schema(labels: dict[str, str]) -> dict[str, Any]:
-    """Return the JSON Schema that stands for these labels in a model's arguments."""
-    return {"type": "string", "enum": list(labels), LABELS: labels}
+def label_schema(labels: dict[str, str], *, several: bool = False) -> dict[str, Any]:
+    """Return the JSON Schema that stands for one of these labels in a model's arguments, or for a list of them."""
+    choice = {"type": "string", "enum": list(labels)}
+    return ({"type": "array", "items": choice} if several else choice) | {LABELS: labels}
 
 
 def definition_of(meta: Meta) -> BatchDefinition:

@@ -170,6 +170,8 @@ def view_of(cheap_model: str, agreement: float, confidence: float, cascade: Casc
     if cascade is None:
         return CascadeView(cheap_model, agreement, confidence)
     avoided = cascade.expensive_nanocost(cascade.kept_tokens)
+    if not cascade.kept and (cascade.cheap_nanocost or cascade.online_nanocost):
+        avoided = 0
     return CascadeView(
         cheap_model,
         agreement,
@@ -216,19 +218,19 @@ def describe_cascade(view: CascadeView, rows: int) -> Iterator[str]:
     if view.sampled:
         agreed = f"{view.agreed:,} of {view.sampled:,} rows ({view.agreed / view.sampled:.0%})"
         yield f"sample: the two models agreed on {agreed}"
-    yield f"saved: {_saving(view)}"
+    yield _saving(view)
 
 
 def _saving(view: CascadeView) -> str:
     def money(cost: float) -> str:
         return format_money(cost, cost if view.usd else 0.0)
 
+    if view.saved is not None and view.saved < 0:
+        return f"lost: the batch cost about {money(-view.saved)} more than it would have without {view.cheap_model}"
     if not view.kept:
-        return f"nothing; {view.cheap_model} cost {money(view.cheap_cost)}" if view.cheap_cost else "nothing"
+        return "saved: nothing"
     if view.saved is None:
-        return "no amount is known, because the expensive model has no price or was not called"
+        return "saved: no amount is known, because the expensive model has no price or was not called"
     if view.cheap_cost is None:
-        return f"about {money(max(view.saved, 0))}, before the cost of {view.cheap_model}, which has no price"
-    if view.saved <= 0:
-        return f"nothing; {view.cheap_model} cost about {money(-view.saved)} more than the calls that it avoided"
-    return f"about {money(view.saved)}, after paying {money(view.cheap_cost)} for {view.cheap_model}"
+        return f"saved: about {money(view.saved)}, before the cost of {view.cheap_model}, which has no price"
+    return f"saved: about {money(view.saved)}, after paying {money(view.cheap_cost)} for {view.cheap_model}"

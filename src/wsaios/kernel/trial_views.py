@@ -6,15 +6,59 @@ from wsaios.kernel.usage import Usage
 
 
 class Confusion(msgspec.Struct, frozen=True):
-    """How many rows got the same wrong answer for the same expected one. `answer` is None for failed rows."""
+    """How many rows got the same answer for the same expected one. `answer` is None for failed rows."""
 
     expected: str
     answer: str | None
     rows: int
 
 
+class LabelRecall(msgspec.Struct, frozen=True):
+    """The share of the `rows` that should have a label and got it, with its 95% interval; None without such rows."""
+
+    label: str
+    rows: int
+    correct: int
+    recall: float | None
+    recall_low: float | None
+    recall_high: float | None
+
+
+class LabelFigures(LabelRecall, frozen=True):
+    """Also the share of the `answered` rows that got the label rightly, with its 95% interval, and the F1 score."""
+
+    answered: int
+    precision: float | None
+    precision_low: float | None
+    precision_high: float | None
+    f1: float | None
+
+
+class ModelRows(msgspec.Struct, frozen=True):
+    """How many `rows` have one model's answer, how many of those were `graded`, and how many were `correct`."""
+
+    model: str
+    rows: int
+    graded: int
+    correct: int
+
+
 class Accuracy(msgspec.Struct, frozen=True):
-    """The share of `correct` answers among the `rows` that have an expected one, and its 95% interval."""
+    """The share of `correct` answers among the `rows` that have an expected one, and its 95% interval.
+
+    The fields from `labels` to `table` are empty unless the answers are labels.
+
+    Attributes:
+        confusions: The most frequent wrong answers.
+        labels: The figures of each label, the worst first.
+        macro_f1: The mean F1 of the labels that were expected or given.
+        kappa: Cohen's kappa; None if chance alone would give full agreement.
+        commonest_label, commonest_share: The most frequent expected answer, and the accuracy of always giving it.
+        table: Every cell of the confusion table that has rows, including the right answers.
+        ungraded: The finished rows without an expected answer. The figures do not describe them.
+        models: In a batch with a cheap model, who answered the rows.
+        without_field: The rows that count as wrong because their result is an object without the expected field.
+    """
 
     rows: int
     correct: int
@@ -22,12 +66,22 @@ class Accuracy(msgspec.Struct, frozen=True):
     low: float
     high: float
     confusions: tuple[Confusion, ...]
+    labels: tuple[LabelFigures, ...] = ()
+    macro_f1: float | None = None
+    kappa: float | None = None
+    commonest_label: str | None = None
+    commonest_share: float | None = None
+    table: tuple[Confusion, ...] = ()
+    ungraded: int = 0
+    models: tuple[ModelRows, ...] = ()
+    without_field: int = 0
 
 
 class Projection(msgspec.Struct, frozen=True):
     """What all `rows` of the input would use, at the average of `measured_rows`.
 
-    `cost` is None without a price. `cost_usd` is the part of it that is known to be in US dollars.
+    `cost` is None without a price. `cost_usd` is the part of it that is known to be in US dollars. The input
+    tokens were multiplied by `length_ratio`, the mean length of all prompts divided by that of the measured ones.
     """
 
     rows: int
@@ -35,6 +89,7 @@ class Projection(msgspec.Struct, frozen=True):
     tokens: int
     measured_rows: int
     cost_usd: float = 0.0
+    length_ratio: float = 1.0
 
 
 class BatchSummary(msgspec.Struct, frozen=True):

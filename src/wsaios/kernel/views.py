@@ -173,7 +173,7 @@ class RowResult(msgspec.Struct, frozen=True):
         thinking: As in `Status`.
         model: In a batch with a cheap model, the one of the two whose answer the row has; otherwise empty.
         prompt_warning: ``"cut"`` if the server read only a part of the prompt, ``"blank"`` if the row had no text for
-            it, and otherwise empty. Only `BatchRowsOf` gives ``"blank"``.
+            it, ``"incomplete"`` if a placeholder was null, and otherwise empty. Only `BatchRowsOf` gives the last two.
         handler: In a batch with several stages, the one at which the row ended without a result; otherwise empty.
     """
 
@@ -192,6 +192,7 @@ class RowResult(msgspec.Struct, frozen=True):
 
 
 BLANK_PROMPT: Final = "blank"
+NULL_IN_PROMPT: Final = "incomplete"
 CUT_PROMPT: Final = "cut"
 
 

@@ -13,7 +13,7 @@ import pyarrow.parquet as pq
 import pytest
 
 import wsaios
-from tests.acceptance.model_service import chat, error
+from tests.acceptance.model_service import Reply, chat, error
 from tests.integration.front_ends.ways import CONFIG, RUNNING
 from wsaios.cli.application import build_app
 from wsaios.kernel.errors import BatchStopped, InvalidInput
@@ -205,3 +205,63 @@ def test_an_upload_draws_the_same_rows(server, provider):
     assert server.http.post("/batches/upload", files=files, data=form | {"sample": 10**6}).json()["options"] == [
         "sample"
     ]
+
+
+def test_the_cost_is_projected_from_the_lengths_of_all_rows(run, provider):
+    def billed(request):
+        usage = {"prompt_tokens": len(request.body["messages"][-1]["content"]) // 4, "completion_tokens": 20}
+        return Reply(200, chat("odd").body | {"usage": usage})
+
+    provider.script = billed
+    write([row if at < 4 else {"text": row["text"] + " word" * 200, "kind": ""} for at, row in enumerate(rows())])
+    trial = ("--sample", "4", "--expect", "kind")
+    assert "times as long" in run(*trial)
+    projected, used = run(*trial, "--json")["projection"], run("--json", "--fresh")["usage"]
+    assert (projected["cost"], projected["tokens"]) == pytest.approx((used["cost"], used["tokens"]), rel=0.1)
+
+
+def test_a_result_without_the_expected_field_gets_a_message(capfd):
+    wsaios.map(rows(), **OPTIONS, then=lambda answer: {"label": answer}, expect="kind", quiet=True)
+    assert capfd.readouterr().err.count("a result has no field 'kind', first in row 1") == 1
+
+
+def test_a_row_with_null_for_a_placeholder_is_marked():
+    given = [{"text": "a", "more": "b"}, {"text": "a", "more": None}, {"text": "a", "more": ""}]
+    found = wsaios.map(given, model="chat", prompt="{text} {more}", quiet=True)
+    assert [row["prompt_warning"] for row in found] == [None, "incomplete", None]
+
+
+def test_several_labels_are_a_list_in_json_and_one_text_in_a_spreadsheet(run, batch, provider):
+    answers = {"1": '{"labels": ["even", "odd"]}', "2": "[]", "3": "Odd"}
+    provider.script = lambda request: chat(answers[request.body["messages"][-1]["content"].split()[2]])
+    write([row | {"kind": kind} for row, kind in zip(rows(), ("even, odd", "none", "even"), strict=False)])
+    summary = run("--multi-label", "--expect", "kind", "--json")
+    assert (summary["labels"], summary["accuracy"]["correct"]) == ({"odd": 2, "even": 1}, 2)
+    assert provider.requests[0].body["response_format"]["json_schema"]["schema"]["required"] == ["labels"]
+    batch("export", summary["id"], "--out", "again.xlsx")
+    texts, lists = ["odd; even", "", "odd"], [["odd", "even"], [], ["odd"]]
+    assert [row["result"] for row in read("trial.csv")] == list(pd.read_excel("again.xlsx").result.fillna("")) == texts
+    run("--multi-label", out="all.parquet")
+    assert pq.read_table("all.parquet")["result"].to_pylist() == lists
+    assert [row["result"] for row in wsaios.map("in.csv", **OPTIONS, multi_label=True, quiet=True)] == lists
+    assert len(provider.requests) == 3
+
+
+@pytest.mark.parametrize(
+    "options, reason",
+    [
+        ({"cheap_model": "small"}, "cheap_model"),
+        ({"labels": None}, "only with"),
+        ({"labels": ["a;b", "c"]}, "semicolon"),
+    ],
+)
+def test_several_labels_are_refused_where_they_cannot_work(provider, options, reason):
+    with pytest.raises(InvalidInput, match=reason):
+        wsaios.map(rows(), **OPTIONS | options, multi_label=True)
+    assert not provider.requests
+
+
+def test_a_label_that_is_a_signed_number_reaches_a_csv_file_unchanged(batch, provider):
+    provider.script = lambda request: chat("-1" if "row 1\\n" in str(request.body) else "+1")
+    batch("run", "in.csv", *ASKED[:4], "--labels=-1,0,+1", "--limit", "2", "--out", "out.csv")
+    assert [row["result"] for row in read("out.csv")] == ["-1", "+1"]

@@ -110,6 +110,9 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             "--labels-file", metavar="FILE", help="Read the labels from a file, one LABEL or LABEL: DESCRIPTION a line."
         ),
     ] = None
+    multi_label: Annotated[
+        bool, typer.Option("--multi-label", help="Give each row any number of the labels, and not exactly one.")
+    ] = False
     cache: Annotated[
         bool, typer.Option("--cache", help="Answer identical requests from the ledger, also those of earlier batches.")
     ] = False
@@ -335,7 +338,16 @@ class RunCommand(GroupedOptions):
             *("source", "--out", "--model", "--prompt", "--labels", "--schema", "--id", "--handler"),
             *("--dry-run", "--sample", "--expect", "--limit", "--max-cost", "--retry-failed"),
         ),
-        "The request": ("--base-url", "--prompt-file", "--labels-file", "--system", "--attach", "--param", "--map"),
+        "The request": (
+            "--base-url",
+            "--prompt-file",
+            "--labels-file",
+            "--multi-label",
+            "--system",
+            "--attach",
+            "--param",
+            "--map",
+        ),
         "Cost": (
             *("--provider-batch", "--finish-within", "--no-wait", "--cheap-model", "--agreement", "--confidence"),
             *("--cheap-price", "--cache", "--price", "--token-budget", "--max-tokens"),

@@ -60,7 +60,7 @@ def full_run_command(source: Named, options: Mapping[str, Any]) -> str:
     stem = WILDCARD.sub("", Path(inputs[0]).stem).strip("-_") or "all"
     for name, value in options.items():
         for each in value if isinstance(value, list | tuple) else [value]:
-            words += [flag_spelling(Option(name)), str(each)]
+            words += [flag_spelling(Option(name)), *([] if each is True else [str(each)])]
     names = (f"{stem}-results{f'-{number}' if number > 1 else ''}.csv" for number in count(1))
     words += ["--out", next(name for name in names if not Path(name).exists())]
     return " ".join(map(shell.quote, words))

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from wsaios.scheduler.planning.json_schema import WRAPPER_KEY
-from wsaios.scheduler.planning.labels import LABEL_KEY, labels_in
+from wsaios.scheduler.planning.labels import LABEL_KEY, LABELS_KEY, is_multi_label, labels_in
 from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS
 
 _OBJECT_TOKENS: Final = 16
@@ -19,7 +19,10 @@ def response_formats(schema: dict[str, Any], params: Mapping[str, Any]) -> list[
     """
     if (labels := labels_in(schema)) is not None:
         choice = {"type": "string", "enum": list(labels)}
-        formats = [_exact(_wrapped(choice, LABEL_KEY) if _has_room_for_object(labels, params) else choice)]
+        if is_multi_label(schema):
+            formats = [_exact(_wrapped({"type": "array", "items": choice}, LABELS_KEY))]
+        else:
+            formats = [_exact(_wrapped(choice, LABEL_KEY) if _has_room_for_object(labels, params) else choice)]
     elif schema.get("type") == "object":
         formats = [_exact(schema), {"type": "json_object"}]
     else:

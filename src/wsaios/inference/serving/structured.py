@@ -17,7 +17,7 @@ from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.results import reasoning_hint
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput
 from wsaios.scheduler.planning.json_schema import Mismatch, with_correction
-from wsaios.scheduler.planning.labels import labels_in
+from wsaios.scheduler.planning.labels import is_multi_label, labels_in
 
 _REMEMBERED_SCHEMAS: Final = 1000
 _BAD_PARAMETER: Final = (400, 422, 501)
@@ -67,7 +67,7 @@ async def judged(given: ModelInput, answer: Answer, asked: int, retries: int) ->
         return answer
     text = answer.value if isinstance(answer.value, str) else msgspec.json.encode(answer.value).decode()
     cut_off = ending_of(answer) == Ending.CUT_OFF
-    labels = labels_in(given.schema)
+    labels = None if is_multi_label(given.schema) else labels_in(given.schema)
     try:
         value = await checked_answer(text, given.schema, cut_off=cut_off)
     except TooCostly as error:

@@ -78,6 +78,7 @@ def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[St
             raise InvalidInput(option(name), reason, code="conflict")
     embeds = first is not None and first.model is not None and first.model.embeds
     _check_model_options(fields, handler, first)
+    check_multi_label(fields)
     if fields.get("reuse"):
         _check_reuse(handlers, specs)
         if handlers[1:] and handler.startswith(MODEL):
@@ -106,6 +107,21 @@ def _check_model_options(options: Mapping[str, Any], handler: str, spec: Handler
     for name, value in options.get("params", {}).items():
         if name in unsupported and value not in (None, unsupported[name]):
             raise no_effect("params", f"the API of {handler} has no parameter {name!r}")
+
+
+def check_multi_label(options: Mapping[str, Any]) -> None:
+    """Raise `InvalidInput` if the validated `options` ask for several labels, and cannot have them."""
+    if not options.get("multi_label"):
+        return
+    if "labels" not in options:
+        raise no_effect("multi_label", "applies only with " + option("labels"))
+    if "cheap_model" in options:
+        reason = "cannot be combined with " + option("cheap_model") + ", whose confidence is that of a single label"
+        raise InvalidInput(option("multi_label"), reason, code="conflict")
+    if unfit := [label for label in options["labels"] if ";" in label]:
+        raise InvalidInput(
+            option("labels"), f"{unfit[0]!r:.80} has a semicolon, which separates a row's labels in a table"
+        )
 
 
 def _check_reuse(handlers: Sequence[str], specs: Specs) -> None:

@@ -115,6 +115,7 @@ class BatchOptions(msgspec.Struct, frozen=True, kw_only=True):
     system: Annotated[str | None, Rule(text, identity=True)] = None
     schema: Annotated[dict[str, Any] | None, Rule(_schema, identity=True)] = None
     labels: Annotated[list[str] | dict[str, str | None] | None, Rule(check_labels, identity=True)] = None
+    multi_label: Annotated[bool | None, Rule(_boolean, identity=True)] = None
     params: Annotated[dict[str, Any] | None, Rule(_params, identity=True)] = None
     then_prompt: Annotated[str | list[str | None] | None, Rule(_templates, identity=True)] = None
     id_column: Annotated[str | None, Rule(_column, identity=True)] = None

@@ -14,9 +14,10 @@ from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.value_type import ValueType
 from wsaios.scheduler.planning.answer_text import Found, json_values
-from wsaios.scheduler.planning.labels import find_label, label_instruction, labels_in
+from wsaios.scheduler.planning.labels import find_label, find_labels, is_multi_label, label_instruction, labels_in
 from wsaios.scheduler.planning.schema_cost import MAX_PARTS, SchemaCost, cost_of, pointed_at
 from wsaios.scheduler.planning.schema_types import foreign_object, type_of
+from wsaios.scheduler.planning.template import decoded
 
 WRAPPER_KEY: Final = "json_answer"
 """The only key of the object in which a server is asked for an answer that is no object itself."""
@@ -119,7 +120,7 @@ def check_schema(field: str, schema: object) -> dict[str, Any]:
 def instruction_for(schema: dict[str, Any]) -> str:
     """Return the text that asks for a label, or for JSON that fits the schema."""
     if (labels := labels_in(schema)) is not None:
-        return label_instruction(labels)
+        return label_instruction(labels, several=is_multi_label(schema))
     return f"Reply with only JSON that is valid against this JSON Schema:\n{msgspec.json.encode(schema).decode()}"
 
 
@@ -138,8 +139,9 @@ def with_correction(
     messages: list[dict[str, Any]], answer: str, mismatch: Mismatch, schema: dict[str, Any]
 ) -> list[dict[str, Any]]:
     """Continue a conversation with a wrong answer and the request to correct it."""
-    labels = labels_in(schema)
-    wanted = "Reply with only the corrected JSON." if labels is None else label_instruction(dict.fromkeys(labels, ""))
+    wanted = "Reply with only the corrected JSON."
+    if (labels := labels_in(schema)) is not None:
+        wanted = label_instruction(dict.fromkeys(labels, ""), several=is_multi_label(schema))
     request = f"That reply is not valid: {mismatch}. {wanted}"
     return [*messages, {"role": "assistant", "content": answer or "(nothing)"}, {"role": "user", "content": request}]
 
@@ -154,6 +156,8 @@ def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool, explain: b
         Mismatch: there is none, or it is unclear whether the last one is an answer.
     """
     if (labels := labels_in(schema)) is not None:
+        if is_multi_label(schema):
+            return _label_list(text, labels, cut_off=cut_off)
         if (label := _whole_label(text, list(labels), cut_off=cut_off)) is None:
             raise Mismatch("it is not one of the labels")
         return label
@@ -198,6 +202,14 @@ def _candidates(text: str, schema: dict[str, Any], *, cut_off: bool) -> Iterator
     choices = [each for each in schema.get("enum", ()) if isinstance(each, str)]
     if choices and (choice := _whole_label(text, choices, cut_off=cut_off)) is not None:
         yield Found(choice)
+
+
+def _label_list(text: str, labels: Mapping[str, str], *, cut_off: bool) -> list[str]:
+    found = find_labels(text, list(labels))
+    # More labels may have followed in a text that was cut off, unless it is complete JSON.
+    if not labels.keys() >= set(found) or (cut_off and not isinstance(decoded(text), list | dict)):
+        raise Mismatch("it is not a list of the labels")
+    return found
 
 
 def _whole_label(text: str, labels: list[str], *, cut_off: bool) -> str | None:
@@ -265,6 +277,33 @@ def schema_fields(schema: object) -> tuple[str, ...]:
             found.update(dict.fromkeys(properties))
         pending += reversed(list(_subschemas(part, schema)))
     return tuple(found)
+
+
+def schema_choices(schema: object, field: str | None) -> tuple[tuple[str, ...], bool]:
+    """Return the values of the ``enum`` that an answer or its `field` has, and whether it is a list of them.
+
+    There are none unless all are text or whole numbers. Null may be allowed too.
+    """
+    part = _only_choice(schema, schema)
+    if field is not None:
+        part = _only_choice(part.get("properties", {}).get(field), schema)
+    several = "items" in part
+    values = (_only_choice(part["items"], schema) if several else part).get("enum", ())
+    values = [each for each in values if each is not None]
+    is_plain = bool(values) and all(type(each) in {str, int} for each in values)
+    return (tuple(dict.fromkeys(map(str, values))), several) if is_plain else ((), False)
+
+
+def _only_choice(part: object, root: object) -> dict[str, Any]:
+    """Follow references and alternatives as long as there is only one besides null."""
+    seen: set[int] = set()
+    while isinstance(part, dict) and id(part) not in seen:
+        seen.add(id(part))
+        others = [each for each in _subschemas(part, root) if each != {"type": "null"}]
+        if len(others) != 1 or part.keys() & {"enum", "items", "properties"}:
+            return part
+        part = others[0]
+    return {}
 
 
 def _subschemas(part: dict[str, Any], root: object) -> Iterator[object]:

@@ -1,11 +1,11 @@
-"""A fixed set of labels: validate it, tell it to a model, and recognize one of them in an answer.
+"""A fixed set of labels: validate it, tell it to a model, and recognize them in an answer.
 
 Labels reach a model's handler as a JSON Schema with the extra keyword `LABELS`, so they go wherever a schema goes.
 """
 
 import re
 import unicodedata
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from enum import Enum
 from functools import lru_cache
@@ -17,9 +17,12 @@ import msgspec
 from wsaios.kernel.batch_definition import LABELS, label_schema
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.planning.template import decoded
 
 LABEL_KEY: Final = "label"
 """The key of the object in which a server is asked to return the label."""
+LABELS_KEY: Final = "labels"
+"""The same for a list of labels."""
 _MIN_LABELS: Final = 2
 _MAX_BYTES: Final = 1 << 18
 _JSON_BYTES: Final = len('"":"",')
@@ -30,6 +33,9 @@ _FULL_STOPS: Final = ".\u3002\uff0e"
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 _FENCED: Final = re.compile(r"```\w*\n(.*)```", re.DOTALL)
 _BOLD: Final = re.compile(r"\*\*([^*]+)\*\*[.\u3002]?")
+_SEPARATORS: Final = tuple(map(re.compile, (r"[;\uff1b\n]", r"[,\uff0c\u3001|]|(?<=') (?=')", r"/|\s(?:and|&|\+)\s")))
+"""What people put between labels. A later one applies only to a part that is no label, as a label may contain it."""
+_NO_LABELS: Final = frozenset({"none", "(none)", "-", "\u65e0"})
 
 
 def check_labels(field: str, value: object) -> dict[str, str]:
@@ -96,13 +102,52 @@ def _spelling(label: object) -> object:
 def labels_in(schema: object) -> dict[str, str] | None:
     """Return the labels and their descriptions if the schema stands for labels, and otherwise None."""
     found = schema.get(LABELS) if isinstance(schema, dict) else None
-    return found if found and isinstance(found, dict) and schema == label_schema(found) else None
+    is_valid = found and isinstance(found, dict) and schema == label_schema(found, several=is_multi_label(schema))
+    return found if is_valid else None
 
 
-def label_instruction(labels: Mapping[str, str]) -> str:
+def is_multi_label(schema: object) -> bool:
+    """Return whether a schema that stands for labels asks for a list of them."""
+    return isinstance(schema, dict) and LABELS in schema and schema.get("type") == "array"
+
+
+def label_instruction(labels: Mapping[str, str], *, several: bool = False) -> str:
     """Return the text that asks for a label. It is part of each request, so rewording it makes users pay again."""
     lines = (f"- {label}: {description}" if description else f"- {label}" for label, description in labels.items())
-    return "\n".join(("Reply with exactly one of these labels, and nothing else:", *lines))
+    wanted = (
+        "a JSON list of all of these labels that apply, or [] if none does"
+        if several
+        else "exactly one of these labels"
+    )
+    return "\n".join((f"Reply with {wanted}, and nothing else:", *lines))
+
+
+def find_labels(text: str, labels: Sequence[str]) -> list[str]:
+    """Return the items of a list, each once: the labels in their own order, and then the items that are no labels.
+
+    The list may be JSON, an object with only `LABELS_KEY`, or text such as ``a; b``, ``a, b`` or ``none``.
+    """
+    text = text.strip()
+    if fenced := _FENCED.fullmatch(text):
+        text = fenced[1].strip()
+    value = decoded(text)
+    if isinstance(value, dict) and value.keys() == {LABELS_KEY}:
+        value = value[LABELS_KEY]
+    if isinstance(value, list):
+        found = {find_label(str(each), labels) or str(each) for each in value}
+    elif (label := find_label(text, labels)) is not None:
+        found = {label}
+    elif _folded(text) in _NO_LABELS:
+        found = set()
+    else:
+        found = set(_items(text[1:-1] if text[:1] + text[-1:] in {"[]", "{}"} else text, labels, _SEPARATORS)) or {text}
+    return [each for each in labels if each in found] + sorted(found.difference(labels))
+
+
+def _items(text: str, labels: Sequence[str], separators: Sequence[re.Pattern[str]]) -> Iterator[str]:
+    for part in filter(None, map(str.strip, separators[0].split(text))):
+        label = find_label(part, labels) or find_label(part.removeprefix("- ").removeprefix("and "), labels)
+        yield from _items(part, labels, separators[1:]) if label is None and separators[1:] else [label or part]
 
 
 def find_label(text: str, labels: Sequence[str]) -> str | None:

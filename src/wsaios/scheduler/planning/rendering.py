@@ -69,13 +69,13 @@ def render_row(
     return arguments
 
 
-def has_blank_prompt(definition: BatchDefinition, stored: bytes) -> bool:
-    """Return whether a stored row has no text for any placeholder of its batch's template."""
+def template_warning(definition: BatchDefinition, stored: bytes) -> str:
+    """Return the `Template.warning` of a stored row; empty if its batch has no template."""
     with suppress(InvalidInput):
         row = decode_row(split_stored(stored)[0])
-        is_sent = why_unreadable(row) is None
-        return is_sent and definition.prompt is not None and template_of(definition.prompt).is_blank(row)
-    return False
+        if why_unreadable(row) is None and definition.prompt is not None:
+            return template_of(definition.prompt).warning(row)
+    return ""
 
 
 def render_stage(template: str, row: Mapping[str, Any], result: object) -> str:

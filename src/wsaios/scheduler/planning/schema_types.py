@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from wsaios.kernel.value_type import ANY, JSON, ValueType
+from wsaios.scheduler.planning.labels import is_multi_label
 from wsaios.scheduler.planning.schema_cost import pointed_at
 
 _MAX_DEPTH: Final = 12
@@ -15,6 +16,8 @@ _FREE_KEYS: Final = ("patternProperties", "propertyNames", "dependentSchemas", "
 
 def type_of(schema: object) -> ValueType:
     """Return the type that holds every value which fits the schema. Null fits every type."""
+    if is_multi_label(schema):
+        return ValueType("array", items=ValueType("string"), is_labels=True)
     return _Reader(schema).read(schema, ())
 
 

@@ -11,6 +11,7 @@ import msgspec
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput, MissingColumn
+from wsaios.kernel.views import BLANK_PROMPT, NULL_IN_PROMPT
 
 MAX_PROMPT_CHARS: Final = 64 << 20
 _MAX_PATH_CHARS: Final = 2000
@@ -57,9 +58,10 @@ class Template(msgspec.Struct, frozen=True):
         """The columns to look for: each placeholder as it is written, then the column at which each path starts."""
         return (*self.columns, *(steps[0].before for each in self.columns if (steps := _steps(each))))
 
-    def is_blank(self, values: Mapping[str, Any]) -> bool:
-        """Return whether the row has no text for any placeholder, so that a model would see only the instructions."""
-        return all(is_blank(value_of(column, values)) for column in self.columns)
+    def warning(self, values: Mapping[str, Any]) -> str:
+        """Return a row's `prompt_warning`, if it has no text for any placeholder or null for one; otherwise empty."""
+        found = [value_of(column, values) for column in self.columns]
+        return BLANK_PROMPT if all(map(is_blank, found)) else NULL_IN_PROMPT if None in found else ""
 
     def render(self, values: Mapping[str, Any]) -> str:
         """Insert the row's values verbatim. Null is inserted as nothing, and any other non-string as JSON.

@@ -19,10 +19,10 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch, BatchState, Failure, Outcome
 from wsaios.kernel.usage import NOTHING
 from wsaios.kernel.value_type import ValueType
-from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, RowResult
+from wsaios.kernel.views import CUT_PROMPT, RowResult
 from wsaios.scheduler.planning.credentials import shown_arguments
 from wsaios.scheduler.planning.json_schema import schema_fields
-from wsaios.scheduler.planning.rendering import has_blank_prompt
+from wsaios.scheduler.planning.rendering import template_warning
 from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.scheduler.service.inspect import ID_COLUMN, Inspector
 from wsaios.scheduler.service.records import RecordService
@@ -88,7 +88,7 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
     """Return the rows of a page with their ids and, with `columns`, their inputs; fewer rows once those exceed 4 MiB.
 
     A row's inputs are its columns if the batch stores them, and otherwise its arguments. A row whose placeholders
-    are all blank gets its `prompt_warning`.
+    are all blank, or include a null, gets its `prompt_warning`.
 
     Raises:
         NotPossible: later stages have replaced the inputs.
@@ -108,8 +108,8 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
             if payload is None and row.state == "unfinished" and batch.state != BatchState.ABORTED:
                 with suppress(UnknownTask):
                     payload = (await inspector.view(number)).payload  # it is still in the intake
-            if payload is not None and has_blank_prompt(definition, payload.data):
-                row = replace(row, prompt_warning=BLANK_PROMPT)  # noqa: PLW2901
+            if payload is not None and (warning := template_warning(definition, payload.data)):
+                row = replace(row, prompt_warning=warning)  # noqa: PLW2901
             if payload is not None and batch.handler.startswith(MODEL) and MARK in payload.data:
                 payload = await _with_content(inspector, batch.tenant, payload, definition.id_column, columns=columns)
             rows.append(row if payload is None else _with_input(row, payload, definition.id_column, columns=columns))

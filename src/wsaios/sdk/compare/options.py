@@ -18,8 +18,8 @@ from wsaios.tables.input_file import STANDARD_INPUT
 from wsaios.tables.options import TableOptions
 
 FOR_FULL_RUN: Final = (
-    *("system", "labels", "labels_file", "schema", "params", "attach", "id_column", "limit", "base_url", "config"),
-    *(*TableOptions.__struct_fields__, "ledger"),
+    *("system", "labels", "labels_file", "multi_label", "schema", "params", "attach", "id_column", "limit"),
+    *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s"),
 )
 """The options of `map` that every candidate gets, and that the full run needs too."""
@@ -66,7 +66,7 @@ def parse_comparison(source: Named, options: Mapping[str, Any]) -> tuple[Compare
     if len(models) * len(prompts) <= 1:
         reason = "give at least two models, or a model and two prompts; to try one, use " + option("sample")
         raise InvalidInput(option("model"), reason + " of a batch")
-    shared = {name: given[name] for name in FOR_FULL_RUN if name in given and name != "base_url"}
+    shared = {name: given[name] for name in FOR_FULL_RUN if given.get(name, False) is not False and name != "base_url"}
     sampling = {"sample": _SAMPLE if "expect" in given else _UNGRADED_SAMPLE}
     sampling |= {name: given[name] for name in _ONLY_COMPARING if name in given}
     candidates = []

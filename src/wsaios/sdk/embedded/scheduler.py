@@ -504,7 +504,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         - `prompt`: for a model, a template that is filled in from each row. `system`, `schema` and `params` apply to
           all rows. `schema` is a JSON Schema, a pydantic class or a dataclass.
         - `labels`: makes each result exactly one of these. It is a list, a dict of descriptions, a `Literal` or an
-          `Enum`.
+          `Enum`. With `multi_label`, each result is a list of any number of them.
         - `then_prompt`: a template for each model in `then`. It can also use the previous stage's ``{result}``.
         - `id_column`: the column that identifies each row.
         - `store_columns`: store all columns of the rows, so that exports include them. The prompt options above and

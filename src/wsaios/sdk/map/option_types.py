@@ -35,6 +35,7 @@ class MapOptions(TypedDict, total=False):
     schema: type | Mapping[str, Any] | FilePath | None
     labels: object  # a list, a dict of descriptions, an `Enum`, or a `Literal`, for which there is no narrower type
     labels_file: FilePath | None
+    multi_label: bool | None
     params: Mapping[str, Any] | Sequence[str] | None
     attach: Sequence[str] | None
     mapping: Mapping[str, str | int] | Sequence[str] | None

@@ -1,6 +1,7 @@
 """Draw the rows of a sample, and read the expected answers, before anything runs."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from statistics import fmean
 from typing import Final
 
 import msgspec
@@ -9,7 +10,7 @@ from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.views import amount
-from wsaios.sdk.trial.grading import Grader, as_text
+from wsaios.sdk.trial.grading import Grader
 from wsaios.sdk.trial.order import random_order
 from wsaios.tables.formats.header import folded, wanted_names
 from wsaios.tables.formats.mapping import missing_column
@@ -23,6 +24,8 @@ INPUT_ROWS: Final = "input_rows"
 """The key of the number of rows from which a sample was drawn."""
 EXPECT: Final = "expect"
 """The key under which the metadata has the column of expected answers, and how it is compared."""
+LENGTHS: Final = "prompt_lengths"
+"""The key of the mean length of a sample's prompts, and that of the whole input's."""
 _LISTED_VALUES: Final = 5
 
 
@@ -35,6 +38,7 @@ class Trial(msgspec.Struct, frozen=True):
         expected: By row number, the expected answer of each row of the input that has one.
         grader: None if no column has expected answers.
         column: That column, unless the batch's rows lack it.
+        lengths: For a sample, the estimated tokens of each prompt of the input; empty if they are not known.
     """
 
     rows: int
@@ -42,10 +46,16 @@ class Trial(msgspec.Struct, frozen=True):
     expected: dict[int, object] = {}
     grader: Grader | None = None
     column: str | None = None
+    lengths: Sequence[int] = ()
 
-    def meta(self) -> dict[str, object]:
-        """Return what a batch records, so that it can be graded later."""
-        return {} if self.column is None else {EXPECT: msgspec.to_builtins(_Expected(self.column, self.grader))}
+    def meta(self, numbers: Sequence[int]) -> dict[str, object]:
+        """Return what a batch of these rows records, so that it can be graded and its cost projected later."""
+        found: dict[str, object] = {}
+        if self.column is not None:
+            found[EXPECT] = msgspec.to_builtins(_Expected(self.column, self.grader))
+        if self.lengths:
+            found[LENGTHS] = [fmean(self.lengths[number - 1] for number in numbers), fmean(self.lengths)]
+        return found
 
 
 class _Expected(msgspec.Struct, frozen=True):
@@ -118,9 +128,10 @@ def read_expected(
         raise missing_column(first, column, source, "; " + option("expect") + " names the column of right answers")
     if not expected:
         raise InputError(source, "", f"the column {column!r} is empty; give the right answer for at least some rows")
-    if unknown := [as_text(each) for each in expected.values() if grader.labels and each not in grader.labels]:
+    labels, cells = set(grader.labels), list(map(grader.items, expected.values())) if grader.labels else []
+    if unknown := [cell[-1] for cell in cells if not labels.issuperset(cell)]:
         values = f"such as {listed(list(dict.fromkeys(unknown))[:_LISTED_VALUES])}"
-        if len(unknown) == len(expected):
+        if len(unknown) == len(cells) and all(map(labels.isdisjoint, cells)):
             raise InputError(source, "", f"the column {column!r} has none of the labels, but values {values}")
         where = amount(len(unknown), "row")
         note(f"in {where}, {column!r} has a value that is not a label, {values}; any answer there counts as wrong")

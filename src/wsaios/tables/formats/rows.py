@@ -45,7 +45,7 @@ class Findings:
         notes: a sentence for the user, by topic.
         adjusted: the topics that make the rows differ from a literal reading. They are part of a batch's key, so that
             results are never matched with other rows than their own. Do not rename them.
-        blank_rows: the numbers of the rows that have no text for their prompt.
+        prompt_warnings: by row number, whether a row's prompt is blank or incomplete.
         failed_rows: the numbers of the rows that fail without being sent.
         sheet, sheets: the sheet of a workbook that was read, and the names of all.
     """
@@ -53,7 +53,7 @@ class Findings:
     def __init__(self) -> None:
         self.notes: dict[str, str] = {}
         self.adjusted: set[str] = set()
-        self.blank_rows: set[int] = set()
+        self.prompt_warnings: dict[int, str] = {}
         self.failed_rows: set[int] = set()
         self.sheet: str | None = None
         self.sheets: list[str] = []

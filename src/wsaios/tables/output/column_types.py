@@ -30,7 +30,7 @@ def declared_types(answer: ValueType | None, result: str, fields: Mapping[str, s
 def _storable(declared: ValueType) -> ValueType:
     """Return a type in which JSON text takes the place of every part that has no fixed shape."""
     if declared.kind == "array":
-        return ValueType("array", items=_storable(declared.items or ANY))
+        return ValueType("array", items=_storable(declared.items or ANY), is_labels=declared.is_labels)
     if declared.kind == "object" and declared.fields:
         return ValueType("object", {name: _storable(each) for name, each in declared.fields.items()})
     if declared.kind == "null":

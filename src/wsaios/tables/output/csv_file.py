@@ -12,7 +12,7 @@ from wsaios.tables.output.table import Table, json_text
 # The characters are those of OWASP's "CSV Injection". Text that already has apostrophes before one of them gets
 # another, so that a reader can always undo the escape.
 _FORMULA: Final = re.compile(r"'*[=+\-@\t\r]")
-_NEGATIVE_NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?")
+_SIGNED_NUMBER: Final = re.compile(r"[-+][0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _CHANGED_AS_NUMBER: Final = re.compile(r"0[0-9]+|[0-9]{16,}")
 _WARNINGS: Final = {
     "formula": "put an apostrophe before {} that a spreadsheet would read as a formula",
@@ -50,8 +50,9 @@ def _cell(value: object, column: str, counts: Counter[str]) -> str:
         counts["nul"] += 1
     if not isinstance(value, str) or not _FORMULA.match(text):
         return text
-    # Every value of a CSV input is a string, and an apostrophe would spoil its numeric columns.
-    if column != "result" and _NEGATIVE_NUMBER.fullmatch(text):
+    # Labels and the values of a CSV input are strings, and an apostrophe would spoil those that are numbers.
+    # In the input, a plus sign usually starts a phone number, from which a spreadsheet would drop it.
+    if _SIGNED_NUMBER.fullmatch(text) and (column == "result" or text.startswith("-")):
         return text
     counts["formula"] += 1
     return f"'{text}"

@@ -89,7 +89,7 @@ def _typed_rows(table: Table) -> Iterator[list[Any]]:
         for name, column in originals.items():
             for row, value in zip(rows, python_values(column), strict=True):
                 row[name] = _typed(value, row.get(name))
-        yield from (list(map(row.get, table.columns)) for row in rows)
+        yield from map(table.cells, rows)
 
 
 def _typed(value: Any, as_json: object) -> object:

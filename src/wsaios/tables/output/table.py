@@ -42,6 +42,7 @@ class Table:
         self.columns = columns
         self.fields = fields or {}
         self.types = types or {}
+        self._label_lists = [name for name, each in self.types.items() if each.is_labels]
         self._originals = originals
         self._lines = lines
         self._stop = stop
@@ -76,10 +77,16 @@ class Table:
                 yield chunk, take([row[originals.row_key] for row in chunk])
 
     def rows(self) -> Iterator[list[Any]]:
-        """Yield each row's values in column order, with None for a missing one."""
+        """Yield the `cells` of each row."""
         for chunk in self.chunks():
-            for row in chunk:
-                yield list(map(row.get, self.columns))
+            yield from map(self.cells, chunk)
+
+    def cells(self, row: dict[str, Any]) -> list[Any]:
+        """Return a row's values for a spreadsheet, in column order, with None for a missing one."""
+        for name in self._label_lists:
+            if isinstance(row.get(name), list):
+                row[name] = joined_labels(row[name])
+        return list(map(row.get, self.columns))
 
     def _with_fields(self, row: dict[str, Any]) -> dict[str, Any]:
         found = field_values(row.get("result"))
@@ -96,6 +103,11 @@ def field_values(result: object) -> Mapping[str, Any]:
     if is_message(result) and isinstance(result["content"], dict):
         result = result["content"]
     return result if isinstance(result, dict) else {}
+
+
+def joined_labels(labels: Iterable[str]) -> str:
+    """Return a row's labels as one text."""
+    return "; ".join(labels)
 
 
 def json_text(value: object) -> str:

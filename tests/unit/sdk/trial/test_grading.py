@@ -3,7 +3,8 @@ import pytest
 from wsaios.kernel.batch_definition import label_schema
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.trial_views import Confusion
-from wsaios.sdk.trial.grading import Grader, Score, wilson_interval
+from wsaios.sdk.trial.figures import wilson_interval
+from wsaios.sdk.trial.grading import Grader, Score
 
 SCHEMA = {"type": "object", "properties": {"Due Date": {}, "total": {}}}
 
@@ -74,3 +75,41 @@ def test_failed_rows_are_wrong_and_confusions_are_ranked():
 )
 def test_the_interval_is_wilsons(correct, rows, interval):
     assert wilson_interval(correct, rows) == pytest.approx(interval, abs=1e-4)
+
+
+TAGS = ["price", "taste", "food, drink", "1", "2"]
+AS_LABELS = label_schema(dict.fromkeys(TAGS, ""), several=True)
+AS_FIELD = {
+    "properties": {"tags": {"anyOf": [{"type": "array", "items": {"$ref": "#/$defs/Tag"}}, {"type": "null"}]}},
+    "$defs": {"Tag": {"enum": TAGS}},
+}
+
+
+@pytest.mark.parametrize("schema", [AS_LABELS, AS_FIELD], ids=["labels", "schema"])
+@pytest.mark.parametrize(
+    "cell, answer, correct",
+    [
+        *(
+            (cell, ["taste", "price"], True)
+            for cell in ("price; taste", "Taste,price.", "price|taste", "price\ntaste;")
+        ),
+        *((cell, ["price", "taste"], True) for cell in ("['taste', 'price']", '["taste","price"]', "price and taste")),
+        (["taste", "price", "price"], ["price", "taste"], True),
+        ("food, drink; price", ["price", "food, drink"], True),
+        ("1,2", ["1", "2"], True),
+        (2.0, ["2"], True),
+        ("none", [], True),
+        ("[]", [], True),
+        ("price", ["price", "taste"], False),
+        ("price; colour", ["price"], False),
+        ("", [], None),
+    ],
+)
+def test_several_labels_are_graded_as_a_set_however_the_cell_lists_them(schema, cell, answer, correct):
+    assert Score(Grader.of("tags", schema)).add(cell, answer if schema is AS_LABELS else {"tags": answer}) is correct
+
+
+def test_a_field_with_an_enum_of_numbers_gets_figures_by_label():
+    score = Score(Grader.of("stars", {"properties": {"stars": {"enum": [1, 2]}}}))
+    assert (score.add("2.0", {"stars": 2}), score.add(1, {"stars": 2})) == (True, False)
+    assert [(each.label, each.recall) for each in score.accuracy().labels] == [("1", 0), ("2", 1)]

@@ -167,10 +167,10 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
     def reader(self, ask: Ask, batch: int) -> ResultReader:
         """Return a reader for the results of the plan's batch."""
-        prompts, blank_rows = self.intake.prompts, self.table.findings.blank_rows
+        prompts, warnings = self.intake.prompts, self.table.findings.prompt_warnings
         # A later stage replaces the labels, so they are then not counted.
         tally, trial = Tally(None if prompts is None or self.request.then else prompts.labels), self._trial_results()
-        return ResultReader(ask, batch, numbers=self.table.only, tally=tally, trial=trial, blank_rows=blank_rows)
+        return ResultReader(ask, batch, numbers=self.table.only, tally=tally, trial=trial, warnings=warnings)
 
     def _trial_results(self) -> TrialResults | None:
         """Return a new collector for the results of a trial. A sample shows its first rows as examples."""
@@ -179,7 +179,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         shown = 0 if self.request.sample is None or self.openai_format else EXAMPLES
         columns = [name for name in self.table.wanted if name != self.request.id_column]
         inputs = {row.number: input_text(row.values, columns) for row in islice(self.table.rows(), shown)}
-        return TrialResults(self.trial, inputs)
+        return TrialResults(self.trial, inputs, self.warn)
 
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""
@@ -195,7 +195,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "id": request.id_column,
             "limit": request.limit,
             **({} if self.table.only is None else {SAMPLE: self.table.only}),
-            **({} if self.trial is None else self.trial.meta()),
+            **({} if self.trial is None else self.trial.meta(self.numbers)),
             **({} if self.trial is None or request.sample is None else {INPUT_ROWS: self.trial.rows}),
             "handler": request.callee,
             "lane": request.lane,
@@ -327,7 +327,7 @@ def prepare(
             attachments,
             None if request.model is None else models.config.payloads.model_bytes,
         )
-        trial = plan_trial(request, file, table, intake, schema, on_note) if file.size_bytes else None
+        trial = plan_trial(request, file, table, intake, schema, on_note, given.sample) if file.size_bytes else None
         rows = check(lambda: table.rows(on_bytes), intake, table.findings) if file.size_bytes else 0
         checked = CheckedInput(rows, table.digest)
     finally:

@@ -36,7 +36,7 @@ def prompts_of(
         reason = "cannot be combined with a template, whose placeholders name the columns"
         raise InvalidInput(option("mapping"), reason, code="conflict")
     labels = None if options.labels is None else check_labels(option("labels"), options.labels)
-    schema = options.schema if labels is None else label_schema(labels)
+    schema = options.schema if labels is None else label_schema(labels, several=bool(options.multi_label))
     given = (("system", options.system), ("params", options.params or None), ("schema", schema))
     shared: dict[str, Any] = {name: value for name, value in given if value is not None}
     embeds = model is None or model.embeds

@@ -18,6 +18,7 @@ from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL
+from wsaios.scheduler.planning.batch_definitions import check_multi_label
 from wsaios.scheduler.planning.batch_options import (
     CHANGEABLE,
     OPTIONS,
@@ -40,7 +41,9 @@ from wsaios.sdk.trial.trial import MAX_SAMPLE, check_sample
 from wsaios.tables.options import TableOptions
 
 _MAX_RATE: Final = 1e10
-_SHAPE_ROWS: Final = frozenset({"prompt", "system", "schema", "labels", "params", "then_prompt", "id_column", "attach"})
+_SHAPE_ROWS: Final = frozenset(
+    {"prompt", "system", "schema", "labels", "multi_label", "params", "then_prompt", "id_column", "attach"}
+)
 """The options that reach the batch's definition and key through its `RowSelection`."""
 _OWN_PLACE_IN_KEY: Final = frozenset({"handler", "model", "mapping", "limit", "then", "buffer", "overflow"})
 
@@ -198,6 +201,7 @@ def check_combination(request: BatchRequest) -> None:
     if request.cheap_price is not None and request.cheap_model is None:
         raise InvalidInput(option("cheap_price"), "applies only with " + option("cheap_model"), code="no_effect")
     check_sample(request.sample, request.cheap_model)
+    check_multi_label(request.given(OPTIONS))
     # What the models' settings rule out is checked once they are known.
     cascade_fields(request.given(OPTIONS), request.stages, lambda _: None)
 

@@ -124,6 +124,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
         registry: For an upload, the handlers of its scheduler. Nothing is then imported or configured, and the
             scheduler checks the options that do not shape the rows.
         attachments: The images and PDFs, in place of files on this machine.
+        sample: The ascending numbers of the rows that the request's `sample` takes, in place of random ones.
     """
 
     rows: Source | None = None
@@ -134,6 +135,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
     writes_file: bool = False
     registry: Registry | None = None
     attachments: RowAttachments | None = None
+    sample: list[int] | None = None
 
 
 def _encodable(value: Any) -> Any:

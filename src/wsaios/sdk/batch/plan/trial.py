@@ -1,12 +1,19 @@
 """Apply the options `sample` and `expect` to the input of a batch."""
 
-from collections.abc import Callable
+from array import array
+from collections.abc import Callable, Iterator
 from itertools import islice
 
+from msgspec.structs import replace
+
+from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.planning.batch_definitions import no_effect
+from wsaios.scheduler.planning.json_schema import instruction_for
+from wsaios.scheduler.planning.model_inputs import estimate_text_tokens
 from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.rows.reader import RowSelection, wanted_columns
 from wsaios.sdk.trial.grading import Grader
+from wsaios.sdk.trial.report import input_text
 from wsaios.sdk.trial.trial import Trial, check_unused, draw, read_expected
 from wsaios.tables.source import InputTable, Source
 
@@ -18,8 +25,11 @@ def plan_trial(
     intake: RowSelection,
     schema: object,
     note: Callable[[str], None],
+    numbers: list[int] | None = None,
 ) -> Trial | None:
     """Return the trial, and restrict `table` to its sample. `schema` is that of the results. None without a trial.
+
+    The sample has the rows with these `numbers`, if they are given.
 
     Raises:
         InvalidInput, InputError: the expected answers cannot be used.
@@ -27,8 +37,10 @@ def plan_trial(
     column, prompts = request.expect, intake.prompts
     if column is None and request.sample is None:
         return None
+    # The length of an attachment is not known without opening it.
+    lengths = () if request.sample is None or request.attach else array("L", _prompt_lengths(table, intake))
     if column is None:
-        rows = sum(1 for _ in islice(table.rows(), request.limit))
+        rows = len(lengths) or sum(1 for _ in islice(table.rows(), request.limit))
         trial = Trial(rows, draw(rows, request.sample))
     else:
         if request.model is not None and not request.then and (prompts is None or prompts.embeds):
@@ -41,5 +53,21 @@ def plan_trial(
         cells = islice(file.rows_with(column, table), request.limit)
         rows, expected = read_expected(cells, column, grader, file.name, note)
         trial = Trial(rows, draw(rows, request.sample, expected), expected, grader, column if file.is_whole else None)
-    table.only = trial.numbers
-    return trial
+    table.only = numbers or trial.numbers
+    return replace(trial, numbers=table.only, lengths=lengths)
+
+
+def _prompt_lengths(table: InputTable, intake: RowSelection) -> Iterator[int]:
+    """Yield the estimated input tokens of each row, or nothing if the rows are not sent to a model."""
+    if (prompts := intake.prompts) is None:
+        return
+    schema, columns = prompts.shared.get("schema"), [name for name in table.wanted if name != intake.id_column]
+    shared = estimate_text_tokens(
+        prompts.shared.get("system", "") + ("" if schema is None else instruction_for(schema))
+    )
+    for row in islice(table.rows(), intake.limit):
+        try:
+            text = input_text(row.values, columns) if prompts.template is None else prompts.template.render(row.values)
+        except InvalidInput:  # only a row of the sample has to be valid
+            text = ""
+        yield 1 + shared + estimate_text_tokens(text)

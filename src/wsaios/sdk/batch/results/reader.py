@@ -1,7 +1,7 @@
 """Read the rows of a batch by requests alone, and count and grade them. Files, frames and downloads lay them out."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Any, Final, Self
@@ -12,7 +12,7 @@ from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import Forbidden, WrongVersion
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.states import State
-from wsaios.kernel.views import BLANK_PROMPT, BatchView, RowResult
+from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler.api.requests import BatchDefinitionOf, BatchResults, BatchRowsOf, Request
 from wsaios.scheduler.planning.labels import labels_in
 from wsaios.sdk.batch.results.tally import Tally
@@ -37,7 +37,7 @@ class ResultRow(msgspec.Struct, frozen=True, gc=False):
     Attributes:
         number: Its number in the input, which in a sample differs from that in the batch.
         outcome: What the ledger has about it.
-        warning: ``blank`` or ``cut`` if its prompt was, and otherwise empty.
+        warning: ``blank``, ``incomplete`` or ``cut`` if its prompt was, and otherwise empty.
         correct: Whether its result is the expected one; None if none is expected, or if it has not finished.
         input_id, inputs: Its id and its columns, if the reader was asked for them.
     """
@@ -72,7 +72,7 @@ class ResultReader:
         numbers: The number that each row has in the input, if the batch is a sample.
         tally: Counts the states, labels and warnings.
         trial: Grades the rows.
-        blank_rows: The numbers of the rows that had no text for their prompt. If None, the ledger is asked for them
+        warnings: By row number, which prompts were blank or incomplete. If None, the ledger is asked for that
             and for the rows' ids, which takes longer.
     """
 
@@ -84,13 +84,13 @@ class ResultReader:
         numbers: Sequence[int] | None = None,
         tally: Tally | None = None,
         trial: TrialResults | None = None,
-        blank_rows: Container[int] | None = None,
+        warnings: Mapping[int, str] | None = None,
     ) -> None:
         self._ask = ask
         self._batch = batch
         self.name = encode(batch, "batch")
         self._numbers = numbers
-        self._blank_rows = blank_rows
+        self._warnings = warnings
         self.tally = tally or Tally(None)
         self.trial = trial
 
@@ -119,7 +119,7 @@ class ResultReader:
         while page := await self._page(after, arguments=inputs is True):
             if not isinstance(inputs, bool):
                 given = await asyncio.to_thread(list, islice(inputs, len(page)))
-            elif self._blank_rows is None:
+            elif self._warnings is None:
                 given = [(row.input_id, (_decode(row.arguments) if row.arguments else None) or {}) for row in page]
             else:
                 given = [_NO_INPUT] * len(page)
@@ -131,7 +131,7 @@ class ResultReader:
 
     async def _page(self, after: int, *, arguments: bool) -> list[RowResult]:
         request: Request[list[RowResult]] = BatchResults(self._batch, after, _PAGE_ROWS)
-        if self._blank_rows is None:
+        if self._warnings is None:
             request = BatchRowsOf(self._batch, after, _PAGE_ROWS, arguments)
         page: list[RowResult] = await self._ask(request)
         return page
@@ -139,12 +139,12 @@ class ResultReader:
     def _row(self, found: RowResult, given: Input) -> ResultRow:
         tally, trial, correct = self.tally, self.trial, None
         number = found.row if self._numbers is None else self._numbers[found.row - 1]
-        if warning := BLANK_PROMPT if self._blank_rows and number in self._blank_rows else found.prompt_warning:
+        if warning := (self._warnings and self._warnings.get(number)) or found.prompt_warning:
             tally.warnings[warning] += 1
         tally.truncated += found.truncated
         if (tally.labels is not None or trial is not None) and found.state not in WITHOUT_OUTCOME:
             value = _decode(found.result) if found.result else None
             tally.add_label(value)
             if trial is not None:
-                correct = trial.add(number, value, given[1], failed=found.state != SUCCEEDED)
+                correct = trial.add(number, value, given[1], failed=found.state != SUCCEEDED, model=found.model)
         return ResultRow(number, found, warning, correct, *given)

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from wsaios.kernel.message import option
-from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, amount
+from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, NULL_IN_PROMPT, amount
 from wsaios.tables.output.table import is_message
 
 _SHOWN_LABELS: Final = 20
@@ -21,10 +21,11 @@ class Tally:
         self.truncated = 0
 
     def add_label(self, result: object) -> None:
-        """Count a row's result, which may have logprobs."""
+        """Count a row's result, which may be a list, and may have logprobs."""
         label = result["content"] if is_message(result) else result
-        if self.labels is not None and isinstance(label, str) and label in self.labels:
-            self.labels[label] += 1
+        for each in label if isinstance(label, list) else [label]:
+            if self.labels is not None and isinstance(each, str) and each in self.labels:
+                self.labels[each] += 1
 
 
 def label_lines(counts: Mapping[str, int] | None) -> Iterator[str]:
@@ -38,9 +39,11 @@ def label_lines(counts: Mapping[str, int] | None) -> Iterator[str]:
 
 
 def warning_lines(counts: Mapping[str, int]) -> Iterator[str]:
-    """Yield the summary's lines on the rows whose prompts were blank or cut."""
+    """Yield the summary's lines on the rows whose prompts were blank, incomplete or cut."""
     if blank := counts.get(BLANK_PROMPT):
         yield f"blank prompts: {amount(blank, 'row')} had no text to ask about; see the column prompt_warning"
+    if null := counts.get(NULL_IN_PROMPT):
+        yield f"incomplete prompts: {amount(null, 'row')} had null for a placeholder; see the column prompt_warning"
     if cut := counts.get(CUT_PROMPT):
         remedy = "raise its context length, and ask again with " + option("fresh", value=True)
         yield (

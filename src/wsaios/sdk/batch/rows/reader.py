@@ -11,6 +11,7 @@ from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
+from wsaios.kernel.views import BLANK_PROMPT
 from wsaios.scheduler.planning.rendering import RESULT, stage_columns
 from wsaios.scheduler.planning.template import is_blank, path_from, template_of, value_of
 from wsaios.sdk.batch.rows.prompts import Prompts, template_error
@@ -219,13 +220,15 @@ def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findi
 
 
 def _note_blank(row: Row, arguments: dict[str, Any], prompts: Prompts | None, findings: Findings | None) -> None:
-    """Note a row that adds no text to its prompt. One with a conversation or an attachment is never blank."""
+    """Note a row whose prompt is blank or incomplete. One with a conversation or an attachment is neither."""
     if prompts is None or findings is None or (text := arguments.get("text" if prompts.embeds else "prompt")) is None:
         return
-    if is_blank(text) if prompts.template is None else prompts.template.is_blank(row.values):
-        if not findings.blank_rows:
-            findings.add("blank", f"a row has no text for its prompt, first in {row.place}; it is sent all the same")
-        findings.blank_rows.add(row.number)
+    blank = BLANK_PROMPT if is_blank(text) else ""
+    if warning := blank if prompts.template is None else prompts.template.warning(row.values):
+        if warning not in findings.notes:
+            problem = "no text for its prompt" if warning == BLANK_PROMPT else "null for a placeholder"
+            findings.add(warning, f"a row has {problem}, first in {row.place}; it is sent all the same")
+        findings.prompt_warnings[row.number] = warning
 
 
 def _check_size(payload: bytearray, row: Row, selection: RowSelection) -> None:

@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL
+from wsaios.scheduler.planning.labels import is_multi_label
 from wsaios.scheduler.planning.rendering import ARGUMENTS, row_with_arguments, unreadable_row
 from wsaios.scheduler.planning.template import template_of
 from wsaios.sdk.batch.rows.reader import InputEntry, RowSelection
@@ -20,7 +21,8 @@ def definition_options(selection: RowSelection, stages: Sequence[str] = ()) -> d
     if (prompts := selection.prompts) is not None and prompts.lines is None:
         options |= prompts.shared
         if prompts.labels is not None:
-            del options["schema"]
+            if is_multi_label(options.pop("schema")):
+                options["multi_label"] = True
             options["labels"] = prompts.labels
         if selection.attachments is not None:
             options["store_columns"] = True  # each row has its own messages, which no template can give

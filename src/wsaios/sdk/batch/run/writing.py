@@ -62,7 +62,7 @@ async def wrote_files(plan: BatchPlan, ask: Ask, batch: BatchView) -> bool:
     widest = ResultLayout.of(inputs=inputs, fields=meta.get(FIELDS, ()), keep_failed=True, names_model=names_model)
     theirs = replace(plan, request=request, kept=kept, layout=widest, trial=None)
     row_ids = islice((plan.table.only or count(1)) if request.id_column is None else theirs.row_ids(), batch.rows)
-    reader = ResultReader(ask, decode(batch.id, "batch"), numbers=plan.table.only, blank_rows=())
+    reader = ResultReader(ask, decode(batch.id, "batch"), numbers=plan.table.only, warnings={})
     with suppress(InputError, LedgerBroken):  # the input lacks the id column, or rows have been pruned
         async with temporary_files(theirs, reader, row_ids, SilentProgress()) as files:
             return not files.differ() or (not plan.openai_format and await files.only_add_columns())

@@ -22,7 +22,17 @@ from wsaios.tables.options import TableOptions
 routes: Final = Routes("batches")
 _SEARCHED_BATCHES: Final = 1000
 _MAX_TRIALS: Final = 20
-_REPEATED: Final = ("prompt", "system", "schema", "labels", "params", "id_column", "store_columns", *CHANGEABLE)
+_REPEATED: Final = (
+    "prompt",
+    "system",
+    "schema",
+    "labels",
+    "multi_label",
+    "params",
+    "id_column",
+    "store_columns",
+    *CHANGEABLE,
+)
 _DEFAULT: Final = BatchDefinition()
 
 

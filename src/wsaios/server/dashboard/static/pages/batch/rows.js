@@ -53,7 +53,7 @@ const marks = (row) => [
     h(
       "span",
       { class: "badge", "data-state": "waiting" },
-      row.prompt_warning === "blank" ? t("blank prompt") : t("prompt cut"),
+      { blank: t("blank prompt"), incomplete: t("incomplete prompt"), cut: t("prompt cut") }[row.prompt_warning],
     ),
 ];
 

@@ -1,0 +1,72 @@
+"""The statistics of graded answers. Each is a function of one confusion table."""
+
+from collections import Counter
+from collections.abc import Sequence
+from math import sqrt
+from statistics import NormalDist, fmean
+
+from msgspec.structs import replace
+
+from wsaios.kernel.trial_views import Accuracy, Confusion, LabelFigures
+from wsaios.tables.output.table import joined_labels
+
+Labels = tuple[str, ...]
+ConfusionTable = Counter[tuple[Labels, Labels | None]]
+"""The number of rows by their expected and their given labels. A failed row has None for the latter."""
+
+
+def wilson_interval(correct: int, rows: int, confidence: float = 0.95) -> tuple[float, float]:
+    """Return Wilson's score interval for a share. Unlike the normal approximation, it also holds near 0 and 1."""
+    z = NormalDist().inv_cdf((1 + confidence) / 2)
+    middle, half = correct + z * z / 2, z * sqrt(correct * (rows - correct) / rows + z * z / 4)
+    low, high = ((middle + sign * half) / (rows + z * z) for sign in (-1, 1))
+    return low if correct else 0.0, high if correct < rows else 1.0
+
+
+def share_of(correct: int, rows: int) -> tuple[float | None, float | None, float | None]:
+    """Return a share and the ends of its 95% interval, which are all None without rows."""
+    return (correct / rows, *wilson_interval(correct, rows)) if rows else (None, None, None)
+
+
+def label_figures(table: ConfusionTable, labels: Sequence[str]) -> tuple[LabelFigures, ...]:
+    """Return the figures of each label, the lowest F1 first, and last those that were neither expected nor given."""
+    rows, given, correct = Counter[str](), Counter[str](), Counter[str]()
+    for (expected, answer), count in table.items():
+        rows.update(dict.fromkeys(expected, count))
+        given.update(dict.fromkeys(answer or (), count))
+        correct.update(dict.fromkeys(set(expected).intersection(answer or ()), count))
+
+    def figures(label: str) -> LabelFigures:
+        right, wanted, answered = correct[label], rows[label], given[label]
+        f1 = 2 * right / (wanted + answered) if wanted + answered else None
+        return LabelFigures(label, wanted, right, *share_of(right, wanted), answered, *share_of(right, answered), f1)
+
+    return tuple(sorted(map(figures, labels), key=lambda each: (each.f1 is None, each.f1, -each.rows)))
+
+
+def with_label_figures(accuracy: Accuracy, table: ConfusionTable, labels: Sequence[str]) -> Accuracy:
+    """Add the figures by label. For Cohen's kappa and the commonest answer, each set of labels is one category."""
+    expected, given = Counter[Labels](), Counter[Labels | None]()
+    for (right, answer), count in table.items():
+        expected[right] += count
+        given[answer] += count
+    chance = sum(count * given[each] for each, count in expected.items()) / accuracy.rows**2
+    ((commonest, rows),), figures = expected.most_common(1), label_figures(table, labels)
+    scores = [each.f1 for each in figures if each.f1 is not None]
+    return replace(
+        accuracy,
+        labels=figures,
+        macro_f1=fmean(scores) if scores else None,
+        kappa=(accuracy.share - chance) / (1 - chance) if chance < 1 else None,
+        commonest_label=joined_labels(commonest),
+        commonest_share=rows / accuracy.rows,
+        table=cells_of(table),
+    )
+
+
+def cells_of(table: ConfusionTable, most: int | None = None) -> tuple[Confusion, ...]:
+    """Return the cells that have rows, the largest first."""
+    return tuple(
+        Confusion(joined_labels(expected), None if answer is None else joined_labels(answer), rows)
+        for (expected, answer), rows in table.most_common(most)
+    )
