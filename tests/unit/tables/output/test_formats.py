@@ -16,7 +16,7 @@ from wsaios.tables.output.table import Table
 
 TEXTS = ["two\nlines", "a\r\nb\rc", 'say "a, b"', "你好 😀", " padded ", "007", "1e5", "\x00\x07\x1b[0m", "_x0041_"]
 MARKUP = ["<r>&amp;</r>", "https://example.org/", "{=1+1}", "#N/A"]
-FORMULAS = ["=1+1", "+1+1", "-1", "- item", "@user", "\t=1", "\r=1"]
+FORMULAS = ["=1+1", "+1+1", "-1+1", "- item", "@user", "\t=1", "\r=1"]
 
 
 @pytest.fixture
