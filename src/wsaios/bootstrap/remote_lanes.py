@@ -177,7 +177,7 @@ class RemoteLanes:
         core, first = self.loop.core, work.attempts[0]
         reservation = None if core is None else core.executor.slots.reservation((first.task, first.fence))
         if reservation is not None:
-            work.resources, work.key = reservation.options.resources, reservation.key
+            work.key = reservation.key
         for attempt in work.attempts:
             task = None if core is None else core.table.tasks.get(attempt.task)
             if task is not None and task.body.worker_deaths > work.worker_deaths:

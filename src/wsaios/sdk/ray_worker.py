@@ -6,8 +6,8 @@ from pathlib import Path
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.file import read_config
 from wsaios.config.ray_lane import LOCAL
+from wsaios.engines.gpus import GPU
 from wsaios.engines.ray.pipe import Setup
-from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.transport import WorkerTransport
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option

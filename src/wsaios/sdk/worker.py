@@ -19,11 +19,11 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes
+from wsaios.engines.gpus import GPU, MAX_GPUS
 from wsaios.engines.invoke.handler_import import import_function, import_object
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.owner import IN_WORKER
 from wsaios.engines.invoke.schema import arguments_schema
-from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.transport import Consuming, WorkerTransport
 from wsaios.engines.remote.worker import Worker
@@ -48,7 +48,6 @@ from wsaios.sdk.remote.call_client import ask_owner
 if TYPE_CHECKING:
     from wsaios.engines.celery.watchdog import Watchdog
 
-_MAX_GPUS: Final = 1024
 _CACHE_TIMEOUT_S: Final = 15.0
 
 
@@ -313,6 +312,6 @@ def _checked(options: WorkerOptions) -> WorkerOptions:
     amounts_of(option("resources"), options.resources)
     amounts_of(option("label"), {f"{name}={value}": 1 for name, value in options.labels.items()})
     gpus = options.resources.get(GPU, 0)
-    if gpus != int(gpus) or gpus > _MAX_GPUS:
-        raise InvalidInput(option("resources"), f"{GPU} must be a whole number up to {_MAX_GPUS}")
+    if gpus != int(gpus) or gpus > MAX_GPUS:
+        raise InvalidInput(option("resources"), f"{GPU} must be a whole number up to {MAX_GPUS}")
     return options

@@ -346,7 +346,7 @@ class Context:
     def gpus(self) -> list[int]:
         """The indices of the GPUs that are assigned to this call, such as 0 for ``cuda:0``.
 
-        Only the workers of remote lanes assign GPUs. Elsewhere the list is empty.
+        The list is empty unless the call asks for the resource ``gpu``, and its lane or its worker declares that.
         """
         return list(self._attempts[0].gpus)
 

@@ -2,16 +2,19 @@
 
 import asyncio
 import contextvars
+import math
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Literal
 
 from wsaios.config.secrets import add_environment
-from wsaios.engines.invoke.execution import Execution
+from wsaios.engines.gpus import GPU, MAX_GPUS
+from wsaios.engines.invoke.execution import Execution, Lane
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.outcomes import failed
 from wsaios.engines.invoke.owner import NO_OWNER, OWNER, Owner
 from wsaios.engines.local.coroutine_lane import CoroutineLane
+from wsaios.engines.local.gpu_queue import GpuQueue, amount_of
 from wsaios.engines.local.log_capture import capture_records
 from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.engines.local.slot_release import CALL
@@ -79,6 +82,7 @@ class LocalEngine:
         self.connect: Callable[[Tracker], Owner] = lambda _: NO_OWNER
         self._tracker: Tracker | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
+        self._gpu_queues: dict[str, GpuQueue] = {}
 
     async def start(self, sink: OutcomeSink) -> None:
         """Create the lanes. Each attempt gets its own copy of the context variables that are set now."""
@@ -96,6 +100,9 @@ class LocalEngine:
                 self._lanes[name] = ProcessLane(spec, tracker, self._max_result_bytes, self._grace_s)
             else:
                 self._lanes[name] = ThreadLane(spec, tracker, self._writer, base, self._max_stuck)
+            if 0 < (count := math.ceil(spec.resources.get(GPU, 0))) <= MAX_GPUS:
+                queue = self._gpu_queues[name] = GpuQueue(count, self._lanes[name], tracker)
+                tracker.before_flush.append(queue.advance)
 
     def calling(self) -> Execution | None:
         """Return the unfinished call of this engine that the current code runs in or was started by, or None."""
@@ -158,7 +165,8 @@ class LocalEngine:
     def recall(self, *, whole: bool = False) -> None:
         """Return all lanes' prefetched calls; with `whole`, return every unstarted call and report that at once."""
         if self._tracker is not None:
-            for lane in self._lanes.values():
+            lanes: list[Lane] = [*self._gpu_queues.values(), *self._lanes.values()]
+            for lane in lanes:
                 lane.recall(whole=whole)
             if whole:
                 self._tracker.flush()
@@ -199,8 +207,10 @@ class LocalEngine:
         """
         tracker, self._tracker = self._tracker, None
         lanes, self._lanes = self._lanes, {}
+        self._gpu_queues = {}
         if tracker is None:
             return
+        tracker.before_flush.clear()
         tracker.detach_tasks()
         tracker.stop()
         for run in list(tracker.running.values()):
@@ -222,12 +232,21 @@ class LocalEngine:
             what, other = ("a coroutine", "async") if handler.coroutine else ("a plain function", "thread")
             message = f"{handler.name} is {what} and cannot run in lane {work.lane!r}; use a lane of kind {other!r}"
             tracker.finish(run, failed(run.attempts, "WrongLane", message, permanent=True))
-        elif not lane.begin(run):
+        elif work.resources and work.lane in self._gpu_queues and amount_of(run):
+            self._gpu_queues[work.lane].add(run, lambda: _begin(tracker, run) or tracker.report_unfinished(run, None))
+        elif not _begin(tracker, run):
             tracker.forget(run)
             return Receipt.REJECTED
-        elif work.timeout_s is not None and not run.closed:
-            tracker.deadlines.arm(run, work.timeout_s)
         return Receipt.ACCEPTED
+
+
+def _begin(tracker: Tracker, run: Execution) -> bool:
+    """Start a call and its timeout. Return False if its lane has no worker for it."""
+    if not run.lane.begin(run):
+        return False
+    if run.work.timeout_s is not None and not run.closed:
+        tracker.deadlines.arm(run, run.work.timeout_s)
+    return True
 
 
 def _fits(engine: LocalEngine) -> Engine:

@@ -56,6 +56,7 @@ class Tracker:
         self.warn = warn
         self.owner: Owner = NO_OWNER
         self.draining = 0
+        self.before_flush: list[Callable[[], None]] = []
         self.thread_waits: SlotReleasingLane | None = None
         self._pid = os.getpid()
         self.deadlines = Deadlines(loop, _overdue)
@@ -217,6 +218,8 @@ class Tracker:
 
     def flush(self) -> None:
         """Send the queued reports to the sink now."""
+        for each in self.before_flush:
+            each()
         self._flushing = False
         if not self._reports or self._closed:
             return

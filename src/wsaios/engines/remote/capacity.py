@@ -3,11 +3,11 @@
 from collections import Counter
 from typing import Final
 
+from wsaios.engines.gpus import GPU, Gpus
 from wsaios.engines.remote.messages import Load, Registration
 from wsaios.kernel.limit import MILLION, TASKS, amounts
 from wsaios.kernel.ports.engine import Work
 
-GPU: Final = "gpu"
 ISOLATING_DEATHS: Final = 2
 """A call is isolated once this many workers have died under it. One death is usually the machine's fault."""
 _NARROWING: Final = 8
@@ -31,7 +31,7 @@ class Capacity:
         self.isolated: list[int] = []
         self._used: Counter[str] = Counter()
         self._calls: Counter[str] = Counter()
-        self._gpu_used: Counter[int] = Counter()
+        self._gpus = Gpus()
         self.register(registration)
 
     def register(self, registration: Registration) -> None:
@@ -40,6 +40,7 @@ class Capacity:
         self.slots, self.weight = registration.slots, registration.weight
         labels = {f"{name}={value}": float(self.slots) for name, value in registration.labels.items()}
         self.resources = dict(amounts({**labels, **registration.resources}))
+        self._gpus.count = self.resources.get(GPU, 0) // MILLION
         self.limits = {
             name: int(offer.spec.limit.running[TASKS])
             for name, offer in registration.handlers.items()
@@ -64,7 +65,7 @@ class Capacity:
         if handler in self.limits and self._calls[handler] >= self.limits[handler]:
             return False
         return not work.resources or all(
-            bool(self._free_gpus(amount)) if unit == GPU else self._used[unit] + amount <= self.resources[unit]
+            bool(self._gpus.find(amount)) if unit == GPU else self._used[unit] + amount <= self.resources[unit]
             for unit, amount in work.resources
         )
 
@@ -74,8 +75,8 @@ class Capacity:
         for unit, amount in work.resources:
             self._used[unit] += amount
             if unit == GPU:
-                gpus = work.attempts[0].gpus or self._free_gpus(amount)
-                self._gpu_used.update(dict.fromkeys(gpus, min(amount, MILLION)))
+                gpus = work.attempts[0].gpus or self._gpus.find(amount)
+                self._gpus.take(gpus, amount)
                 for attempt in work.attempts:
                     attempt.gpus = gpus
 
@@ -89,11 +90,4 @@ class Capacity:
         for unit, amount in work.resources:
             self._used[unit] -= amount
             if unit == GPU:
-                self._gpu_used.subtract(dict.fromkeys(work.attempts[0].gpus, min(amount, MILLION)))
-
-    def _free_gpus(self, amount: int) -> tuple[int, ...]:
-        """Return the fullest GPU with room for a fraction, or enough idle ones for more; none if there is no room."""
-        count, each = -(-amount // MILLION), min(amount, MILLION)
-        fitting = [gpu for gpu in range(self.resources.get(GPU, 0) // MILLION) if self._gpu_used[gpu] + each <= MILLION]
-        fitting.sort(key=lambda gpu: -self._gpu_used[gpu])
-        return tuple(fitting[:count]) if len(fitting) >= count else ()
+                self._gpus.release(work.attempts[0].gpus, amount)

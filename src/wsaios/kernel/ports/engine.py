@@ -24,7 +24,7 @@ class Attempt(msgspec.Struct, gc=False):
     """One attempt of a task: its encoded arguments and the context that its handler can read.
 
     `number` counts attempts from 1. `saved` is the task's last checkpoint, if any. `gpus` are the indices of the
-    GPUs that a worker of a remote lane has reserved for it. `cleans` is the id of the cancelled durable function
+    GPUs that its lane or its worker has reserved for it. `cleans` is the id of the cancelled durable function
     whose clean-up this task runs, or 0. If it is `fresh`, a model's cache must not answer it.
     """
 
@@ -53,7 +53,8 @@ class Work(msgspec.Struct, gc=False):
             checkpoint. If None, it yields only on request.
         metered: A rate limit counts each call, so the engine calls the handler once and the core splits a failed
             micro-batch. The engine reports `Delayed` when the call starts and stops waiting for a worker.
-        resources: What the call holds. Like `key`, its concurrency key, this is filled in only for remote lanes.
+        resources: What the call holds.
+        key: Its concurrency key. This is filled in only for remote lanes.
         worker_deaths: The highest `Body.worker_deaths` of its tasks. Such a call gets fewer neighbours on its worker.
     """
 

@@ -642,7 +642,7 @@ class Cycle:
         self._executor.slots.take(lane, shard, refs, options, table.now_us)
         quantum = self._executor.yields.quantum_us()
         work = Work(handler, lane, attempts, options.timeout_s, options.at_most_once, None, quantum)
-        work.metered = self._metered(shard, lane)
+        work.metered, work.resources = self._metered(shard, lane), options.resources
         table.effects.works.append(work)
         if self._executor.handlers[handler].preemptible:
             self._mark_preemptible(lane, tasks, options)
@@ -664,9 +664,8 @@ class Cycle:
             if options.at_most_once:
                 _mark_once((task,))
             take(lane, shard, [(task.id, task.fence)], options, now_us)
-            works.append(
-                Work(handler, lane, [attempt], options.timeout_s, options.at_most_once, None, quantum, metered)
-            )
+            timeout_s, once = options.timeout_s, options.at_most_once
+            works.append(Work(handler, lane, [attempt], timeout_s, once, None, quantum, metered, options.resources))
             if preemptible:
                 self._mark_preemptible(lane, [task], options)
 
