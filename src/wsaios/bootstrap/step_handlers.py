@@ -1,7 +1,7 @@
 """The built-in handlers of the workflow steps `command` and `workflow`."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 from wsaios.engines.invoke.context import Context
@@ -53,17 +53,20 @@ class StepHandlers:
             raise ChildProcessError(f"{argv[0]} {finished.describe()}")
         return finished._asdict()
 
-    async def workflow(self, name: str, version: int | None, values: dict[str, Any], context: Context) -> Any:
+    async def workflow(
+        self, name: str, version: int | None, values: dict[str, Any], context: Context, earlier: Sequence[int] = ()
+    ) -> Any:
         """Start a child run unless an earlier attempt did, and return its result.
 
         The child has the number of this task, so a second one cannot exist. The core cancels it when this task ends.
+        `earlier` has the children that this step had before its run was retried. The new one keeps their work.
         """
         number = decode(context.task_id)
         try:
             await self._workflows.view(number)
         except UnknownRun:
             try:
-                await self._start(number, name, version, values)
+                await self._start(number, name, version, values, earlier)
             except (CallerError, ChildFailed) as error:
                 return ChildFailed(f"cannot start the workflow {name!r}: {error}")
         with releasing_slot():
@@ -83,7 +86,9 @@ class StepHandlers:
             result.cancel()
             stopping.cancel()
 
-    async def _start(self, number: int, name: str, version: int | None, values: dict[str, Any]) -> None:
+    async def _start(
+        self, number: int, name: str, version: int | None, values: dict[str, Any], earlier: Sequence[int]
+    ) -> None:
         parent = ancestor = await self._workflows.run_of_task(number)
         if parent is None:
             raise ChildFailed(_NOT_A_STEP)
@@ -97,7 +102,8 @@ class StepHandlers:
         if self.check_quotas and (parent.tenant != DEFAULT_TENANT or ":" in parent.name):
             await self.check_quotas(parent.tenant, len(names) - 1)
         options = continued({"tenant": parent.tenant, "priority": parent.priority})
-        await self._workflows.start(await self._plan(parent, name, version), values, options, child_of=number)
+        plan = await self._plan(parent, name, version)
+        await self._workflows.start(plan, values, options, child_of=number, earlier=earlier)
 
     async def _plan(self, parent: Run, name: str, version: int | None) -> WorkflowPlan:
         """Choose the child's definition. A tenant's workflow gets only what the tenant could start by name."""

@@ -15,6 +15,8 @@ EARLY: Final = (1 << 31) - 1
 
 Their `item` gives the order of arrival.
 """
+EARLIER_CHILDREN: Final = EARLY - 1
+"""The step `number` of the row that lists a retried run's child runs that did not succeed, by step id and item."""
 
 
 class RunState(IntEnum):
@@ -145,7 +147,8 @@ class NewRun(msgspec.Struct):
     """A submitted run with validated input; `plan` is its definition as compiled by `scheduler.planning`.
 
     `digest` is a hash of the request, which is compared when the `idempotency_key` is reused. `child_of` is the
-    task of the step that starts a child run, and becomes the run's id.
+    task of the step that starts a child run, and becomes the run's id. `rows` are the steps that it keeps from an
+    earlier child.
     """
 
     plan: Any
@@ -159,6 +162,7 @@ class NewRun(msgspec.Struct):
     child_of: int = 0
     max_cost: float | None = None
     lineage: Lineage | None = None
+    rows: list[StepRow] = []
 
 
 class PublishedVersion(msgspec.Struct, frozen=True):
@@ -182,6 +186,11 @@ class Published(msgspec.Struct):
     versions: list[PublishedVersion] = []
     route: dict[int, int] = {}
     reserved: bool = False
+
+    @property
+    def latest(self) -> str:
+        """The hash of the newest version that gets new runs."""
+        return next(each.version for each in reversed(self.versions) if each.number in self.route)
 
     def numbered(self, number: int) -> PublishedVersion | None:
         """Return the version with this number, or None."""

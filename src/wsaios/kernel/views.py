@@ -208,6 +208,7 @@ class RunView(msgspec.Struct, frozen=True):
         max_cost: Its own cap, or None.
         stopped: If it has paused at a cap, whose cap that is.
         parent: The id of the task or goal that started it.
+        stopped_by: With `stopped`, the id of that work: this run, work above it, or the batch of a step.
     """
 
     id: str
@@ -226,6 +227,7 @@ class RunView(msgspec.Struct, frozen=True):
     max_cost: float | None = None
     stopped: str | None = None
     parent: str | None = None
+    stopped_by: str | None = None
 
     @property
     def ended(self) -> bool:

@@ -211,17 +211,20 @@ class Run:
         """Resume a paused run and return its new state."""
         return str(await self._operations.resume(self.id))
 
-    async def retry(self, *, from_step: str | None = None) -> str:
+    async def retry(self, *, from_step: str | None = None, latest: bool = False) -> str:
         """Run the failed steps again, together with all steps that depend on them.
 
         With `from_step`, that step and the steps that depend on it also run again.
+
+        With `latest`, the run continues on the latest published version of its workflow. The steps that have changed
+        then run again too, with those that depend on them.
 
         Other steps that succeeded keep their results.
 
         Raises:
             NotPossible: the run has not finished, or it succeeded and `from_step` is not given.
         """
-        return await self._operations.retry(self.id, from_step=from_step)
+        return await self._operations.retry(self.id, from_step=from_step, latest=latest)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Run) and other.number == self.number

@@ -448,10 +448,10 @@ class Operations(ABC):
         number = 0 if run is None else number_of(run, "run")
         return await self._send(requests.SignalOn(event, checked(data, "data"), number, step))
 
-    async def retry(self, run_id: str | Handle, *, from_step: str | None = None) -> str:
+    async def retry(self, run_id: str | Handle, *, from_step: str | None = None, latest: bool = False) -> str:
         """Run the failed steps of a finished run again, as `Run.retry` does."""
         scope = Scope("run", number_of(run_id, "run"), from_step or "")
-        return str(await self._send(requests.ActOn("replay", scope, "")))
+        return str(await self._send(requests.ActOn("replay", scope, "", latest)))
 
     async def goal_cycles(self, goal: str, *, before: int | None = None, limit: int = 100) -> list[Cycle]:
         """List up to `limit` (1 to 1000) finished cycles of a goal, newest first; an unknown goal has none.

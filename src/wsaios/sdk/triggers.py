@@ -37,7 +37,8 @@ class Triggers:
     - `name`: defaults to the name of the handler or workflow.
     - `overlap`: what to do while the work of the last firing is unfinished: ``"skip"``, ``"queue"``,
       ``"cancel_running"`` or ``"allow"``.
-    - `rows`: submit a batch instead of one task with `arguments`.
+    - `rows`: submit a batch instead of one task with `arguments`. It takes the options of `Scheduler.submit_many`,
+      such as `prompt`, `labels` and `max_cost`.
     - `deadline_after_s`, `expires_after_s`: counted from the firing.
     - The options of `Scheduler.submit`, except those that refer to a particular time or task, such as `run_at` and
       `depends_on`.

@@ -21,7 +21,7 @@ _STEP: Final = 2
 
 
 class StepOptions(TypedDict, total=False):
-    """The optional settings of a step; None omits a setting."""
+    """The optional settings of a step; None omits a setting. A model with `foreach` takes any option of a batch."""
 
     command: Sequence[str] | None
     env: Mapping[str, str] | None
@@ -49,6 +49,15 @@ class StepOptions(TypedDict, total=False):
     backoff_max_s: float | None
     delivery: str | None
     concurrency_limit: int | None
+    prompt: str | None
+    system: str | None
+    labels: Sequence[str] | Mapping[str, str | None] | str | None
+    schema: Mapping[str, Any] | str | None
+    params: Mapping[str, Any] | str | None
+    reuse: bool | str | None
+    max_cost: float | str | None
+    provider_batch: bool | str | None
+    cheap_model: str | None
 
 
 class Workflow:

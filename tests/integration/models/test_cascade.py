@@ -63,6 +63,14 @@ async def test_each_row_names_its_model_and_the_saving_agrees_with_the_bill(sche
     assert not any(each.body.get("logprobs") for each in service.requests if each.body["model"] == "big")
 
 
+async def test_a_workflows_step_takes_a_cheap_model(scheduler, service):
+    options = {"prompt": "row {item}", "cheap_model": "small", "agreement": 0.8}
+    step = {"id": "ask", "model": "big", "foreach": str(list(range(ROWS))), **options}
+    answers = (await (await scheduler.run_workflow({"name": "flow", "steps": [step]})).result(60))["ask"]
+    assert all(text == ("even", "odd")[n % 2] for n, text in enumerate(answers) if not is_hard(n))
+    assert len(asked(service, "big")) < len(asked(service, "small")) == ROWS
+
+
 @pytest.mark.slow
 async def test_the_cheap_model_gets_the_schema_and_system_text_of_the_expensive_one(service):
     schema, service.script = {"type": "object", "required": ["label"], "properties": {"label": {}}}, answer

@@ -39,3 +39,18 @@ async def test_the_rows_beyond_a_runs_cap_are_sent_when_it_is_raised(scheduler, 
     await scheduler.update_run(run.id, max_cost=100)
     assert await run.result(LIMIT_S) == {"a": {"succeeded": ROWS}}
     assert sorted(openai.billed_prompts.values()) == [1] * ROWS
+
+
+async def test_a_step_that_is_a_providers_batch_stays_within_the_runs_cap(scheduler, openai):
+    async def stopped():
+        return (await run.status()).stopped
+
+    options = {"prompt": "row {item}", "params": {"max_tokens": 5}, "provider_batch": True}
+    step = {"id": "a", "model": "chat", "foreach": str(list(range(ROWS))), **options}
+    run = await scheduler.run_workflow({"name": "job", "steps": [step]}, max_cost=CAP)
+    await until(stopped)
+    assert 0 < len(openai.billed_prompts) < ROWS
+    await scheduler.update_run(run.id, max_cost=100)
+    assert all((await run.result(LIMIT_S))["a"])
+    assert sorted(openai.billed_prompts.values()) == [1] * ROWS
+    assert (await scheduler.batches())[0].provider_batches

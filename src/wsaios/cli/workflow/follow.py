@@ -87,6 +87,8 @@ def watch_run(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> 
 
 def _exit_at_cap(view: RunView) -> NoReturn:
     how = "raise that cap" if view.parent else f"wsaios workflow run {view.id} --max-cost AMOUNT"
+    if (view.stopped_by or "").startswith("batch_") and not view.parent:
+        how = f"wsaios batch resume {view.stopped_by} --max-cost AMOUNT, then wsaios workflow run {view.id}"
     print_stderr(f"paused: {view.stopped}; to continue: {how}")
     raise typer.Exit(TRY_AGAIN)
 
@@ -207,7 +209,11 @@ async def _follow(operations: Operations, run_id: str, limit: int, *, quiet: boo
             await _draw_live(operations, run_id, end)
         else:
             with suppress(LedgerUnavailable):
-                if (view := await operations.run_status(run_id)).state == "paused" and view.max_cost is None:
+                if (
+                    (view := await operations.run_status(run_id)).state == "paused"
+                    and not view.stopped
+                    and view.max_cost is None
+                ):
                     print_stderr(f"{run_id} is paused; resume it with: wsaios workflow resume {run_id}")
         view = await end
     finally:
@@ -229,8 +235,6 @@ async def _end_or_stop(operations: Operations, run_id: str) -> RunView:
                 view = await operations.run_status(run_id)
                 if view.stopped:
                     return view
-                if view.max_cost is None and view.parent is None:
-                    break
         return await end
     finally:
         end.cancel()

@@ -190,21 +190,28 @@ def retry(
     ledger: LedgerOption = None,
     limit: StepsOption = 50,
     *,
+    latest: Annotated[
+        bool, typer.Option("--latest", help="Continue on the latest published version; changed steps run again.")
+    ] = False,
     detach: Annotated[bool, typer.Option("--detach", help="Exit immediately; a scheduler executes the run.")] = False,
     config: ConfigOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Rerun the failed steps of a finished run, and the steps that depend on them. Other results are kept."""
     from wsaios.cli.workflow.follow import handle, run_and_follow
+    from wsaios.cli.workflow.views import kept_line
     from wsaios.sdk.admin.find_run import require_models
 
     with reporting_errors(as_json=as_json):
         file, models = _configured(config, Path.cwd())
         if not detach:
-            require_models(ledger, run_id, models, retrying=True)
+            require_models(ledger, run_id, models, retrying=True, latest=latest)
 
     async def begin(operations: Any) -> "Run":
-        await operations.retry(run_id, from_step=start)
+        before = await operations.run_status(run_id)
+        await operations.retry(run_id, from_step=start, latest=latest)
+        if latest:
+            print_stderr(kept_line(await operations.run_steps(run_id), before))
         return handle(operations, run_id)
 
     run_and_follow(ledger, Path.cwd(), begin, config=file, limit=limit, as_json=as_json, detach=detach)

@@ -158,3 +158,14 @@ def _note(step: StepView) -> str:
     elif step.kept:
         parts.append(f"{amount(step.kept, 'event')} {step.event} kept for it")
     return "; ".join(parts)
+
+
+def kept_line(steps: Sequence[StepView], before: RunView) -> str:
+    """Name the steps that a retry has kept. `before` is the run as it had ended."""
+    kept, ended_at = [], before.ended_at or before.created_at
+    for step in steps:
+        if step.ended_at is not None and step.ended_at <= ended_at:
+            kept.append(step.id)
+        elif step.began_at is not None and step.began_at <= ended_at:
+            kept.append(f"the finished elements of {step.id}")
+    return f"keeping {', '.join(kept) or 'no step'}"

@@ -5,6 +5,7 @@ import contextvars
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Final, Literal
 
 from wsaios.config.secrets import add_environment
@@ -233,7 +234,7 @@ class LocalEngine:
             message = f"{handler.name} is {what} and cannot run in lane {work.lane!r}; use a lane of kind {other!r}"
             tracker.finish(run, failed(run.attempts, "WrongLane", message, permanent=True))
         elif work.resources and work.lane in self._gpu_queues and amount_of(run):
-            self._gpu_queues[work.lane].add(run, lambda: _begin(tracker, run) or tracker.report_unfinished(run, None))
+            self._gpu_queues[work.lane].add(run, partial(_begin_or_return, tracker, run))
         elif not _begin(tracker, run):
             tracker.forget(run)
             return Receipt.REJECTED
@@ -247,6 +248,11 @@ def _begin(tracker: Tracker, run: Execution) -> bool:
     if run.work.timeout_s is not None and not run.closed:
         tracker.deadlines.arm(run, run.work.timeout_s)
     return True
+
+
+def _begin_or_return(tracker: Tracker, run: Execution) -> None:
+    if not _begin(tracker, run):
+        tracker.report_unfinished(run, None)
 
 
 def _fits(engine: LocalEngine) -> Engine:

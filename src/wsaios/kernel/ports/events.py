@@ -267,7 +267,8 @@ class Act(msgspec.Struct):
     """Cancel, pause, resume or replay the tasks in a scope.
 
     For a task or a run the reply is its state number; otherwise it is the number of tasks affected. A `restricted`
-    resume ends a batch's stop, but does nothing during an operator's pause.
+    resume ends a batch's stop, but does nothing during an operator's pause. A run that is replayed continues with the
+    plan and the input of `latest`, if that is given.
     """
 
     token: Token
@@ -275,6 +276,7 @@ class Act(msgspec.Struct):
     scope: Scope
     reason: str = ""
     restricted: bool = False
+    latest: NewRun | None = None
 
 
 class HandlerRegistered(msgspec.Struct):

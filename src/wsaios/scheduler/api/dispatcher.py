@@ -398,7 +398,7 @@ class Dispatcher:
 
     async def _act(self, request: ActOn) -> str | int:
         check_integer("number", request.scope.number, 0, MAX_NUMBER)
-        return await self._service.control.act(request.verb, request.scope, request.reason)
+        return await self._service.control.act(request.verb, request.scope, request.reason, latest=request.latest)
 
     async def _signal_task(self, request: SignalTask) -> SignalReceipt | None:
         sent = ClientToken(request.token, request.again)

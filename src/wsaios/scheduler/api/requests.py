@@ -337,6 +337,7 @@ class ActOn(Write[str | int], frozen=True, tag="act"):
     verb: Verb
     scope: Scope
     reason: str
+    latest: bool = False
 
     def may_resend(self) -> bool:
         """Return False for a replay: a second one would rerun what has failed again since the first."""

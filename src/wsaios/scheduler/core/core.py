@@ -114,7 +114,7 @@ class Core:
         self.functions = Functions(table, self._admission, self._batches, self._control, self._accounts.book)
         self._shard_cleanup = ShardCleanup(table)
         self._catalog = Catalog(table, opening.facts)
-        self.runs = Runs(table, self._admission, self._control, serves=recover)
+        self.runs = Runs(table, self._admission, self._batches, self._control, serves=recover)
         self._accounts.runs = self.runs
         self._cancellations = Cancellations(table, self._control, self._batches, self.runs)
         self._serves = recover

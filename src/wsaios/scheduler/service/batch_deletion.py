@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.durable import KEPT, prefix_of
 from wsaios.kernel.errors import NotPossible, UnknownTask
 from wsaios.kernel.ids import encode
@@ -33,6 +34,8 @@ class BatchDeletion:
         """
         assert self._pruning is not None
         view = await self._inspector.batch(number)
+        if view.parent is not None and kind_of(view.parent) == "run":
+            raise NotPossible("delete", view.id, f"a step of {view.parent}", "it is pruned together with that run")
         for record in await self._records.scan(KEPT, prefix_of(number), "", _MAX_PARENTS, descending=False):
             parent = int(record.key.partition("/")[2])
             if await self._is_unfinished(parent):

@@ -43,8 +43,8 @@ class ControlService:
         self._accounts = accounts
         self.act_on_intake: Elsewhere | None = None
 
-    async def act(self, verb: Verb, scope: Scope, reason: str = "") -> str | int:
-        """Cancel, pause, resume or replay the work in `scope`.
+    async def act(self, verb: Verb, scope: Scope, reason: str = "", *, latest: bool = False) -> str | int:
+        """Cancel, pause, resume or replay the work in `scope`. With `latest`, a run replays on its newest version.
 
         Returns:
             For one task or run, the name of its new state; otherwise the number of tasks affected. Pausing or resuming
@@ -53,11 +53,11 @@ class ControlService:
         Raises:
             UnknownTask, UnknownBatch, UnknownRun, UnknownLane, NotPossible: nothing changed.
         """
-        checked_reason = reason_of(reason)
+        checked_reason, newest = reason_of(reason), None
         if scope.kind == "run" and verb == "replay":
-            await self._workflows.prepare_replay(scope.number)
+            newest = await self._workflows.prepare_replay(scope.number, latest=latest)
         in_intake = 0 if self.act_on_intake is None else await self.act_on_intake(verb, scope, checked_reason)
-        answer = int(await self._post(lambda token: Act(token, verb, scope, checked_reason)))
+        answer = int(await self._post(lambda token: Act(token, verb, scope, checked_reason, latest=newest)))
         if scope.kind == "run":
             return RunState(answer).word
         return State(answer).word if scope.kind == "task" else answer + in_intake

@@ -13,7 +13,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Outcome, Task
 from wsaios.kernel.usage import Cap
 from wsaios.kernel.views import RunView, StepView, moment
-from wsaios.scheduler.core.workflows.recovery import state_of
+from wsaios.scheduler.core.workflows.recovery import UNSUCCESSFUL, state_of
 from wsaios.scheduler.planning.workflow.definition import Step, work_of
 
 _ENDED: Final = int(StepState.SUCCEEDED)
@@ -41,6 +41,7 @@ def run_view(run: Run, account: Statement) -> RunView:
         usage=account.below.view() if account.below.calls else None,
         max_cost=terms.max_cost,
         stopped=None if has_room else terms.stop or None,
+        stopped_by=None if has_room else terms.stopped_by or None,
         parent=terms.lineage.parent,
     )
 
@@ -62,7 +63,7 @@ def step_view(step: Step, rows: list[StepRow], tasks: Mapping[int, Task | Outcom
     if head.state == StepState.LIST:
         count = len(msgspec.json.decode(head.data or "{}")["items"])
         done = [state_of(row) for row in items if state_of(row) >= _ENDED]
-        bad = sum(each != StepState.SUCCEEDED for each in done)
+        bad = sum(each in UNSUCCESSFUL for each in done)
         if len(done) == count:
             state = StepState.FAILED if bad else StepState.SUCCEEDED
         ended = max((last for last in ends if last), default=None) if state >= _ENDED else None

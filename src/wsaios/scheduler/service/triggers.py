@@ -11,10 +11,13 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import ActOnTrigger, Emit, Event, PutTrigger, QueryTriggers
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.task import HandlerSpec
-from wsaios.kernel.trigger import StartWorkflow, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView
+from wsaios.kernel.trigger import StartBatch, StartWorkflow, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView
 from wsaios.scheduler.planning.calls import check_name
-from wsaios.scheduler.planning.triggers.targets import check_call
+from wsaios.scheduler.planning.cascade_options import cheap_handlers
+from wsaios.scheduler.planning.triggers.targets import batch_options_of, check_call
 from wsaios.scheduler.planning.triggers.validate import compile_trigger
+from wsaios.scheduler.planning.workflow.batches import PreparedBatch
+from wsaios.scheduler.service.learning.service import require_classifier
 
 Post = Callable[[Callable[[Any], Event]], "asyncio.Future[Any]"]
 Check = Callable[[TriggerSpec], Awaitable[None]]
@@ -74,6 +77,11 @@ class TriggerService:
         handler = None if isinstance(spec.start, StartWorkflow) else self._handler(spec.start.handler)
         if handler is not None:
             check_call(spec, handler)
+        if self._parsers is not None and isinstance(spec.start, StartBatch):
+            batch = PreparedBatch(batch_options_of(spec.start), self._parsers.expressions.compile)
+            batch.check(spec.start.handler, spec.start.options.get("then"), self._handler)
+            for name in cheap_handlers(spec.start.options):
+                require_classifier(self._handler(name))
         found: TriggerView = await self.declare(spec)
         return found
 

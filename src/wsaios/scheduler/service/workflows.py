@@ -14,7 +14,14 @@ import msgspec
 
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.codec.json_value import JsonValue, checked
-from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerUnavailable, RunFailed, UnknownRun
+from wsaios.kernel.errors import (
+    IdempotencyConflict,
+    InvalidInput,
+    LedgerUnavailable,
+    RunFailed,
+    UnknownRun,
+    UnknownWorkflow,
+)
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
@@ -23,15 +30,19 @@ from wsaios.kernel.ports.ledger import ById, DefinitionOf, Reads, ResultsOf, Run
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.task import Failure, HandlerSpec, Outcome, Task
 from wsaios.kernel.views import RunView, StepView
+from wsaios.scheduler.core.workflows.retries import rows_to_keep
 from wsaios.scheduler.core.workflows.steps import NoLanguage
 from wsaios.scheduler.planning.callbacks import refuse_unsigned
 from wsaios.scheduler.planning.calls import check_max_cost, check_name
+from wsaios.scheduler.planning.cascade_options import cheap_handlers
+from wsaios.scheduler.planning.workflow.batches import PreparedBatch
 from wsaios.scheduler.planning.workflow.check import check_text
-from wsaios.scheduler.planning.workflow.definition import handler_of
+from wsaios.scheduler.planning.workflow.definition import handler_of, handlers_of
 from wsaios.scheduler.planning.workflow.inputs import bind_input, with_run_options
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.accounts import AccountReader
+from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.scheduler.service.run_views import (
@@ -96,8 +107,11 @@ class WorkflowService:
         sent: ClientToken = FROM_HERE,
         *,
         child_of: int = 0,
+        earlier: Sequence[int] = (),
     ) -> int:
         """Start a run of a validated plan, and return its id once it is durable. See `NewRun` for `child_of`.
+
+        The run keeps the unchanged, finished steps of the first of the `earlier` runs that exists.
 
         Raises:
             InvalidInput: an input is missing, undeclared or of the wrong type, or an option is invalid.
@@ -110,8 +124,9 @@ class WorkflowService:
             NewRun(plan, msgspec.json.encode(values).decode()), await self._accounts.resolved(options)
         )
         new.child_of = child_of
-        if new.max_cost is not None:
-            self._require_prices(plan)
+        self._check_steps(plan, capped=new.max_cost is not None)
+        if earlier:
+            new.rows = await self._rows_kept(earlier, new)
         refuse_unsigned(new.callback, signs=self._signs)
         if new.idempotency_key:
             asked = plan.version.encode() + b"\0" + _SORTED.encode(values)
@@ -121,8 +136,27 @@ class WorkflowService:
         size = len(new.input) + len(plan.content)
         return int(await self._post(lambda token: StartRun(token, new, sent.token, again=sent.again), 1, size))
 
-    def _require_prices(self, plan: WorkflowPlan) -> None:
-        for spec in (self._specs.get(name) for step in plan.steps for name in (handler_of(step), *step.then)):
+    async def _rows_kept(self, earlier: Sequence[int], new: NewRun) -> list[StepRow]:
+        for number in earlier:
+            with suppress(UnknownRun):
+                # If its parent was cancelled a moment ago, it is still being cancelled.
+                await self.ended(number)
+                run, rows = await self._run(number), [row async for row in self._rows(number)]
+                before = NewRun(await self.plan(run.version), run.input)
+                return rows_to_keep(before, rows, new, tolerated=False, start=None) if run.name == new.plan.name else []
+        return []
+
+    def _check_steps(self, plan: WorkflowPlan, *, capped: bool) -> None:
+        """Check the steps' batches against their models, and that the models of a `capped` run have prices."""
+        for step in (step for step in plan.steps if step.foreach):
+            if options := step.batch_options:
+                try:
+                    PreparedBatch(options, self._language.compile).check(handler_of(step), step.then, self._specs.get)
+                except InvalidInput as error:
+                    raise InvalidInput(f"step {step.id!r}, {error.field}", error.reason, code=error.code) from error
+                for name in cheap_handlers(options):
+                    require_classifier(self._specs.get(name))
+        for spec in (self._specs.get(name) for step in (plan.steps if capped else ()) for name in handlers_of(step)):
             if spec is not None and spec.unpriced:
                 raise InvalidInput(option("max_cost"), f"{spec.name} has no price; give it one", code="no_price")
 
@@ -147,14 +181,29 @@ class WorkflowService:
             return await start()
         return await start()
 
-    async def prepare_replay(self, number: int) -> None:
+    async def prepare_replay(self, number: int, *, latest: bool) -> NewRun | None:
         """Register the handlers that a run calls, before it is replayed.
+
+        With `latest`, return the newest version that gets new runs, and the run's input as that version takes it.
 
         Raises:
             UnknownRun, UnknownHandler: the run cannot be replayed.
+            UnknownWorkflow, InvalidInput: its workflow is not published, or that version does not take the input.
         """
         run = await self._run(number)
-        self._prepare(await self.plan(run.version))
+        if not latest:
+            self._prepare(await self.plan(run.version))
+            return None
+        try:
+            version = (await self.versions.published(run.name)).latest
+        except UnknownWorkflow:
+            raise UnknownWorkflow(run.name, "publish the corrected definition, and then retry the run") from None
+        plan = await self.plan(version)
+        given = {name: value for name, value in msgspec.json.decode(run.input).items() if name in plan.definition.input}
+        values = bind_input(plan.definition, given)
+        self._prepare(plan)
+        self._check_steps(plan, capped=(await self._view(run)).max_cost is not None)
+        return NewRun(plan, msgspec.json.encode(values).decode())
 
     def check(self, content: bytes) -> WorkflowPlan:
         """Validate a definition sent by a client and return its plan. A very large one can take seconds.

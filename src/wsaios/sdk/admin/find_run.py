@@ -6,9 +6,9 @@ from typing import Final
 
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.registry import is_served
-from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, UnknownRun
+from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, UnknownRun, UnknownWorkflow
 from wsaios.kernel.task import DEFAULT_TENANT, MODEL
-from wsaios.scheduler.planning.workflow.definition import handler_of
+from wsaios.scheduler.planning.workflow.definition import handlers_of
 from wsaios.scheduler.planning.workflow.inputs import bind_input
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.sdk.remote.client import Client
@@ -37,7 +37,9 @@ def unfinished_run(ledger: str | None, of: WorkflowPlan | str, given: Mapping[st
     return ""
 
 
-def require_models(ledger: str | None, run_id: str, declared: Collection[str], *, retrying: bool = False) -> None:
+def require_models(
+    ledger: str | None, run_id: str, declared: Collection[str], *, retrying: bool = False, latest: bool = False
+) -> None:
     """Check that a stored run's models are available, if this process is about to continue the run.
 
     A scheduler only logs such a failure and lets the steps wait, so a command that follows the run would never return.
@@ -47,11 +49,12 @@ def require_models(ledger: str | None, run_id: str, declared: Collection[str], *
         MissingExtra, ModelUnavailable: a built-in model is not installed or cannot be loaded.
     """
     # The caller reports an unknown run or an unreachable ledger when it opens the run.
-    with suppress(UnknownRun, LedgerUnavailable), Client(ledger) as client:
+    with suppress(UnknownRun, UnknownWorkflow, LedgerUnavailable), Client(ledger) as client:
         view = client.run_status(run_id)
         if (view.ended and not retrying) or live_owner(ledger) is not None:
             return
-        steps = plan_of(client.run_definition(view.version)).steps
-        for name in {name for step in steps for name in (handler_of(step), *step.then) if name.startswith(MODEL)}:
+        version = client.published(view.workflow).latest if latest else view.version
+        steps = plan_of(client.run_definition(version)).steps
+        for name in {name for step in steps for name in handlers_of(step) if name.startswith(MODEL)}:
             if not is_served(name.removeprefix(MODEL), declared):
                 resolve(name.removeprefix(MODEL))

@@ -6,7 +6,7 @@ from typing import Any
 
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.ports.log import Log
-from wsaios.scheduler.planning.workflow.definition import handler_of
+from wsaios.scheduler.planning.workflow.definition import handlers_of
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.triggers import TriggerService
 from wsaios.scheduler.service.workflows import WorkflowService
@@ -19,7 +19,7 @@ StepHandlers = Mapping[str, tuple[Callable[..., Any], dict[str, Any]]]
 
 def register_plan_handlers(registry: Registry, built_in: StepHandlers, plan: WorkflowPlan) -> None:
     """Register every handler that a plan calls; see `Registry.require`."""
-    names = dict.fromkeys(each for step in plan.steps for each in (handler_of(step), *step.then))
+    names = dict.fromkeys(each for step in plan.steps for each in handlers_of(step))
     for name, (function, options) in built_in.items():
         if name in names and name not in registry.specs:
             registry.add_handler(name, function, options, implicit=True)

@@ -92,6 +92,8 @@ def _check_step(caller: Caller, step: dict[str, Any]) -> None:
         raise UnknownWorkflow(child[:200])
     model, then, priority = step.get("model"), step.get("then"), step.get("priority")
     names = [step.get("handler"), isinstance(model, str) and MODEL + model, *(then if isinstance(then, list) else ())]
+    if isinstance(cheap := step.get("cheap_model"), str):
+        names.append(MODEL + cheap.removeprefix(MODEL))
     check_call(caller, [name for name in names if isinstance(name, str)], step)
     limited = caller.quotas.of(caller.identity.tenant).max_priority is not None
     if limited and isinstance(priority, int | float) and priority > 0:

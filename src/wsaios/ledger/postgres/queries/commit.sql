@@ -237,7 +237,7 @@ SELECT * FROM unnest(
 )
 ON CONFLICT (id) DO UPDATE SET
     state = excluded.state, version = excluded.version, priority = excluded.priority, ended_us = excluded.ended_us,
-    tries = excluded.tries, output = excluded.output, failure = excluded.failure;
+    tries = excluded.tries, input = excluded.input, output = excluded.output, failure = excluded.failure;
 
 -- name: steps_remove
 -- Delete the rows of steps that will run again.

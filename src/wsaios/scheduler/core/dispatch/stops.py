@@ -4,8 +4,10 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.accounts import LINEAGE
 from wsaios.kernel.batch_definition import STOP, Stop, definition_of, pauses, stop_of
 from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
@@ -49,6 +51,9 @@ class Stops:
             table.paused.add(key)
             table.commit.facts.append(("pause", key, "stopped"))
             free_keys(table)
+            if LINEAGE in batch.meta:
+                # An empty query forces another step, in which a run that waits for the batch pauses too.
+                table.ask(ById(()), lambda _: None)
         else:
             self.failing[batch.id] = Failure(STOPPED, str(stop))
 

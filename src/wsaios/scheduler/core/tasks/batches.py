@@ -1,6 +1,6 @@
 """Batch submission: a batch is opened, staged in chunks, and then either sealed or aborted and deleted."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
@@ -25,12 +25,13 @@ from wsaios.kernel.ports.events import AbortBatch, DefineBatch, OpenBatch, Relea
 from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState
+from wsaios.kernel.task import Batch, BatchState, NewTask, Task
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make
 from wsaios.scheduler.planning.batch_definitions import changed
 from wsaios.scheduler.planning.batch_options import fixed_part
+from wsaios.scheduler.planning.workflow.batches import Draft
 
 STAGED: Final = "waiting for the rest of its batch to be uploaded"
 _FIRST_RANGE: Final = 4096
@@ -62,13 +63,22 @@ class Batches:
             self._table.lineages.note_child(lineage_in(batch.meta))
         self._table.reply(event.token, batch.id)
 
+    def accept(self, draft: Draft) -> list[Task]:
+        """Accept a whole batch in the current commit. Return its rows, which share one body."""
+        self.open(OpenBatch(None, draft.batch))
+        rows = self._stage(draft.batch, draft.template, draft.rows) if draft.rows else []
+        self.seal(SealBatch(None, draft.batch.id))
+        return rows
+
     def stage(self, event: StageRows) -> None:
         """Write a chunk of rows that stay invisible until the seal. Their ids follow those of the previous chunk."""
-        table = self._table
         batch = self.staging(event.token, "add rows to", event.batch)
-        if batch is None:
-            return
-        new, ids = event.template, self._take_ids(batch, len(event.payloads))
+        if batch is not None:
+            self._stage(batch, event.template, event.payloads)
+            self._table.reply(event.token, batch.rows)
+
+    def _stage(self, batch: Batch, new: NewTask, payloads: Sequence[bytes]) -> list[Task]:
+        table, ids = self._table, self._take_ids(batch, len(payloads))
         if not batch.rows:
             put_stages(batch.meta, new.then)
         new.id = ids[-1]
@@ -77,14 +87,14 @@ class Batches:
         body.reason = STAGED if model.due_us is None else body.reason
         body.history = [(State.PENDING, table.now_us, 1, body.reason)]
         rows = [msgspec.structs.replace(model, id=number) for number in ids]
-        table.stage(rows, [Payload(number, new.codec, data) for number, data in zip(ids, event.payloads, strict=True)])
+        table.stage(rows, [Payload(number, new.codec, data) for number, data in zip(ids, payloads, strict=True)])
         if model.due_us is not None or model.expires_us is not None:
             self._timed.add(batch.id)
         batch.rows += len(ids)
         window = table.executor.open(table.shards[model.shard], complete=False)
         window.parked = "seal"
         table.touch_batch(batch)
-        table.reply(event.token, batch.rows)
+        return rows
 
     def seal(self, event: SealBatch) -> None:
         """Make all rows of a batch visible by updating its record."""

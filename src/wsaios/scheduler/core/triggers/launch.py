@@ -12,11 +12,11 @@ from wsaios.kernel.errors import (
     WsaiosError,
 )
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.events import OpenBatch, SealBatch, StageRows, Submit
+from wsaios.kernel.ports.events import Submit
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.run import NewRun
 from wsaios.kernel.states import State
-from wsaios.kernel.task import DEFAULT_TENANT, Batch, Failure, NewTask
+from wsaios.kernel.task import DEFAULT_TENANT, Failure, NewTask
 from wsaios.kernel.trigger import Occurrence, StartBatch, StartTask, StartWorkflow
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission, make
@@ -25,9 +25,7 @@ from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom
 from wsaios.scheduler.core.workflows.runs import Runs
-from wsaios.scheduler.planning.batch_definitions import with_definition
-from wsaios.scheduler.planning.callbacks import move_callback_to_batch
-from wsaios.scheduler.planning.triggers.targets import PreparedTarget, call_of, check_run, rows_of, run_of
+from wsaios.scheduler.planning.triggers.targets import PreparedTarget, batch_of, call_of, check_run, run_of
 from wsaios.scheduler.planning.workflow.budget import Budget
 from wsaios.scheduler.planning.workflow.inputs import with_run_options
 
@@ -68,10 +66,11 @@ class Launcher:
         spec, now_us = self._table.executor.handlers.get(start.handler), self._table.now_us
         try:
             if isinstance(start, StartBatch):
-                template, rows = rows_of(ready, moment, name, spec, now_us, budget)
-                self._check_lane(template)
-                self._count(budget, template.tenant, len(rows), sum(map(len, rows)))
-                return self._batch(template, rows, moment, name), ""
+                draft = batch_of(ready, moment, name, self._table.executor.handlers.get, now_us, budget)
+                self._check_lane(draft.template)
+                self._count(budget, draft.batch.tenant, len(draft.rows), sum(map(len, draft.rows)))
+                self._batches.accept(draft)
+                return encode(draft.batch.id, "batch"), ""
             new = call_of(ready, moment, name, spec, now_us, budget)
             self._check_lane(new)
             self._count(budget, new.tenant, 1, len(new.payload))
@@ -111,17 +110,6 @@ class Launcher:
                 if error.quota == "waiting" and 0 < tasks <= error.most:
                     raise NoRoom(tasks) from error
                 raise
-
-    def _batch(self, template: NewTask, rows: list[bytes], moment: Occurrence, name: str) -> str:
-        meta = move_callback_to_batch(template, {"name": name})
-        if template.max_cost is not None:
-            meta = with_definition(meta, {"max_cost": template.max_cost}, template, self._table.executor.handlers.get)
-        batch = Batch(0, 0, template.handler, template.tenant, 0, key=f"trigger {moment.key}", meta=meta)
-        self._batches.open(OpenBatch(None, batch))
-        if rows:
-            self._batches.stage(StageRows(None, batch.id, template, rows))
-        self._batches.seal(SealBatch(None, batch.id))
-        return encode(batch.id, "batch")
 
     def _check_lane(self, new: NewTask) -> None:
         lanes = self._table.executor.lanes

@@ -11,6 +11,8 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.run import BufferedEvent, Run, RunState, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
+from wsaios.scheduler.planning.workflow.batches import Draft
+from wsaios.scheduler.planning.workflow.definition import Step
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.planning.workflow.prepared import Output, PreparedStep
 
@@ -112,9 +114,25 @@ class CompiledWorkflow:
 
 
 class FanOut:
-    """The progress of a `foreach` step. `todo` holds the indexes of the items that have no task yet."""
+    """The progress of a `foreach` step. `todo` holds the indexes of the items that have no task yet.
 
-    __slots__ = ("bad", "context", "done", "event", "items", "live", "queued", "tasks", "todo")
+    The items of a step that is a batch first move from there to `drafted`, and get their tasks all at once.
+    """
+
+    __slots__ = (
+        "bad",
+        "context",
+        "done",
+        "draft",
+        "drafted",
+        "event",
+        "items",
+        "live",
+        "queued",
+        "skipped",
+        "tasks",
+        "todo",
+    )
 
     def __init__(self, items: list[Any], event: Any, *, todo: deque[int] | None = None) -> None:
         self.items = items
@@ -124,8 +142,16 @@ class FanOut:
         self.live: dict[int, int] = {}
         self.done = 0
         self.bad = 0
+        self.skipped = 0
+        self.draft: Draft | None = None
+        self.drafted: list[int] = []
         self.queued = False
         self.context: dict[str, Any] | None = None
+
+
+def child_key(step: Step, item: int) -> str:
+    """Return the key of a step or item in `LiveRun.earlier_children`."""
+    return f"{step.id}/{item}"
 
 
 class LiveRun:
@@ -137,6 +163,7 @@ class LiveRun:
         data: The JSON results of steps that have no task.
         events: The events delivered to waiting steps.
         early: The events that arrived before any step waited for them.
+        earlier_children: By `child_key`, the child runs that did not succeed before a retry, newest first.
         sizes: The size of each step's results, in bytes.
         heights: The longest path from each step to the end, in µs. Computed when the first task is created.
         open: The number of unfinished tasks.
@@ -155,6 +182,7 @@ class LiveRun:
         self.data: dict[int, str] = {}
         self.events: dict[int, str] = {}
         self.early: dict[int, BufferedEvent] = {}
+        self.earlier_children: dict[str, list[int]] = {}
         self.sizes: dict[int, int] = {}
         self.held: dict[int, None] = {}
         self.ended = 0
@@ -200,6 +228,21 @@ class LiveRun:
         yield from self.tasks.values()
         for fan_out in self.fan_outs.values():
             yield from fan_out.tasks.values()
+
+    def lacks_input(self, number: int, prepared: PreparedStep, context: dict[str, Any]) -> bool:
+        """Return whether a step or item would ask a model about the null in place of a failed or skipped element."""
+        if prepared.step.model is None:
+            return False
+        missing, aligned, own = set(), set(), self.fan_outs.get(number)
+        for name in prepared.reads:
+            other = self.fan_outs.get(self.plan.index[name])
+            if other is None or not (other.bad or other.skipped):
+                continue
+            if own is None or len(own.items) != len(other.items):
+                missing.add(name)
+            elif other.tasks.get(context["index"], 0) <= 0:
+                aligned.add(name)
+        return bool(missing or aligned) and prepared.needs_missing(context, missing | aligned, aligned=aligned)
 
     def size_of(self, reads: frozenset[str]) -> int:
         """Return the total size in bytes of these steps' results."""

@@ -1,17 +1,16 @@
-"""Rebuilding a workflow run from its stored rows, and choosing the steps that a retry repeats."""
+"""Rebuilding a workflow run from its stored rows."""
 
 from collections import deque
 from collections.abc import Iterable
 
 import msgspec
 
-from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, Run, StepRow, StepState
+from wsaios.kernel.run import EARLIER_CHILDREN, EARLY, WHOLE, BufferedEvent, Run, StepRow, StepState
 from wsaios.kernel.task import Failure
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun
-from wsaios.scheduler.planning.workflow.order import Links
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 
-_UNSUCCESSFUL = {StepState.FAILED, StepState.CANCELLED}
+UNSUCCESSFUL = {StepState.FAILED, StepState.CANCELLED}
 
 
 def state_of(row: StepRow) -> StepState:
@@ -26,8 +25,8 @@ def restore(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]
     items: list[StepRow] = []
     waiting: list[tuple[int, int]] = []
     for row in rows:
-        if row.number == EARLY:
-            live_run.early[row.item] = msgspec.json.decode(row.data or "", type=BufferedEvent)
+        if row.number >= EARLIER_CHILDREN:
+            _restore_other(live_run, row)
             continue
         if row.item != WHOLE:
             items.append(row)
@@ -55,6 +54,14 @@ def restore(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]
     return waiting
 
 
+def _restore_other(live_run: LiveRun, row: StepRow) -> None:
+    """Restore a row that belongs to no step."""
+    if row.number == EARLY:
+        live_run.early[row.item] = msgspec.json.decode(row.data or "", type=BufferedEvent)
+    else:
+        live_run.earlier_children = msgspec.json.decode(row.data or "")
+
+
 def _restore_items(live_run: LiveRun, rows: list[StepRow]) -> None:
     begun: dict[int, set[int]] = {}
     for row in rows:
@@ -68,9 +75,10 @@ def _restore_items(live_run: LiveRun, rows: list[StepRow]) -> None:
             live_run.open += 1
             continue
         fan_out.done += 1
-        fan_out.bad += state in _UNSUCCESSFUL
+        fan_out.bad += state in UNSUCCESSFUL
+        fan_out.skipped += state == StepState.SKIPPED
         if row.task:
-            fan_out.tasks[row.item] = -row.task if state in _UNSUCCESSFUL else row.task
+            fan_out.tasks[row.item] = -row.task if state in UNSUCCESSFUL else row.task
             live_run.sizes[row.number] = live_run.sizes.get(row.number, 0) + row.size
     for number, fan_out in live_run.fan_outs.items():
         started = begun.get(number, set())
@@ -90,9 +98,9 @@ def _count(live_run: LiveRun) -> None:
             left[child] -= 1
     for number, state in enumerate(live_run.states):
         fan_out = live_run.fan_outs.get(number)
-        failed = state in _UNSUCCESSFUL or (fan_out is not None and fan_out.bad)
+        failed = state in UNSUCCESSFUL or (fan_out is not None and fan_out.bad)
         if failed and steps[number].on_failure == "fail" and live_run.failure is None:
-            word = StepState(state).word if state in _UNSUCCESSFUL else StepState.FAILED.word
+            word = StepState(state).word if state in UNSUCCESSFUL else StepState.FAILED.word
             # Needed only for runs stored by a version that recorded the failure when the run finished.
             live_run.run.failure = Failure("StepFailed", f"step {steps[number].id!r} {word}")
 
@@ -118,41 +126,3 @@ def waiting_at_once(run: Run, plan: WorkflowPlan) -> list[StepRow]:
         for number, step in enumerate(plan.steps)
         if step.wait_for is not None and not step.depends_on and not step.when
     ]
-
-
-def rows_for_retry(
-    plan: WorkflowPlan, rows: list[StepRow], start: int | None, *, tolerated: bool
-) -> tuple[list[StepRow], list[StepRow]]:
-    """Split the rows of a run that is being retried into those to keep and those to delete.
-
-    Failed and cancelled steps run again, with all their descendants. If a descendant has succeeded, they run again only
-    with `tolerated`. Step `start` and its descendants run again too. A failed `foreach` step keeps the items that
-    succeeded, and a failed step that received its event does not wait for it again.
-    """
-    failed = {row.number for row in rows if state_of(row) in _UNSUCCESSFUL}
-    if not tolerated:
-        failed -= _reached(plan.parents, {row.number for row in rows if state_of(row) == StepState.SUCCEEDED})
-    wholly = _reached(plan.children, failed if start is None else failed | {start})
-    if start is not None:
-        wholly.add(start)
-    kept, gone = [], []
-    for row in rows:
-        if row.number in wholly or (row.number in failed and state_of(row) in _UNSUCCESSFUL):
-            if row.number not in wholly and row.item == WHOLE and row.data is not None:
-                kept.append(StepRow(row.run, row.number, WHOLE, 0, StepState.TOLD, row.at_us, row.data))
-            gone.append(row)
-        else:
-            kept.append(row)
-    return kept, gone
-
-
-def _reached(links: Links, roots: Iterable[int]) -> set[int]:
-    """Return all steps reachable from `roots` over one or more links."""
-    found: set[int] = set()
-    waiting = list(roots)
-    while waiting:
-        for other in links[waiting.pop()]:
-            if other not in found:
-                found.add(other)
-                waiting.append(other)
-    return found

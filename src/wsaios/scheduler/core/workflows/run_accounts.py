@@ -3,13 +3,25 @@
 from collections.abc import Callable
 from functools import partial
 
-from wsaios.kernel.accounts import ACCOUNTS, NO_LINEAGE, Lineage, Terms, statement_of, storing_terms, terms_key
+from wsaios.kernel.accounts import (
+    ACCOUNTS,
+    NO_LINEAGE,
+    Lineage,
+    Terms,
+    kind_of,
+    lineage_in,
+    statement_of,
+    storing_terms,
+    terms_key,
+)
+from wsaios.kernel.batch_definition import stop_of
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.ids import encode
+from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import CapRun
 from wsaios.kernel.ports.ledger import Answer, RecordsByKey
 from wsaios.kernel.run import NewRun
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.state.working_set import over
 
 
 class RunAccounts:
@@ -67,6 +79,24 @@ class RunAccounts:
         if terms is None or (terms.max_cost is None and not terms.lineage.above):
             return None
         return terms.lineage.below(encode(run, "run"), capped=terms.max_cost is not None)
+
+    def stopped_batches(self) -> dict[int, tuple[str, str]]:
+        """Return, for each run that waits for the batch of a step which has paused by itself, that batch and why."""
+        found: dict[int, tuple[str, str]] = {}
+        for key in sorted(key for key in self._table.paused if key.startswith("batch:")):
+            batch = self._table.batches.get(int(key.removeprefix("batch:")))
+            if batch is None or (stop := stop_of(batch.meta)) is None:
+                continue
+            name, above = encode(batch.id, "batch"), lineage_in(batch.meta).above
+            if above and kind_of(above[-1]) == "run" and not over(batch):
+                runs = (decode(each, "run") for each in above if kind_of(each) == "run")
+                found.update(dict.fromkeys(runs, (name, f"{name} has stopped: {stop}")))
+        return found
+
+    def waits_for_batch(self, run: int) -> bool:
+        """Return whether a stopped run waits for the batch of a step, and not for the cap of work above it."""
+        account = self.stopped[run]
+        return kind_of(account) == "batch" and account not in self.by_run[run].lineage.above
 
     def note_started_work(self, run: int, *, loaded: bool = True) -> None:
         """Note that a step has started other work. Unless the run is `loaded`, that is only stored once it is."""

@@ -43,7 +43,7 @@ class RunQuotas:
 
         Raises:
             NoRoom: the tenant has too many waiting tasks, so the step must wait.
-            QuotaExceeded: the tenant's quota of stored bytes is used up. Waiting is unlikely to help.
+            QuotaExceeded: the tenant's quota of stored bytes is used up, or it never allows this many tasks.
         """
         quotas = self._table.quotas
         if quotas is not None and self.applies_to(run):
@@ -52,7 +52,7 @@ class RunQuotas:
             try:
                 quotas.take(run.tenant, tasks, size_bytes)
             except QuotaExceeded as error:
-                if error.quota == "waiting":
+                if error.quota == "waiting" and tasks <= max(1, error.most):
                     raise NoRoom from error
                 raise
 

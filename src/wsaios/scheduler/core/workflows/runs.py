@@ -30,31 +30,36 @@ from wsaios.kernel.ports.ledger import (
     RunsById,
     StepsOf,
 )
-from wsaios.kernel.run import EARLY, NewRun, Run, RunState, StepRow, StepState, StoredDefinition
+from wsaios.kernel.run import EARLIER_CHILDREN, EARLY, NewRun, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, WORKFLOW_HANDLER, Failure, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT, CLIENT_WINDOW_US, RUN, Admission, Pair
+from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.event_listener import RunEventListener
 from wsaios.scheduler.core.workflows.event_waits import EventWaits
 from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow, LiveRun
-from wsaios.scheduler.core.workflows.recovery import ready_again, restore, rows_for_retry, waiting_at_once
+from wsaios.scheduler.core.workflows.recovery import ready_again, restore, waiting_at_once
+from wsaios.scheduler.core.workflows.retries import rows_to_keep
 from wsaios.scheduler.core.workflows.risky_steps import update_risky_tasks
 from wsaios.scheduler.core.workflows.steps import FetchedResults, Steps
-from wsaios.scheduler.planning.workflow.plan import plan_of
+from wsaios.scheduler.planning.workflow.plan import WorkflowPlan, plan_of
 
 OUTPUT_BYTES: Final = 16 << 20
 _FREE_OUTPUT_BYTES: Final = 64 << 10
 """An output up to this size is stored even if the tenant's quota is used up, since the work for it is done."""
 _LOADS_PER_STEP: Final = 32
 _ALL: Final = 1 << 40
+_TOLD: Final = int(StepState.TOLD)
 
 
 class Runs:
     """Manages all unfinished workflow runs. After a crash, their counters are rebuilt from the ledger."""
 
-    def __init__(self, table: TaskTable, admission: Admission, control: TaskControl, *, serves: bool) -> None:
+    def __init__(
+        self, table: TaskTable, admission: Admission, batches: Batches, control: TaskControl, *, serves: bool
+    ) -> None:
         """Create the manager. With `serves=False` it only accepts runs, and the next owner executes them.
 
         `event_listener` receives emitted events for waiting steps, and `matcher` evaluates their filters. `some_held`
@@ -65,7 +70,7 @@ class Runs:
         self._serves = serves
         self._live_runs: dict[int, LiveRun] = {}
         self._compiled_workflows: dict[str, CompiledWorkflow] = {}
-        self._steps = Steps(table, admission, control, self._finish)
+        self._steps = Steps(table, admission, batches, control, self._finish)
         self._waits = EventWaits(table, self._steps, self._live_runs, self._absent)
         self._steps.waits = self._waits.begin
         self.matcher = self._waits.matcher
@@ -156,12 +161,23 @@ class Runs:
 
     def stopped(self) -> list[tuple[int, str]]:
         """Return each loaded run that has paused at a cap, with the account."""
-        return [each for each in self.accounts.stopped.items() if each[0] in self._live_runs]
+        loaded = (each for each in self.accounts.stopped.items() if each[0] in self._live_runs)
+        return [each for each in loaded if not self.accounts.waits_for_batch(each[0])]
 
     def end_stop(self, number: int) -> None:
         """Resume a run that has paused at a cap."""
         self.accounts.set_stop(number)
         self._pause_or_resume(Act(None, "resume", Scope("run", number)), self._live_runs[number])
+
+    def _follow_batches(self) -> None:
+        """Keep each run paused for as long as the batch of one of its steps has stopped, for example at its cap."""
+        waiting = self.accounts.stopped_batches()
+        for number, account in list(self.accounts.stopped.items()):
+            same = number in waiting and waiting[number][0] == account
+            if number in self._live_runs and self.accounts.waits_for_batch(number) and not same:
+                self.end_stop(number)
+        for number, (account, reason) in waiting.items():
+            self.stop_at_cap(number, account, reason)
 
     def _note_started_work(self, number: int) -> None:
         if self.is_unfinished(number):
@@ -204,7 +220,8 @@ class Runs:
         elif event.verb == "cancel":
             self._cancel(event, live_run)
         elif event.verb == "resume" and number in self.accounts.stopped:
-            self._refuse(event, live_run.run, f"{self.accounts.by_run[number].stop}; raise that cap")
+            how = "resume that batch" if self.accounts.waits_for_batch(number) else "raise that cap"
+            self._refuse(event, live_run.run, f"{self.accounts.by_run[number].stop}; {how}")
         else:
             self._pause_or_resume(event, live_run)
 
@@ -247,6 +264,8 @@ class Runs:
             # Apply timeouts only after loading, so that events which arrived in time are delivered first.
             self._waits.run()
         self._apply_outcomes()
+        if table.paused or self.accounts.stopped:
+            self._follow_batches()
         self._steps.run()
         # A step that failed to start may have cancelled other tasks.
         self._apply_outcomes()
@@ -358,7 +377,9 @@ class Runs:
         table.commit.keys.extend(rows)
         self._touched[number] = run
         if self._serves:
-            self._open(run, compiled, [])
+            kept = [replace(row, run=number) for row in new.rows]
+            self._steps.rows.update((row.key, row) for row in kept)
+            self._open(run, compiled, kept)
         else:
             self._steps.rows.update((row.key, row) for row in waiting_at_once(run, compiled.plan))
         return number
@@ -503,12 +524,12 @@ class Runs:
     def _retry(self, event: Act, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]) -> None:
         deferred = self._deferred.pop(run.id, [])
         try:
-            kept, gone = self._plan_retry(event, run, compiled, rows)
-            assert not isinstance(compiled, str)  # checked by the call above
+            kept, after = self._plan_retry(event, run, compiled, rows)
             alive = replace(
                 run, state=int(RunState.RUNNING), ended_us=0, tries=run.tries + 1, failure=None, output=None
             )
-            live_run = LiveRun(alive, compiled)
+            alive.version, alive.input = after.plan.version, after.input
+            live_run = LiveRun(alive, self._compiled_workflows.get(alive.version) or CompiledWorkflow(after.plan))
             waiting = restore(live_run, kept)
         except WsaiosError as error:
             self._table.reply(event.token, error=error)
@@ -516,9 +537,9 @@ class Runs:
             why = f"its steps cannot be read: {type(error).__name__}: {error}"
             self._refuse(event, run, why)
         else:
-            delivered = {row.key for row in kept if row.state == StepState.TOLD}
-            self._steps.gone += [row.key for row in gone if row.key not in delivered]
-            self._steps.rows.update((row.key, row) for row in kept if row.key in delivered)
+            stored = {row.key: row for row in rows}
+            self._steps.rows.update((row.key, row) for row in kept if stored.pop(row.key, None) != row)
+            self._steps.gone += stored
             self._touched[run.id] = alive
             self._table.reply(event.token, alive.state)
             self._activate(live_run, waiting)
@@ -527,26 +548,27 @@ class Runs:
 
     def _plan_retry(
         self, event: Act, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]
-    ) -> tuple[list[StepRow], list[StepRow]]:
-        """Validate a retry, and return the run's rows to keep and its rows to delete."""
+    ) -> tuple[list[StepRow], NewRun]:
+        """Validate a retry. Return the rows that the run keeps, and the plan and input with which it continues."""
         name, word = encode(run.id, "run"), RunState(run.state).word
         if isinstance(compiled, str):
             raise NotPossible("retry", name, word, compiled)
         if not rows and run.state == RunState.FAILED:
             raise NotPossible("retry", name, word, "it never started; start a new run")
-        start = self._start_of(event, run, compiled)
-        kept, gone = rows_for_retry(
-            compiled.plan, rows, start, tolerated=start is None and run.state == RunState.SUCCEEDED
-        )
-        if not gone and run.state == RunState.SUCCEEDED:
+        before, succeeded = NewRun(compiled.plan, run.input), run.state == RunState.SUCCEEDED
+        after = event.latest or before
+        start = self._start_of(event, run, after.plan)
+        kept = rows_to_keep(before, rows, after, tolerated=start is None and succeeded, start=start)
+        ran = {row.key for row in rows if row.number != EARLIER_CHILDREN}
+        if succeeded and after.plan.version == run.version and ran <= {row.key for row in kept if row.state != _TOLD}:
             raise NotPossible("retry", name, word, "name a step to begin from")
-        return kept, gone
+        return kept, after
 
-    def _start_of(self, event: Act, run: Run, compiled: CompiledWorkflow) -> int | None:
+    def _start_of(self, event: Act, run: Run, plan: WorkflowPlan) -> int | None:
         name = event.scope.name
         if not name:
             return None
-        number = compiled.plan.index.get(name)
+        number = plan.index.get(name)
         if number is None:
             raise InvalidInput("step", f"{encode(run.id, 'run')} has no step {name!r}")
         return number

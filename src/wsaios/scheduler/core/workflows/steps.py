@@ -6,23 +6,28 @@ from functools import partial
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
+from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra, QuotaExceeded
 from wsaios.kernel.expression import Expression, Expressions
+from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import Answer, ById, ResultsOf
 from wsaios.kernel.run import WHOLE, Run, StepRow, StepState
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, NewTask, Outcome
+from wsaios.kernel.task import Failure, NewTask, Options, Outcome
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
+from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
-from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun, ResultCache
+from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun, ResultCache, child_key
 from wsaios.scheduler.core.workflows.run_accounts import RunAccounts
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom, RunQuotas
 from wsaios.scheduler.core.workflows.run_traces import RunTraces
+from wsaios.scheduler.planning.workflow.batches import Draft
 from wsaios.scheduler.planning.workflow.budget import Budget
 from wsaios.scheduler.planning.workflow.definition import Step, handler_of
 from wsaios.scheduler.planning.workflow.order import heights
@@ -42,6 +47,8 @@ _SHORTEST_US: Final = 1000
 READ_BYTES: Final = 32 << 20
 ARGUMENT_BYTES: Final = 16 << 20
 MAX_ITEMS: Final = 1_000_000
+MAX_BATCH_ITEMS: Final = 100_000
+"""The batch of a step is accepted in a single commit, which delays the others."""
 _TASK: Final = int(StepState.TASK)
 _SUCCEEDED: Final = int(State.SUCCEEDED)
 _encode: Final = msgspec.json.Encoder().encode
@@ -70,11 +77,17 @@ class Steps:
     """Advances runs: records finished tasks and starts the steps that depend on them."""
 
     def __init__(
-        self, table: TaskTable, admission: Admission, control: TaskControl, finished: Callable[[LiveRun], None]
+        self,
+        table: TaskTable,
+        admission: Admission,
+        batches: Batches,
+        control: TaskControl,
+        finished: Callable[[LiveRun], None],
     ) -> None:
         """Create the step runner. `finished` is called with each run that has no work left."""
         self._table = table
         self._admission = admission
+        self._batches = batches
         self._control = control
         self._finished = finished
         self.language: Expressions = NoLanguage()
@@ -219,6 +232,8 @@ class Steps:
             self.put(live_run, number, StepState.FAILED, failure=Failure("StepFailed", why), data=event)
             self.over(live_run, number, StepState.FAILED, why)
             return
+        fan_out.todo.extendleft(reversed(fan_out.drafted))
+        fan_out.draft, fan_out.drafted = None, []
         for _ in range(min(len(fan_out.todo), _MAX_PER_STEP)):
             if live_run.stopping:
                 break
@@ -328,8 +343,7 @@ class Steps:
         step = prepared.step
         if live_run.states[number] != StepState.TOLD:
             if not _evaluate("when", partial(prepared.runs, context)):
-                self.put(live_run, number, StepState.SKIPPED)
-                self.over(live_run, number, StepState.SKIPPED)
+                self._skip(live_run, number, WHOLE)
                 return 1
             if step.wait_for is not None:
                 self.put(live_run, number, StepState.WAITING)
@@ -341,11 +355,10 @@ class Steps:
             context["event"] = _decode_event(prepared, event_json)
         items = _evaluate("foreach", partial(prepared.items, context))
         if items is None:
-            arguments = _evaluate(_field(step), partial(prepared.arguments, context, self.budget(live_run.run)))
-            self._task(live_run, number, WHOLE, self._encoded(step, arguments), event_json)
+            self._start(live_run, number, WHOLE, prepared, context)
             return 1
-        if len(items) > MAX_ITEMS:
-            raise StepRefused(f"foreach: the list has {len(items):,} elements, but the limit is {MAX_ITEMS:,}")
+        if len(items) > (most := MAX_ITEMS if prepared.batch is None else MAX_BATCH_ITEMS):
+            raise StepRefused(f"foreach: the list has {len(items):,} elements, but the limit is {most:,}")
         if not items:
             live_run.data[number] = "[]"
             self.put(live_run, number, StepState.SUCCEEDED, data="[]")
@@ -362,8 +375,8 @@ class Steps:
     def _start_items(
         self, live_run: LiveRun, number: int, prepared: PreparedStep, fetched: FetchedResults, room: int
     ) -> int:
-        """Start as many `foreach` items as `max_parallel` and the budget allow."""
-        fan_out, step = live_run.fan_outs[number], prepared.step
+        """Start the next `foreach` items, once the results that their arguments read are at hand."""
+        fan_out = live_run.fan_outs[number]
         fan_out.queued = False
         if fan_out.context is None:
             context, missing = self.read(live_run, prepared.argument_reads, fetched)
@@ -374,14 +387,22 @@ class Steps:
             if fan_out.event is not None:
                 context["event"] = _decode_event(prepared, fan_out.event)
             fan_out.context = context
+        return self._start_next(live_run, number, prepared, fan_out.context, room)
+
+    def _start_next(
+        self, live_run: LiveRun, number: int, prepared: PreparedStep, shared: dict[str, Any], room: int
+    ) -> int:
+        """Start as many `foreach` items as `max_parallel` and the budget allow. `shared` is their common context."""
+        fan_out, step = live_run.fan_outs[number], prepared.step
+        if prepared.batch is not None and fan_out.draft is None:
+            fan_out.draft = self._draft(live_run, number, prepared, shared)
         begun = 0
         most = step.max_parallel or len(fan_out.items)
         while fan_out.todo and begun < room and len(fan_out.live) < most and self.spent < self._until:
             item = fan_out.todo.popleft()
-            context = {**fan_out.context, "item": fan_out.items[item], "index": item}
+            context = {**shared, "item": fan_out.items[item], "index": item}
             try:
-                arguments = _evaluate(_field(step), partial(prepared.arguments, context, self.budget(live_run.run)))
-                self._task(live_run, number, item, self._encoded(step, arguments), None)
+                self._start(live_run, number, item, prepared, context)
             except NoRoom:
                 fan_out.todo.appendleft(item)
                 fan_out.queued = True
@@ -397,7 +418,69 @@ class Steps:
         if fan_out.todo and len(fan_out.live) < most and not live_run.stopping:
             fan_out.queued = True
             self._ready.append((live_run, number, None))
+        elif fan_out.draft is not None and fan_out.drafted and not live_run.stopping:
+            self._start_batch(live_run, number, fan_out, fan_out.draft)
         return begun + 1
+
+    def _start(
+        self, live_run: LiveRun, number: int, item: int, prepared: PreparedStep, context: dict[str, Any]
+    ) -> None:
+        """Create the task of a step or an item, or add the item to its step's batch."""
+        step, fan_out, budget = prepared.step, live_run.fan_outs.get(number), self.budget(live_run.run)
+        if _evaluate("args", partial(live_run.lacks_input, number, prepared, context)):
+            self._skip(live_run, number, item)
+        elif fan_out is not None and fan_out.draft is not None:
+            payload = self._encoded(
+                step,
+                _evaluate("args", partial(prepared.row, context, budget)),
+                is_call=not fan_out.draft.definition.renders,
+            )
+            try:
+                fan_out.draft.add(payload)
+            except InvalidInput as error:
+                raise StepRefused(str(error)) from error
+            fan_out.drafted.append(item)
+        else:
+            arguments = _evaluate(_field(step), partial(prepared.arguments, context, budget))
+            if step.workflow and (earlier := live_run.earlier_children.get(child_key(step, item))):
+                arguments["earlier"] = earlier
+            event_json = live_run.events.get(number) if item == WHOLE else None
+            self._task(live_run, number, item, self._encoded(step, arguments), event_json)
+
+    def _skip(self, live_run: LiveRun, number: int, item: int) -> None:
+        self.put(live_run, number, StepState.SKIPPED, item)
+        if item == WHOLE:
+            self.over(live_run, number, StepState.SKIPPED)
+            return
+        fan_out = live_run.fan_outs[number]
+        fan_out.done += 1
+        fan_out.skipped += 1
+        if fan_out.done == len(fan_out.items):
+            self.over(live_run, number, StepState.FAILED if fan_out.bad else StepState.SUCCEEDED)
+
+    def _draft(self, live_run: LiveRun, number: int, prepared: PreparedStep, context: dict[str, Any]) -> Draft:
+        """Return the batch of a step, still without rows. It spends from the run's account."""
+        assert prepared.batch is not None
+        step, template = prepared.step, self._new_task(live_run, number, b"{}")
+        template.lineage = template.lineage or Lineage((encode(live_run.run.id, "run"),))
+        if step.max_parallel:
+            template.concurrency_key = f"{live_run.name}/{step.id}"
+            template.options = replace(template.options or Options(), concurrency_limit=step.max_parallel)
+        meta, specs = {"name": f"{live_run.run.name}/{step.id}"}, self._table.executor.handlers.get
+        try:
+            return prepared.batch.draft(template, meta, context, specs, self.budget(live_run.run))
+        except (InvalidInput, ExpressionFailed) as error:
+            raise StepRefused(str(error)) from error
+
+    def _start_batch(self, live_run: LiveRun, number: int, fan_out: FanOut, draft: Draft) -> None:
+        """Accept the batch of a step. Its rows are the tasks of the step's items. Raises as `RunQuotas.take`."""
+        self.quotas.take(live_run.run, len(draft.rows), sum(map(len, draft.rows)))
+        items, fan_out.draft, fan_out.drafted = fan_out.drafted, None, []
+        for item, row in zip(items, self._batches.accept(draft), strict=True):
+            row.body = replace(row.body, step=(live_run.run.id, number, item), history=list(row.body.history))
+            self._note_task(live_run, number, item, row.id, None)
+        if live_run.plan.steps[number].risky and self.risky_held:
+            self.each_task(list(fan_out.live.values()), lambda task: self._control.pause(task, self.risky_held))
 
     def _refuse_item(self, live_run: LiveRun, number: int, fan_out: FanOut, item: int, why: str) -> None:
         self.put(live_run, number, StepState.FAILED, item, failure=Failure("StepFailed", why))
@@ -409,10 +492,10 @@ class Steps:
             self.over(live_run, number, StepState.FAILED)
         self.finish_if_done(live_run)
 
-    def _encoded(self, step: Step, arguments: dict[str, Any]) -> bytes:
+    def _encoded(self, step: Step, arguments: dict[str, Any], *, is_call: bool = True) -> bytes:
         spec = self._table.executor.handlers.get(handler_of(step))
         try:
-            if spec is not None:
+            if spec is not None and is_call:
                 check_names(arguments, spec)
             payload = _encode(arguments)
             self._moved += len(payload)
@@ -441,6 +524,14 @@ class Steps:
         if self.quotas.applies_to(run):
             self.quotas.take(run, 1, len(payload))
             self._moved += _TASK_UNITS * _BYTES_PER_UNIT
+        new = self._new_task(live_run, number, payload)
+        task = self._admission.accept(new, live_run.plan.depth[number], (run.id, number, item))
+        if step.risky and self.risky_held:
+            self._control.pause(table.tasks[task], self.risky_held)
+        self._note_task(live_run, number, item, task, event_json)
+
+    def _new_task(self, live_run: LiveRun, number: int, payload: bytes) -> NewTask:
+        table, run, step = self._table, live_run.run, live_run.plan.steps[number]
         name = handler_of(step)
         spec = table.executor.handlers.get(name)
         defaults = {} if spec is None else spec.calls
@@ -453,9 +544,9 @@ class Steps:
         if step.then:
             new.then = tuple(Stage(handler) for handler in step.then)
         new.path_us, new.elapsed_us = self._ahead_us(live_run, number), table.now_us - run.created_us
-        task = self._admission.accept(new, live_run.plan.depth[number], (run.id, number, item))
-        if step.risky and self.risky_held:
-            self._control.pause(table.tasks[task], self.risky_held)
+        return new
+
+    def _note_task(self, live_run: LiveRun, number: int, item: int, task: int, event_json: str | None) -> None:
         live_run.open += 1
         if item == WHOLE:
             live_run.tasks[number] = task
@@ -463,7 +554,7 @@ class Steps:
         else:
             fan_out = live_run.fan_outs[number]
             fan_out.tasks[item] = fan_out.live[item] = task
-        row = StepRow(run.id, number, item, task, _TASK, table.now_us, event_json)
+        row = StepRow(live_run.run.id, number, item, task, _TASK, self._table.now_us, event_json)
         self.rows[row.key] = row
 
 

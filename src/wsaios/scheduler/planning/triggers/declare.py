@@ -20,6 +20,7 @@ from wsaios.kernel.trigger import (
     TriggerSpec,
     When,
 )
+from wsaios.scheduler.planning.batch_options import OPTIONS
 from wsaios.scheduler.planning.calls import ATTEMPT_OPTIONS, CALL_OPTIONS, check_name, instant_us, stages_of
 
 _CRON: Final = ("catch_up", "catch_up_limit")
@@ -55,8 +56,8 @@ def change(key: str, where: str) -> OnChange:
 def declared(when: When, handler: str | None, arguments: Arguments, options: Mapping[str, Any]) -> TriggerSpec:
     """Build the complete trigger specification.
 
-    `options` may contain `name`, `overlap`, `rows` and the options of the tasks that the trigger starts. To start a
-    workflow instead of a handler, it contains `workflow`, `input` and the options of a run.
+    `options` may contain `name`, `overlap`, `rows` and the options of the tasks that the trigger starts, and with
+    `rows` those of a batch. To start a workflow instead, it contains `workflow`, `input` and the options of a run.
 
     Raises:
         InvalidInput: an option is unknown or does not apply to this trigger.
@@ -71,10 +72,13 @@ def declared(when: When, handler: str | None, arguments: Arguments, options: Map
     if handler is None:
         raise InvalidInput("handler", "name a handler, or a published workflow with " + option("workflow", ANY_VALUE))
     rows = given.pop("rows", None)
+    valid = _OPTIONS if rows is None else _OPTIONS | OPTIONS.keys()
     for named in given:
-        if named not in _OPTIONS:
+        if named not in valid:
+            if named in OPTIONS:
+                raise InvalidInput(named, "applies only to a batch; give " + option("rows", ANY_VALUE))
             known = ", ".join(
-                sorted({*_OPTIONS, "name", "overlap", "rows", "workflow", *(_CRON if isinstance(when, OnCron) else ())})
+                sorted({*valid, "name", "overlap", "rows", "workflow", *(_CRON if isinstance(when, OnCron) else ())})
             )
             raise InvalidInput(named, f"unknown trigger option; valid options: {known}")
     if "then" in given:

@@ -13,7 +13,9 @@ from wsaios.kernel.signature import check_names as check_arguments
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, HandlerSpec, NewTask
 from wsaios.kernel.trigger import Occurrence, OnCron, OnTime, Start, StartBatch, StartTask, StartWorkflow, TriggerSpec
 from wsaios.kernel.views import moment as utc
-from wsaios.scheduler.planning.batch_options import check_options
+from wsaios.scheduler.planning.batch_definitions import Specs
+from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS
+from wsaios.scheduler.planning.callbacks import move_callback_to_batch
 from wsaios.scheduler.planning.calls import (
     ATTEMPT_OPTIONS,
     CALL_OPTIONS,
@@ -23,6 +25,7 @@ from wsaios.scheduler.planning.calls import (
     seconds,
     with_defaults,
 )
+from wsaios.scheduler.planning.workflow.batches import Draft, PreparedBatch
 from wsaios.scheduler.planning.workflow.budget import Budget
 from wsaios.scheduler.planning.workflow.inputs import bind_input, with_run_options
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
@@ -30,6 +33,7 @@ from wsaios.scheduler.planning.workflow.template import expressions_in, filled, 
 
 MAX_ROWS: Final = 10_000
 """A firing is a single commit, so its size is limited to avoid delaying other commits."""
+_MAX_BYTES: Final = 64 << 20
 _AFTER: Final = ("deadline_after_s", "expires_after_s")
 _UNSUPPORTED_OPTIONS: Final = ("run_at", "deadline", "expires_at", "idempotency_key", "depends_on", "traceparent")
 _RUN_OPTIONS: Final = ("priority", "tenant", "callback", "max_cost")
@@ -43,6 +47,7 @@ class PreparedTarget(NamedTuple):
     start: Start
     given: Any
     """The compiled arguments, rows or input. None means that the event or state change supplies them."""
+    batch: PreparedBatch | None = None
 
 
 def given_of(start: Start) -> Any:
@@ -65,6 +70,9 @@ def check_call(spec: TriggerSpec, handler: HandlerSpec) -> None:
         InvalidInput: an argument is missing or unknown. For a batch, the error also names the row.
     """
     given = known_of(spec)
+    if isinstance(spec.start, StartBatch) and batch_options_of(spec.start).keys() - CHANGEABLE:
+        # Its rows are columns, from which the options build the arguments.
+        return
     if isinstance(given, dict):
         check_arguments(given, handler)
     for number, row in enumerate(given if isinstance(given, list) else (), start=1):
@@ -95,6 +103,11 @@ def prepare(start: Start, compiled: Callable[[str], Expression], roots: tuple[st
         _check_run(start)
     elif isinstance(start, StartBatch):
         _template(start.handler, start.options, 0)
+        batch = PreparedBatch(batch_options_of(start), compiled)
+        for expression in batch.expressions():
+            check_names(expression, roots)
+        batch.check(start.handler, start.options.get("then"), lambda _: None)
+        return PreparedTarget(start, ready, batch)
     else:
         _call(start.handler, {}, start.options, None, 0)
     return PreparedTarget(start, ready)
@@ -141,27 +154,32 @@ def call_of(
     return _call(start.handler, _values_for(ready, moment, name, takes, budget), start.options, spec, now_us)
 
 
-def rows_of(
-    ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerSpec | None, now_us: int, budget: Budget | None
-) -> tuple[NewTask, list[bytes]]:
-    """Build the batch for one firing: the template that its rows share, and each row's encoded arguments.
+def batch_of(
+    ready: PreparedTarget, moment: Occurrence, name: str, specs: Specs, now_us: int, budget: Budget | None
+) -> Draft:
+    """Build the batch for one firing.
 
     Raises:
         InvalidInput: the rows or options are invalid.
         ExpressionFailed: an expression cannot be evaluated.
     """
-    start = ready.start
+    start, batch, context = ready.start, ready.batch, context_of(name, moment)
     assert isinstance(start, StartBatch)  # checked by the caller
-    rows = _check_rows(filled(ready.given, context_of(name, moment), budget))
-    options = with_defaults(start.options, spec)
-    template = _template(start.handler, options, now_us)
-    encoded = []
+    assert batch is not None
+    rows, spec = _check_rows(filled(ready.given, context, budget)), specs(start.handler)
+    template = _template(start.handler, with_defaults(start.options, spec), now_us)
+    draft = batch.draft(template, move_callback_to_batch(template, {"name": name}), context, specs, budget)
+    draft.batch.key, columns = f"trigger {moment.key}", batch.columns(context, budget)
+    size_bytes = 0
     for number, row in enumerate(rows, start=1):
         try:
-            encoded.append(_BUILDER.encode(row, spec))
+            draft.add(_BUILDER.encode(row | columns, None if draft.definition.renders else spec))
         except InvalidInput as error:
             raise error.in_row(number) from error
-    return template, encoded
+        size_bytes += len(draft.rows[-1])
+        if columns and size_bytes > _MAX_BYTES:
+            raise InvalidInput("prompt", f"with the values of its expressions, the rows exceed {_MAX_BYTES >> 20} MiB")
+    return draft
 
 
 def run_of(ready: PreparedTarget, moment: Occurrence, name: str, plan: WorkflowPlan, budget: Budget | None) -> NewRun:
@@ -214,11 +232,14 @@ def _check_run(start: StartWorkflow) -> None:
     with_run_options(NewRun(None, ""), start.options)
 
 
+def batch_options_of(start: StartBatch) -> dict[str, Any]:
+    """Return the options that apply to a trigger's batch as a whole."""
+    return {name: value for name, value in start.options.items() if name in OPTIONS and value is not None}
+
+
 def _template(handler: str, options: Mapping[str, Any], now_us: int) -> NewTask:
-    """Return the task that the rows of a batch are copies of. Its `max_cost` is that of the whole batch."""
-    template = _call(handler, {}, {**options, "max_cost": None}, None, now_us)
-    template.max_cost = check_options({"max_cost": options.get("max_cost")}).get("max_cost")
-    return template
+    """Return the task that the rows of a batch are copies of."""
+    return _call(handler, {}, {name: value for name, value in options.items() if name not in OPTIONS}, None, now_us)
 
 
 def _call(

@@ -5,7 +5,7 @@ from functools import cache
 
 from wsaios.kernel.errors import CallerError, InvalidInput
 from wsaios.kernel.signature import HandlerSignature, check_names
-from wsaios.scheduler.planning.workflow.definition import Definition, handler_of
+from wsaios.scheduler.planning.workflow.definition import Definition, Step, handlers_of
 from wsaios.scheduler.planning.workflow.finding import Finding, Findings, Path
 
 Find = Callable[[str], HandlerSignature | None]
@@ -23,14 +23,21 @@ def check_callees(definition: Definition, find: Find, findings: Findings) -> Non
             return error
 
     for number, step in enumerate(definition.steps):
-        for position, name in enumerate((handler_of(step), *step.then)):
+        for position, name in enumerate(handlers_of(step)):
             callee = found(name)
             if isinstance(callee, CallerError):
                 at: Path = ("then", position - 1) if position else ("model" if step.model else "handler",)
+                at = ("cheap_model",) if position > len(step.then) else at
                 findings.append(Finding(("steps", number, *at), "unknown-handler", f"step {step.id!r}: {callee}", name))
-            elif callee is not None and not position and (step.handler or step.model):
+            elif callee is not None and not position and (step.handler or step.model) and _args_are_the_call(step):
                 try:
                     check_names(step.args, callee)
                 except InvalidInput as error:
                     message = f"step {step.id!r}: {error.reason}"
                     findings.append(Finding(("steps", number, "args"), "type", message, name))
+
+
+def _args_are_the_call(step: Step) -> bool:
+    """Return whether a step's `args` reach its handler as they are, and are not the columns of a batch's row."""
+    options = step.batch_options
+    return not options or (bool(step.args) and options.keys().isdisjoint({"prompt", "then_prompt", "id_column"}))

@@ -5,12 +5,13 @@ Fields and their defaults are part of that hash: changing them changes the versi
 
 from hashlib import sha256
 from operator import attrgetter
-from typing import Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
 
 from wsaios.kernel.limit import Amounts, amounts
 from wsaios.kernel.task import API_HANDLER, COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, CallOptions, Options
+from wsaios.scheduler.planning.batch_options import OPTIONS
 
 OnFailure = Literal["fail", "continue"]
 WORK: Final = ("handler", "http", "model", "command", "workflow")
@@ -45,14 +46,26 @@ class WaitFor(_Part, frozen=True, gc=False):
     timeout_s: float | None = None
 
 
-class Step(_Part, CallOptions, frozen=True, gc=False, kw_only=True):
+if TYPE_CHECKING:
+
+    class _WithOptions(_Part, CallOptions, frozen=True, gc=False):
+        cheap_model: str | None = None
+
+else:
+    # A step has a field for each option of a batch, so a new option needs no change here.
+    _WithOptions = msgspec.defstruct(
+        "_WithOptions", [(name, Any, None) for name in OPTIONS], bases=(_Part, CallOptions), frozen=True, gc=False
+    )
+
+
+class Step(_WithOptions, frozen=True, gc=False, kw_only=True):
     """One workflow step, with the options for its tasks."""
 
     id: str
     handler: str | None = None
     http: Http | None = None
     model: str | None = None
-    args: dict[str, Any] = {}
+    args: dict[str, Any] = msgspec.field(default_factory=dict)
     depends_on: tuple[str, ...] = ()
     when: str = ""
     foreach: str = ""
@@ -64,11 +77,11 @@ class Step(_Part, CallOptions, frozen=True, gc=False, kw_only=True):
     priority: int | None = None
     deadline_s: float | None = None
     concurrency_key: str = ""
-    resources: dict[str, float] = {}
-    costs: dict[str, float] = {}
+    resources: dict[str, float] = msgspec.field(default_factory=dict)
+    costs: dict[str, float] = msgspec.field(default_factory=dict)
     risky: bool = False
     command: tuple[str, ...] = ()
-    env: dict[str, str] = {}
+    env: dict[str, str] = msgspec.field(default_factory=dict)
     cwd: str = ""
     stdin: str = ""
     workflow: str = ""
@@ -83,6 +96,12 @@ class Step(_Part, CallOptions, frozen=True, gc=False, kw_only=True):
             return Options(**named, resources=_amounts(self.resources), costs=_amounts(self.costs))
         return None if given == _NOTHING else Options(*given)
 
+    @property
+    def batch_options(self) -> dict[str, Any]:
+        """The options of a batch that the step has. With any of them, its elements run as a batch."""
+        given = {name: getattr(self, name) for name in OPTIONS} if self.foreach and self.model else {}
+        return {name: value for name, value in given.items() if value is not None}
+
 
 def handler_of(step: Step) -> str:
     """Return the name of the handler that runs a step, or an empty string if the step only waits."""
@@ -91,6 +110,12 @@ def handler_of(step: Step) -> str:
     if step.command or step.workflow:
         return COMMAND_HANDLER if step.command else WORKFLOW_HANDLER
     return f"{MODEL}{step.model}" if step.model is not None else step.handler or ""
+
+
+def handlers_of(step: Step) -> tuple[str, ...]:
+    """Return the names of all handlers that a step calls: its own, its stages, and then its cheap model's."""
+    cheap = (MODEL + step.cheap_model.removeprefix(MODEL),) if isinstance(step.cheap_model, str) else ()
+    return (handler_of(step), *step.then, *cheap)
 
 
 def command_templates(step: Step) -> dict[str, Any]:

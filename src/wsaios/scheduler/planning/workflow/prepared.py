@@ -1,12 +1,14 @@
 """Steps and workflow outputs with their expressions compiled, and the step results that they read."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, cast
 
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Expressions
 from wsaios.scheduler.planning.workflow.address import UrlTemplate
+from wsaios.scheduler.planning.workflow.batches import PreparedBatch
 from wsaios.scheduler.planning.workflow.budget import Budget
 from wsaios.scheduler.planning.workflow.definition import Step, command_templates
 from wsaios.scheduler.planning.workflow.template import Template, expressions_in, filled, prepared, written
@@ -21,6 +23,7 @@ class PreparedStep:
         reads: the ids of the steps whose result or state any of its expressions reads.
         argument_reads: the subset that its arguments read.
         filter_reads: the subset that its event filter reads.
+        batch: its options, if its elements run as a batch.
     """
 
     def __init__(self, step: Step, language: Expressions) -> None:
@@ -44,6 +47,12 @@ class PreparedStep:
             self._http["url"] = UrlTemplate(*self._http["url"])
         alone = [each for each in (self._when, self._foreach, self._filter) if each is not None]
         filled_in = [*expressions_in(self._args), *expressions_in(self._http)]
+        self._of_each = list(filled_in)
+        self.batch = PreparedBatch(options, compiled) if (options := step.batch_options) else None
+        self._element_is_row = self.batch is not None and ("prompt" in options or not step.args)
+        if self.batch is not None:
+            self._of_each += self.batch.row_expressions()
+            filled_in += self.batch.expressions()
         self.argument_reads = reads(filled_in)
         self.filter_reads = reads([] if self._filter is None else [self._filter])
         self.reads = reads([*alone, *filled_in]) if alone else self.argument_reads
@@ -81,6 +90,33 @@ class PreparedStep:
             ExpressionFailed: the filter cannot be evaluated or is not a boolean.
         """
         return self._filter is None or _truth(self._filter, context, "a filter")
+
+    def needs_missing(self, context: Context, missing: set[str], *, aligned: set[str]) -> bool:
+        """Return whether a null would be sent in place of an element that has no result in one of the steps `missing`.
+
+        The steps in `aligned` have as many elements as this one, and none at this element's index.
+        """
+        lists = reads([] if self._foreach is None else [self._foreach])
+        is_null = not lists.isdisjoint(missing) and context["item"] is None
+        if is_null and self._element_is_row:
+            return True
+        for each in self._of_each:
+            of_item = any(reference.path[0] == "item" for reference in each.references)
+            if (of_item and (is_null or lists & aligned)) or reads([each]) & missing:
+                # `arguments` reports the failure.
+                with suppress(ExpressionFailed):
+                    if each.evaluate(context) is None:
+                        return True
+        return False
+
+    def row(self, context: Context, budget: Budget | None) -> dict[str, Any]:
+        """Return the row that an element is in the step's batch. Raises as `arguments`."""
+        assert self.batch is not None
+        row = self.arguments(context, budget) | self.batch.columns(context, budget)
+        if not self._element_is_row:
+            return row
+        item = context["item"]
+        return (item if isinstance(item, dict) else {"item": item}) | row
 
     def arguments(self, context: Context, budget: Budget | None = None) -> dict[str, Any]:
         """Return the arguments for the step's handler or model. For an `http` step, the handler is `api`.

@@ -7,7 +7,9 @@ from typing import Any, Final, NamedTuple
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput
 from wsaios.kernel.expression import Expression, Expressions, Reference
 from wsaios.kernel.task import MODEL
+from wsaios.scheduler.planning.batch_options import OPTIONS
 from wsaios.scheduler.planning.calls import stages_of
+from wsaios.scheduler.planning.workflow.batches import ROW_TEMPLATES, PreparedBatch
 from wsaios.scheduler.planning.workflow.commands import check_command
 from wsaios.scheduler.planning.workflow.definition import Definition, Http, Step, command_templates, handler_of
 from wsaios.scheduler.planning.workflow.finding import Finding, Findings, Path
@@ -67,6 +69,8 @@ def check_rules(
         _check_names(number, step, handlers, findings)
         check_command(number, step, findings, imports=definition.imports)
         checker.step(number, step, parents[number])
+        if step.batch_options:
+            _check_batch(number, step, language, findings)
     checker.output()
     if not any(_affects_graph(finding) for finding in findings):
         for number, target in sorted(unreached(parents, order.steps, checker.indirect_reads)):
@@ -160,6 +164,20 @@ def _check_stages(number: int, step: Step, findings: Findings) -> None:
         findings.append(Finding(("steps", number, "then"), "type", message, "then", at_key=True))
 
 
+def _check_batch(number: int, step: Step, language: Expressions, findings: Findings) -> None:
+    options = step.batch_options
+    if step.max_parallel and step.concurrency_key:
+        message = f"step {step.id!r} is a batch, so it takes max_parallel or concurrency_key, but not both"
+        findings.append(Finding(("steps", number, "max_parallel"), "type", message, "max_parallel", at_key=True))
+    try:
+        # `_ExpressionChecker` reports an invalid expression.
+        with suppress(InvalidExpression):
+            PreparedBatch(options, language.compile).check(handler_of(step), step.then, lambda _: None)
+    except InvalidInput as error:
+        name = next((name for name in error.options if name in options), next(iter(options)))
+        findings.append(Finding(("steps", number, name), "type", f"step {step.id!r}: {error}", name))
+
+
 class _ExpressionChecker:
     """Checks every expression in a definition.
 
@@ -188,7 +206,9 @@ class _ExpressionChecker:
             if step.wait_for.filter:
                 self._one((*here, "wait_for", "filter"), Placeholder(step.wait_for.filter, 0), names, number, known)
         if step.foreach:
-            names |= {"item", "index"}
+            shared, names = names, names | {"item", "index"}
+            for name, value in step.batch_options.items():
+                self._value((*here, name), value, names if name in ROW_TEMPLATES else shared, number, known)
         if step.args:
             self._value((*here, "args"), step.args, names, number, known)
         if step.http is not None:
@@ -242,7 +262,7 @@ class _ExpressionChecker:
             return
         for reference in expression.references:
             self._reference(path, placeholder, reference, names, number, known)
-        if path[-1] in _BARE and path[0] == "steps" and path[_FIELD] not in {"args", "http", "env"}:
+        if path[-1] in _BARE and path[0] == "steps" and path[_FIELD] in {*_BARE, "wait_for"}:
             self._check_type(path, expression)
 
     def _check_type(self, path: Path, expression: Expression) -> None:
@@ -278,6 +298,8 @@ class _ExpressionChecker:
             reason = _SCOPE_HINTS.get(
                 root, f"unknown variable {root!r}; available variables: {', '.join(sorted(names))}"
             )
+            if root in {"item", "index"} and number >= 0 and path[_FIELD] in OPTIONS:
+                reason = f"{path[_FIELD]} applies to all elements, so it cannot read {root!r}"
             self._report(path, placeholder, found, reason, root, self._findings.suggest(root, names))
         elif root == "input" and rest and rest[0] not in self._definition.input:
             declared = self._definition.input

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from wsaios.kernel.limit import MAX_AMOUNT, UNIT
 from wsaios.kernel.task import TENANT_NAME
+from wsaios.scheduler.planning.batch_options import OPTIONS
 from wsaios.scheduler.planning.calls import MAX_STAGES
 from wsaios.scheduler.planning.workflow.definition import WORK
 
@@ -11,13 +12,14 @@ IDENTIFIER: Final = "^[A-Za-z_][A-Za-z0-9_]{0,99}$"
 STEP_ID: Final = "^[A-Za-z_][A-Za-z0-9_-]{0,99}$"
 NAME: Final = f"^({TENANT_NAME}:)?[A-Za-z0-9_][A-Za-z0-9_.-]{{0,99}}$"
 REQUIRES: Final = {
-    "max_parallel": "foreach",
-    "env": "command",
-    "cwd": "command",
-    "stdin": "command",
-    "version": "workflow",
+    "max_parallel": ("foreach",),
+    "env": ("command",),
+    "cwd": ("command",),
+    "stdin": ("command",),
+    "version": ("workflow",),
+    **dict.fromkeys(OPTIONS, ("model", "foreach")),
 }
-"""The step fields that are valid only with another field."""
+"""The step fields that are valid only with other fields."""
 _LONGEST_S: Final = 100_000_000_000
 _MAX_COUNT: Final = 1_000_000
 
@@ -138,6 +140,7 @@ _STEP: Final = _object(
         "resources": _amounts("tasks", "Resources that each task holds while it runs, such as gpu: 0.5."),
         "costs": _amounts("requests", "Amounts that each task consumes from rate limits, such as tokens: 500."),
         **_ATTEMPT_OPTIONS,
+        **{name: {"description": "An option of a batch: the step's elements run as one batch."} for name in OPTIONS},
     },
     "One step. It calls a handler, a model or an HTTP service, runs a command or a workflow, or only waits.",
 ) | {
@@ -145,7 +148,7 @@ _STEP: Final = _object(
         *({"required": [each]} for each in WORK),
         {"required": ["wait_for"], "not": {"anyOf": [{"required": [each]} for each in WORK]}},
     ],
-    "dependentRequired": {field: [needed] for field, needed in REQUIRES.items()},
+    "dependentRequired": {field: list(needed) for field, needed in REQUIRES.items()},
 }
 _KINDS: Final = ["string", "integer", "number", "boolean", "array", "object", "null"]
 _COUNT: Final[dict[str, Any]] = {"type": "integer", "minimum": 0}

@@ -110,9 +110,10 @@ def _findings_for(error: Any, document: Any, findings: Findings) -> list[Finding
         known = _properties(error.schema_path)
         return [_unknown(path, name, known, findings) for name in detail]
     if "dependentRequired" in error.schema_path:
-        alone = [field for field, needed in REQUIRES.items() if field in value and needed not in value]
+        alone = [field for field, needed in REQUIRES.items() if field in value and not value.keys() >= {*needed}]
         return [
-            Finding((*path, each), "type", f"{each} requires {REQUIRES[each]}", each, at_key=True) for each in alone
+            Finding((*path, each), "type", f"{each} requires {' and '.join(REQUIRES[each])}", each, at_key=True)
+            for each in alone
         ]
     if kind == "required":
         name = str(detail)

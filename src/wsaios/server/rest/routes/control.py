@@ -22,9 +22,10 @@ class Reason(Body):
 
 
 class Retry(Body):
-    """Where to run a finished run again from; by default, from its failed steps."""
+    """Where to run a finished run again from; by default, from its failed steps. `latest` takes the latest version."""
 
     from_step: Name | None = None
+    latest: bool = False
 
 
 class Replay(Reason):
@@ -92,4 +93,4 @@ for _verb in get_args(Verb):
 async def retry_run(call: Call, run_id: str, body: Retry) -> NewState:
     """Run the failed steps of a finished run again."""
     scope = Scope("run", number_in_path(run_id, "run"), body.from_step or "")
-    return NewState(run_id, str(await call.guard.ask(requests.ActOn("replay", scope, ""))))
+    return NewState(run_id, str(await call.guard.ask(requests.ActOn("replay", scope, "", body.latest))))

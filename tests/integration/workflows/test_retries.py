@@ -1,0 +1,105 @@
+"""A retry keeps finished steps: on a corrected definition, and inside child runs."""
+
+import pytest
+
+from wsaios import Scheduler, errors
+
+
+@pytest.fixture
+def calls():
+    return []
+
+
+@pytest.fixture
+def broken():
+    return {"bad"}
+
+
+@pytest.fixture
+async def scheduler(url, calls, broken):
+    async with Scheduler(url) as made:
+
+        @made.handler(max_attempts=1)
+        async def echo(value):
+            calls.append(value)
+            if value in broken:
+                raise ValueError("broken")
+            return value
+
+        yield made
+
+
+def step(name, value, *after, **fields):
+    return {"id": name, "handler": "echo", "args": {"value": value}, "depends_on": list(after), **fields}
+
+
+def flow(*steps, name="flow", **fields):
+    return {"name": name, "steps": list(steps), **fields}
+
+
+async def failed_run(scheduler, name="flow", **options):
+    run = await scheduler.run_workflow(name, **options)
+    assert (await run.wait(60)).state == "failed"
+    return run
+
+
+async def test_the_latest_version_repeats_only_changed_steps_and_their_dependents(scheduler, calls):
+    each = step("each", "${item}", foreach="['x', 'y']")
+    reads = step("reads", "${steps.b.result}!", "b")
+    await scheduler.publish(
+        flow(step("gone", "g"), each, step("b", "b"), reads, step("end", "bad", "gone", "each", "reads"))
+    )
+    run = await failed_run(scheduler)
+    end = step("end", "${steps.each.result[1] + steps.reads.result + input.more}", "reads", "each")
+    corrected = flow(end, reads, step("b", "B"), each | {"timeout_s": 99}, input={"more": {"default": "?"}})
+    await scheduler.publish(corrected)
+    calls.clear()
+    await run.retry(latest=True)
+    assert (await run.result(60), calls) == ({"end": "yB!?"}, ["B", "B!", "yB!?"])
+    view, published = await run.status(), await scheduler.published("flow")
+    assert (view.version, view.input) == (published.versions[1].version, {"more": "?"})
+
+
+async def test_the_latest_version_must_be_published_and_take_the_runs_input(scheduler):
+    run = await failed_run(scheduler, flow(step("a", "bad")))
+    with pytest.raises(errors.UnknownWorkflow, match="publish the corrected definition"):
+        await run.retry(latest=True)
+    await scheduler.publish(flow(step("a", "a"), input={"needed": {}}))
+    with pytest.raises(errors.InvalidInput, match="needed"):
+        await run.retry(latest=True)
+    assert (await run.status()).tries == 0
+
+
+async def test_every_retry_of_a_parent_keeps_the_finished_steps_of_its_descendants(scheduler, calls, broken):
+    await scheduler.publish(flow(step("a", "inner"), step("b", "bad", "a"), name="inner"))
+    await scheduler.publish(
+        flow(step("a", "middle"), {"id": "c", "workflow": "inner", "depends_on": ["a"]}, name="middle")
+    )
+    await scheduler.publish(flow({"id": "c", "workflow": "middle", "foreach": "[1]"}))
+    run = await failed_run(scheduler)
+    await run.retry()
+    assert (await run.wait(60)).state == "failed"
+    broken.clear()
+    await run.retry()
+    assert (await run.result(60), calls) == ({"c": [{"c": {"b": "bad"}}]}, ["middle", "inner", "bad", "bad", "bad"])
+    await run.retry(from_step="c")
+    await run.result(60)
+    assert calls[5:] == ["middle", "inner", "bad"]
+
+
+async def test_a_new_child_repeats_the_steps_whose_definition_or_input_has_changed(scheduler, calls):
+    def child(last):
+        steps = step("a", "a"), step("b", "${input.text}", "a"), step("c", last, "b")
+        return flow(*steps, name="child", input={"text": {}})
+
+    def parent(text):
+        return flow({"id": "c", "workflow": "child", "args": {"text": text}})
+
+    await scheduler.publish(child("bad"))
+    await scheduler.publish(parent("old"))
+    run = await failed_run(scheduler)
+    await scheduler.publish(child("good"))
+    await scheduler.publish(parent("new"))
+    await run.retry(latest=True)
+    await run.result(60)
+    assert calls == ["a", "old", "bad", "new", "good"]
