@@ -36,4 +36,4 @@ def test_a_pattern_is_expanded_and_a_new_file_needs_no_overwrite(windows, servic
     with (windows.folder / "all.csv").open(encoding="utf-8-sig", newline="") as file:
         rows = [(row["source_file"], row["result"]) for row in csv.DictReader(file)]
     assert rows == [("2026-01.csv", "A"), ("2026-02.csv", "B")]
-    assert service.prompts == ["b", "a"]
+    assert service.prompts == ["a", "b"]
