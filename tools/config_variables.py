@@ -17,6 +17,7 @@ VARIABLES = {
     "WSAIOS_FAILPOINT WSAIOS_FAILPOINT_TRACE": "For crash tests only: where the process exits on purpose.",
     "OPENAI_API_KEY OPENAI_BASE_URL": "The default key and server of models with the backend `openai`.",
     "ANTHROPIC_API_KEY ANTHROPIC_BASE_URL": "The default key and server of models with the backend `anthropic`.",
+    "SYSTEM_ONE_API_KEY SYSTEM_ONE_BASE_URL": "The default key and server of models with the backend `system-one`.",
     "OTEL_EXPORTER_OTLP_ENDPOINT OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "Override `traces.endpoint`.",
     "OTEL_EXPORTER_OTLP_PROTOCOL": "Must be `http/protobuf`, if it is set.",
     "OTEL_TRACES_SAMPLER OTEL_TRACES_SAMPLER_ARG": "Which traces are recorded. They override `traces.sample_ratio`.",

@@ -24,7 +24,7 @@ def list_(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
             print_json([plain(each) for each in found])
             return
         rows = [(each.name, each.backend, each.runs_on, each.price or "none") for each in found]
-        others = "these need no declaration: openai:NAME, anthropic:NAME, hf:NAME_OR_FOLDER"
+        others = "these need no declaration: openai:NAME, anthropic:NAME, system-one:NAME, hf:NAME_OR_FOLDER"
         print_lines([*table(("model", "backend", "runs on", "price"), rows), others])
 
 

@@ -19,7 +19,8 @@ from wsaios.scheduler.planning.model_inputs import check_params
 
 OPENAI: Final = "openai"
 ANTHROPIC: Final = "anthropic"
-ON_SERVER: Final = (OPENAI, ANTHROPIC)
+SYSTEM_ONE: Final = "system-one"
+ON_SERVER: Final = (OPENAI, ANTHROPIC, SYSTEM_ONE)
 """The backends that call a server. ``BACKEND:NAME`` names one of their models without a declaration."""
 TRANSFORMERS: Final = "transformers"
 LOCAL_FORM: Final = "hf:"
@@ -39,7 +40,7 @@ _ONLY_FOR: Final = {
     "device": (TRANSFORMERS,),
     "process": (_OWN_CLASS,),
 }
-_API_PATHS: Final = ("/chat/completions", "/completions", "/embeddings", "/v1/messages", "/v1/responses")
+_API_PATHS: Final = ("/chat/completions", "/completions", "/embeddings", "/v1/messages", "/v1/responses", "/systemone")
 _HEADER: Final = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 _OWN_HEADERS: Final = ("host", "content-length", "content-type", "transfer-encoding", "connection")
 
@@ -72,13 +73,14 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of one model. None selects the backend's default.
 
     Attributes:
-        backend: ``openai``, ``anthropic``, ``transformers``, or ``MODULE:CLASS``.
+        backend: ``openai``, ``anthropic``, ``system-one``, ``transformers``, or ``MODULE:CLASS``.
         model: The name that the server or the Hugging Face Hub knows it by, or its folder. By default the table's name.
         api: The kind of request. For a server the default is ``embeddings`` if `model` contains "embed", and otherwise
             ``chat``. For a local model it follows from the model's files.
-        base_url: The server's URL. By default ``OPENAI_BASE_URL`` or ``ANTHROPIC_BASE_URL``, or else the provider's
-            own.
-        api_key_env: The environment variable with the key. By default ``OPENAI_API_KEY`` or ``ANTHROPIC_API_KEY``.
+        base_url: The server's URL. By default ``OPENAI_BASE_URL``, ``ANTHROPIC_BASE_URL`` or ``SYSTEM_ONE_BASE_URL``,
+            or else the provider's own.
+        api_key_env: The environment variable with the key. By default ``OPENAI_API_KEY``, ``ANTHROPIC_API_KEY`` or
+            ``SYSTEM_ONE_API_KEY``.
         system: The system text of tasks that give none.
         params: Request parameters for every task, such as ``temperature``.
         running: The most concurrent calls. By default 32 for a server, and otherwise `pool_size`.
@@ -191,6 +193,11 @@ def model_config(path: str, table: object) -> ModelConfig:
     return config
 
 
+def backend_in(name: str) -> str | None:
+    """Return the backend in a name such as ``anthropic:NAME``; None if it has no such prefix."""
+    return next((backend for backend in ON_SERVER if name.startswith(f"{backend}:")), None)
+
+
 def with_backend(name: str, table: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return a model's settings with the backend that a name such as ``anthropic:NAME`` implies, unless they have one.
 
@@ -201,7 +208,7 @@ def with_backend(name: str, table: Mapping[str, Any]) -> Mapping[str, Any]:
     endpoints = table.get("endpoints")
     endpoints = endpoints if isinstance(endpoints, list | tuple) else ()
     names = [table.get("model"), *(each.get("model") for each in endpoints if isinstance(each, Mapping)), name]
-    backend = next((kind for each in names for kind in ON_SERVER if str(each).startswith(f"{kind}:")), None)
+    backend = next(filter(None, (backend_in(str(each)) for each in names)), None)
     if backend is None:
         return table
 
@@ -257,6 +264,8 @@ def _endpoint(path: str, table: object) -> EndpointConfig:
 def _check_schema(path: str, config: ModelConfig) -> None:
     if config.api == "embeddings" and config.schema is not None:
         raise InvalidInput(path, "an embedding model takes no schema")
+    if config.backend == SYSTEM_ONE and config.schema is not None:
+        raise InvalidInput(path, "a decision model takes no schema; give the batch labels")
     if isinstance(config.schema, dict):
         check_schema(path, config.schema)
 
@@ -284,12 +293,16 @@ def _check_header(path: str, name: str) -> None:
 def _check_backend(path: str, config: ModelConfig, given: Mapping[str, object]) -> None:
     kind = _OWN_CLASS if _CLASS.fullmatch(config.backend) else config.backend
     if kind not in {*ON_SERVER, TRANSFORMERS, _OWN_CLASS}:
-        reason = f'must be "openai", "anthropic", "transformers" or "{_OWN_CLASS}", not {config.backend!r:.80}'
+        reason = (
+            f'must be "openai", "anthropic", "system-one", "transformers" or "{_OWN_CLASS}", not {config.backend!r:.80}'
+        )
         raise InvalidInput(key_path(path, "backend"), reason)
-    if kind == ANTHROPIC and any(each.online_model for each in config.endpoints):
+    if kind != OPENAI and kind in ON_SERVER and any(each.online_model for each in config.endpoints):
         raise InvalidInput(key_path(path, "endpoints"), "online_model applies only to the openai backend")
     if kind == ANTHROPIC and config.api not in {None, "chat"}:
         raise InvalidInput(key_path(path, "api"), 'must be "chat", because Anthropic has no other API')
+    if kind == SYSTEM_ONE and config.api not in {None, "chat"}:
+        raise InvalidInput(key_path(path, "api"), "a decision model has only one API; leave this out")
     if kind in ON_SERVER and config.options:
         raise InvalidInput(key_path(path, "options"), "applies only to a local model; request parameters go in params")
     for key, kinds in _ONLY_FOR.items():

@@ -53,7 +53,7 @@ class Backend(ABC):
         text_only: Whether it is known that the model cannot read attachments.
         limits_answers: Whether every request gets a limit on its output tokens, even if the user gives none.
         needs_caller: Whether every request reads `current_caller`, and not only those to the Responses API.
-        chat_model: As in `ModelSpec`.
+        chat_model, max_labels: As in `ModelSpec`.
         user_code: Whether the answers depend on code of the user's, of which `revision` covers only the file.
         found: Whether the model has been looked up, so that `api` needs no network.
         endpoints: The model's servers, with its defaults applied.
@@ -70,6 +70,7 @@ class Backend(ABC):
     limits_answers = False
     needs_caller = False
     chat_model = ""
+    max_labels = 0
     user_code = False
     found = True
     endpoints: Sequence[EndpointConfig] = ()

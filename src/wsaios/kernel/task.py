@@ -137,6 +137,7 @@ class ModelSpec(msgspec.Struct, frozen=True):
     `batch_api` says that the scheduler itself can send its rows to a provider's batch API, and `limits_answers` that
     its settings limit the length of every answer. `token_limits` has the parameters with which they do so.
     `chat_model` is ``BACKEND:NAME`` of the model whose request rules apply; it is empty unless a chat server answers.
+    `max_labels` is the most labels that a decision model takes, and 0 for any other model.
     """
 
     embeds: bool
@@ -147,6 +148,7 @@ class ModelSpec(msgspec.Struct, frozen=True):
     system: str | None = None
     token_limits: dict[str, Any] = {}
     chat_model: str = ""
+    max_labels: int = 0
 
 
 class HandlerSpec(msgspec.Struct, frozen=True):

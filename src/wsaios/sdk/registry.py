@@ -325,8 +325,8 @@ def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
         batch_api = model.backend.batch_api and not on_workers
         limits = {name: limit for name in ANSWER_LIMITS if (limit := model.config.params.get(name))}
         limited = model.backend.limits_answers or bool(limits) or model.embeds
-        system, chat_model = model.config.system, model.backend.chat_model
-        return ModelSpec(model.embeds, schema, unsupported, batch_api, limited, system, limits, chat_model)
+        system, chat_model, max_labels = model.config.system, model.backend.chat_model, model.backend.max_labels
+        return ModelSpec(model.embeds, schema, unsupported, batch_api, limited, system, limits, chat_model, max_labels)
     return ModelSpec(embeds=True) if handler.name == MODEL + MINILM else None
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from wsaios.config.models import ANTHROPIC, OPENAI
+from wsaios.config.models import ANTHROPIC, OPENAI, SYSTEM_ONE
 
 
 class Provider(NamedTuple):
@@ -28,4 +28,5 @@ PROVIDERS: Final = {
     ANTHROPIC: Provider(
         "api.anthropic.com", "ANTHROPIC_BASE_URL", "ANTHROPIC_API_KEY", "x-api-key", {"anthropic-version": "2023-06-01"}
     ),
+    SYSTEM_ONE: Provider("api.typesafe.ai", "SYSTEM_ONE_BASE_URL", "SYSTEM_ONE_API_KEY", "authorization", {}),
 }

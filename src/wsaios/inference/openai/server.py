@@ -10,7 +10,7 @@ from urllib.parse import quote, urlsplit
 
 import msgspec
 
-from wsaios.config.models import ANTHROPIC, EndpointConfig, ModelConfig, check_base_url
+from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig, check_base_url
 from wsaios.config.secrets import add_secrets
 from wsaios.inference.backend import KeyFunction
 from wsaios.inference.openai.api_key import ApiKey, GivenKey, credentials_of, public_url, read_variable
@@ -56,7 +56,7 @@ def endpoints_of(name: str, config: ModelConfig) -> list[EndpointConfig]:
     return [
         msgspec.structs.replace(
             each,
-            base_url=_with_version(each.base_url) if config.backend == ANTHROPIC else each.base_url,
+            base_url=each.base_url if config.backend == OPENAI else _with_version(each.base_url),
             model=each.model or config.model or name,
             online_model=each.online_model or (None if each.model else config.online_model),
             api_key_env=each.api_key_env or (None if each.api_key_file else config.api_key_env),
@@ -95,7 +95,7 @@ def server_of(
 
 
 def _with_version(base_url: str) -> str:
-    """Return a base URL that ends in ``/v1``. Anthropic's own clients take it without."""
+    """Return a base URL that ends in ``/v1``. The clients of Anthropic and TypeSafe take it without."""
     base, mark, query = base_url.partition("?")
     return f"{base.rstrip('/').removesuffix('/v1')}/v1{mark}{query}"
 

@@ -32,6 +32,7 @@ from wsaios.kernel.ports.span import Emit
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.planning.credentials import misplaced
+from wsaios.scheduler.planning.decision_models import check_decision_input
 from wsaios.scheduler.planning.model_inputs import model_input
 
 _MAX_WARNINGS: Final = 10
@@ -111,6 +112,8 @@ class ServedModel:
             given = request_input(row, system=config.system, params=params)
         else:
             given = model_input(row, embeds=self.embeds, system=config.system, params=params, schema=config.schema)
+        if self.backend.max_labels:
+            check_decision_input(self.name, given, self.backend.max_labels)
         self.warn_of_misplaced(given.params)
         return given
 
@@ -170,7 +173,8 @@ class ServedModel:
     def _with_formats(self, call: Call) -> Call:
         """Return a call that adds what whole requests and schemas need."""
         if self.backend.remote:
-            call = call if self.backend.api == "completions" else partial(self._formats.ask, call)
+            has_formats = self.backend.api != "completions" and not self.backend.max_labels
+            call = partial(self._formats.ask, call) if has_formats else call
         else:
             call = partial(answer_requests, call=call, model=self.name, embeds=self.embeds)
         return Structured(call, self.config.schema_retries)

@@ -18,9 +18,11 @@ from wsaios.config.models import (
     LOCAL_FORM,
     ON_SERVER,
     OPENAI,
+    SYSTEM_ONE,
     TRANSFORMERS,
     EndpointConfig,
     ModelConfig,
+    backend_in,
     model_config,
     name_on_server,
     with_backend,
@@ -43,6 +45,7 @@ from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import cache_scope
 from wsaios.inference.serving.pricing import own_price, provider_price, why_unpriced
 from wsaios.inference.serving.stored_responses import StoredResponses
+from wsaios.inference.system_one.model import SystemOneModel
 from wsaios.inference.weights import MINILM
 from wsaios.kernel.errors import InvalidInput, UnknownModel
 from wsaios.kernel.ports.log import Log
@@ -50,13 +53,13 @@ from wsaios.kernel.prices import format_price
 from wsaios.scheduler.api.records import Records
 
 _Keyed = TypeVar("_Keyed", ModelConfig, EndpointConfig)
-_ANTHROPIC_FORM: Final = f"{ANTHROPIC}:"
-_SHORT_FORMS: Final = (f"{OPENAI}:", _ANTHROPIC_FORM, LOCAL_FORM)
+_SERVER_BACKENDS: Final = {OPENAI: OpenAiModel, ANTHROPIC: AnthropicModel, SYSTEM_ONE: SystemOneModel}
+_SHORT_FORMS: Final = (*(f"{backend}:" for backend in ON_SERVER), LOCAL_FORM)
 _IDLE_POLL_S: Final = 0.2
 
 
 def is_short_form(name: str) -> bool:
-    """Return whether a model's name has the form ``openai:NAME``, ``anthropic:NAME`` or ``hf:NAME``."""
+    """Return whether a model's name has a form such as ``openai:NAME`` or ``hf:NAME``."""
     return any(name.startswith(form) and name != form for form in _SHORT_FORMS)
 
 
@@ -83,8 +86,8 @@ def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple
     """
     if backend in (None, OPENAI) and name.startswith(LOCAL_FORM):
         backend, options = TRANSFORMERS, {"model": _local_name(name), **options}
-    if backend == OPENAI and name.startswith(_ANTHROPIC_FORM):
-        backend = ANTHROPIC
+    if backend == OPENAI:
+        backend = backend_in(name) or OPENAI
     options = dict(with_backend(name, options) if backend is None else options)
     if backend is None:
         backend = options.pop("backend", OPENAI)
@@ -253,7 +256,7 @@ class Models:
             bare = server and name not in {"", MINILM, *_SHORT_FORMS}
             if not (bare or is_served(name, self.config.models)):
                 return None
-            config = ModelConfig(backend=ANTHROPIC if name.startswith(_ANTHROPIC_FORM) else OPENAI, base_url=base_url)
+            config = ModelConfig(backend=backend_in(name) or OPENAI, base_url=base_url)
         config = msgspec.structs.replace(config, running=running or config.running, **settings)
         return self.add(name, config, self.sources.get(name))
 
@@ -291,7 +294,7 @@ class Models:
 
     def _backend(self, name: str, config: ModelConfig, source: object) -> Backend:
         if config.backend in ON_SERVER:
-            kind = AnthropicModel if config.backend == ANTHROPIC else OpenAiModel
+            kind = _SERVER_BACKENDS[config.backend]
             key_function = cast("KeyFunction | None", source)
             return kind(name_on_server(name, config.backend), config, self._log.warning, cause_of, key_function)
         if config.backend == TRANSFORMERS:

@@ -15,6 +15,7 @@ from wsaios.kernel.reuse import AWAITED_JOBS, PAYS_AGAIN, REUSED
 from wsaios.kernel.stage import Meta, Stage
 from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
 from wsaios.scheduler.planning.cascade_options import cascade_fields
+from wsaios.scheduler.planning.decision_models import check_decision_options
 from wsaios.scheduler.planning.provider_batch_options import check_provider_batch
 
 Specs = Callable[[str], HandlerSpec | None]
@@ -79,6 +80,7 @@ def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[St
     embeds = first is not None and first.model is not None and first.model.embeds
     _check_model_options(fields, handler, first)
     check_multi_label(fields)
+    check_decision_options(fields, handlers, specs)
     if fields.get("reuse"):
         _check_reuse(handlers, specs)
         if handlers[1:] and handler.startswith(MODEL):

@@ -9,6 +9,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.scheduler.planning.calls import seconds
+from wsaios.scheduler.planning.decision_models import max_labels_of
 
 ANSWER_LIMITS: Final = ("max_tokens", "max_completion_tokens")
 """The parameters that limit the length of an answer."""
@@ -31,6 +32,8 @@ def why_no_batch_api(handler: str, spec: HandlerSpec | None) -> str:
     """Return why a handler's rows cannot go to a provider's batch API; empty if they can, or if that is not known."""
     if not handler.startswith(MODEL):
         return f"applies only to a model, and {handler} is not one"
+    if max_labels_of(spec):
+        return f"{handler.removeprefix(MODEL)} is a decision model, which no batch API takes"
     if spec is not None and (spec.model is None or not spec.model.batch_api):
         return f"needs a model on a server that the scheduler calls itself; {handler} is local, or runs on workers"
     return ""

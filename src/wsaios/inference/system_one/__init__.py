@@ -1,0 +1,1 @@
+"""The backend for decision models, which speak the System One protocol."""
