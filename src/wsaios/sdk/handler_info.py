@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NotRequired, TypedDict
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.config.models import ModelConfig
+from wsaios.config.models import SYSTEM_ONE, ModelConfig
 from wsaios.engines.invoke.annotations import arguments_taken
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.engines.invoke.context import Context
@@ -18,6 +18,7 @@ from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import UnknownHandler
 from wsaios.kernel.reuse import split_serving
 from wsaios.kernel.task import MODEL, ModelSpec
+from wsaios.scheduler.planning.decision_models import max_labels_of
 from wsaios.sdk.argument_types import annotation_of, named_types, types_in_schema
 from wsaios.sdk.registry import Registry
 
@@ -50,6 +51,8 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
         "params": {_LIMIT: config.params[_LIMIT]} if _LIMIT in config.params else {},
         "price": None if spec.unpriced else {"input": 0.0},
     }
+    if max_labels_of(spec):
+        settings["backend"] = SYSTEM_ONE
     if served is None and offer is not None and offer.info is not None and offer.info.model is not None:
         settings["params"] = offer.info.model.get("params", {})
     # The revision of a user's class covers only its file, and neither a notebook's cell nor an instance's attributes.

@@ -101,6 +101,7 @@ def test_a_conversation_is_the_state_and_the_probabilities_are_logprobs(service)
     assert [(each["token"], math.exp(each["logprob"])) for each in token["top_logprobs"]] == [("odd", 1), ("even", 0)]
 
 
+@pytest.mark.slow
 def test_as_the_cheap_model_it_is_ranked_by_its_probabilities_despite_ties(service):
     def decide(state, _labels):
         return ("even", 0.55) if int(state.split()[1]) % 5 == 0 else (kind(state), 0.99)
@@ -111,6 +112,13 @@ def test_as_the_cheap_model_it_is_ranked_by_its_probabilities_despite_ties(servi
     assert (len(service.decisions), len(service.prompts)) == (200, 200 - len(kept))
     assert len(kept) >= 50
     assert sum(row["result"] == each["kind"] for row, each in zip(found, rows(200), strict=True)) >= 190
+
+
+@pytest.mark.slow
+def test_it_answers_online_before_a_model_whose_rows_go_to_a_batch_api(service, gpt):
+    options = {"model": "gpt-6-luna", "cheap_model": JEV, "provider_batch": True, "labels": ["positive", "negative"]}
+    found = wsaios.map([{"text": f"great {each}"} for each in range(8)], **ASKED | options)
+    assert ({row["result"] for row in found}, len(service.decisions)) == ({"positive"}, 8)
 
 
 @pytest.mark.slow
@@ -164,8 +172,10 @@ def test_map_refuses_what_it_cannot_do_before_any_call(service, role):
     for words, options in refused.items():
         with pytest.raises(InvalidInput, match=f"jev is a decision model, .*{words}"):
             wsaios.map([{"text": "a", "photo": "photo.png"}], **role, **ASKED | options)
-    with pytest.raises((InvalidInput, InputError), match="reads only text"):
+    with pytest.raises(InputError, match="reads only text"):
         wsaios.map([{"prompt": "a"}, {"messages": IMAGE}], **role, labels=LABELS)
+    with pytest.raises(InputError, match=r"row 2.*has no parameter 'max_tokens'"):
+        wsaios.map([{"prompt": "a"}, {"prompt": "b", "max_tokens": 5}], **role, labels=LABELS)
     assert service.requests == []
 
 

@@ -31,7 +31,7 @@ def test_a_file_with_a_byte_order_mark_is_read(tmp_path):
         ("[models.chat]\nbaseurl = 1", "models.chat.baseurl", "did you mean base_url?"),
         ("[models.chat]\nmodel = 4", "models.chat.model", "expected `str`, got `int`"),
         ('[models.chat]\napi = "chats"', "models.chat.api", "must be one of chat, completions, embeddings"),
-        ('[models.chat]\nbackend = "vllm"', "models.chat.backend", 'must be "openai", "anthropic", "transformers" or'),
+        ('[models.chat]\nbackend = "vllm"', "models.chat.backend", 'must be "openai", "anthropic", "system-one"'),
         (f'[models.chat]\nbackend = "a:B"\n{URL}', "models.chat.base_url", "only to the openai or anthropic"),
         ("[models.chat]\noptions.size = 1", "models.chat.options", "only to a local model"),
         ('[models.chat]\napi_key = "sk-secret"', "models.chat.api_key", "api_key_env"),

@@ -8,6 +8,7 @@ from wsaios.kernel.message import option
 from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.scheduler.planning.labels import is_multi_label, labels_in
+from wsaios.scheduler.planning.model_inputs import model_input
 
 _PARAMS: Final = ("logprobs", "top_logprobs")
 """The parameters that ask for the probabilities, which come with every answer."""
@@ -50,6 +51,12 @@ def check_decision_params(field: str, model: str, params: Mapping[str, Any], hin
             raise refusal(field, model, f"has no parameter {name!r:.80}{hint}")
     if type(top := params.get("top_logprobs") or 0) is not int or top < 0:
         raise InvalidInput(field, f"top_logprobs must be a number of labels, not {top!r:.80}")
+
+
+def check_decision_row(arguments: Mapping[str, Any], max_labels: Mapping[str, int]) -> None:
+    """Raise `InvalidInput` unless a row's arguments suit each decision model in `max_labels`, which is by name."""
+    for model, most in max_labels.items():
+        check_decision_input(model, model_input(arguments, embeds=False, system=None, params={}), most)
 
 
 def check_decision_input(model: str, given: ModelInput, max_labels: int) -> None:

@@ -14,7 +14,7 @@ from wsaios.scheduler.planning.batch_definitions import Specs, new_definition
 from wsaios.scheduler.planning.batch_options import split_options
 from wsaios.scheduler.planning.calls import stages_of
 from wsaios.scheduler.planning.chains import Chain
-from wsaios.scheduler.planning.decision_models import check_decision_input, max_labels_of
+from wsaios.scheduler.planning.decision_models import check_decision_row, max_labels_of
 from wsaios.scheduler.planning.model_inputs import model_input
 from wsaios.scheduler.planning.provider_batch_options import check_url
 from wsaios.scheduler.planning.rendering import ARGUMENTS, render_row, stage_columns, why_unreadable
@@ -32,7 +32,7 @@ class RowCheck:
         self._handler, self._spec = handlers[0], specs(handlers[0])
         self._max_bytes = max_bytes
         asked = filter(None, (handlers[0], definition.cheap_handler))
-        self._decision_models = {name: most for name in asked if (most := max_labels_of(specs(name)))}
+        self._max_labels = {name: most for name in asked if (most := max_labels_of(specs(name)))}
         self._chain = Chain(option("then"), handlers, specs, definition.then_prompts)
         self._placeholders = stage_columns(definition.then_prompts.values())
         self._ids: dict[str | int, int] = {}
@@ -60,8 +60,8 @@ class RowCheck:
             check_names(arguments, spec)
             if spec.model is not None and not templated and arguments.keys() != {"url", "body"}:
                 model_input(arguments, embeds=spec.model.embeds, system=None, params={})
-        for name, most in () if templated else self._decision_models.items():
-            check_decision_input(name, model_input(arguments, embeds=False, system=None, params={}), most)
+        if not templated:
+            check_decision_row(arguments, self._max_labels)
         return arguments
 
     def _check_id(self, column: str, value: object) -> None:

@@ -25,7 +25,6 @@ from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS
 from wsaios.scheduler.planning.calls import stages_of
 from wsaios.scheduler.planning.cascade_options import WHOLE_REQUEST
 from wsaios.scheduler.planning.credentials import KEY_ADVICE
-from wsaios.scheduler.planning.decision_models import max_labels_of, refusal
 from wsaios.scheduler.planning.limits import of_handler, rate_of
 from wsaios.scheduler.planning.provider_batch_options import check_url
 from wsaios.scheduler.service.learning.service import require_classifier
@@ -127,9 +126,6 @@ def check_definition(request: BatchRequest, registry: Registry, prompts: Prompts
         raise
     for name in request.cheap_handlers:
         require_classifier(spec_of(name))
-    for name in (request.callee, *request.cheap_handlers) if request.attach else ():
-        if max_labels_of(spec_of(name)):
-            raise refusal(option("attach"), name, "reads only text")
     if prompts is not None and prompts.lines is not None:
         if request.provider_batch:
             check_url(prompts.lines.url)

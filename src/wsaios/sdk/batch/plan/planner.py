@@ -469,8 +469,9 @@ def with_request_lines(
 
 def _prompts(request: BatchRequest, models: Models, lines: RequestLines | None) -> Prompts | None:
     if request.model is not None:
-        model = models.served.get(request.model)
-        return prompts_of(request, model, attaches=bool(request.attach), mapped=bool(request.mapping), lines=lines)
+        model, cheap = models.served.get(request.model), models.served.get(request.cheap_model or "")
+        attaches, mapped = bool(request.attach), bool(request.mapping)
+        return prompts_of(request, model, attaches=attaches, mapped=mapped, lines=lines, cheap=cheap)
     if request.attach:
         raise no_effect("attach", f"applies only to a model, and {request.callee} is not one")
     return None

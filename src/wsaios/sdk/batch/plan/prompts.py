@@ -8,6 +8,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.scheduler.planning.batch_options import BatchOptions
+from wsaios.scheduler.planning.decision_models import refusal
 from wsaios.scheduler.planning.labels import check_labels
 from wsaios.scheduler.planning.template import Template
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines
@@ -20,10 +21,12 @@ def prompts_of(
     attaches: bool = False,
     mapped: bool = False,
     lines: RequestLines | None = None,
+    cheap: ServedModel | None = None,
 ) -> Prompts | None:
     """Return how rows become arguments for `model`, which is None for a built-in one; None to pass them unchanged.
 
     `options` have been validated. `attaches` says that rows have attachments, and `mapped` that columns are mapped.
+    `cheap` is the cheap model, if the batch has one that is not built in.
 
     Raises:
         InvalidInput: names the option that is invalid or does not apply to this model.
@@ -56,7 +59,10 @@ def prompts_of(
         return None if template is None else Prompts(embeds=True, template=template)
     if attaches and model.backend.text_only:
         raise no_effect("attach", "a local Hugging Face model reads only text; use a model on a server")
+    max_labels = {each.name: each.backend.max_labels for each in (model, cheap) if each and each.backend.max_labels}
+    if attaches and max_labels:
+        raise refusal(option("attach"), min(max_labels), "reads only text")
     model.backend.check_params(option("params"), shared.get("params", {}))
     # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
     limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"
-    return Prompts(embeds, template, shared, lines, limit)
+    return Prompts(embeds, template, shared, lines, limit, max_labels=max_labels)

@@ -11,6 +11,7 @@ from wsaios.inference.formats.batch_lines import parse_line
 from wsaios.inference.formats.requests import CHAT, is_request
 from wsaios.kernel.errors import InputError, InvalidInput, MissingColumn
 from wsaios.kernel.message import option
+from wsaios.scheduler.planning.decision_models import check_decision_row
 from wsaios.scheduler.planning.labels import labels_in
 from wsaios.scheduler.planning.model_inputs import (
     TOKEN_LIMITS,
@@ -63,6 +64,7 @@ class Prompts(msgspec.Struct, frozen=True):
         lines: set if each row is a whole request. The `params` in `shared` then override those of its body.
         token_limit: the parameter that gets the column `max_tokens`.
         task_rows: whether a row may also have a task's other arguments: `params` and `schema`, or `url` and `body`.
+        max_labels: the most labels of each decision model that gets the rows, by name.
     """
 
     embeds: bool
@@ -71,6 +73,7 @@ class Prompts(msgspec.Struct, frozen=True):
     lines: RequestLines | None = None
     token_limit: str = "max_tokens"  # noqa: S105  # not a password
     task_rows: bool = False
+    max_labels: dict[str, int] = {}
 
     @property
     def accepted(self) -> frozenset[str]:
@@ -125,6 +128,7 @@ class Prompts(msgspec.Struct, frozen=True):
         if not self.embeds:
             _note_last_turn(arguments.get("messages"), row, note)
             self._add_columns(arguments, row, note, decimal_comma=decimal_comma)
+            self._check_decision(arguments, row, source)
         return arguments
 
     def note_unmapped(self, row: Row, mapped: Row, used: set[str], findings: Findings) -> None:
@@ -133,6 +137,12 @@ class Prompts(msgspec.Struct, frozen=True):
             if column not in used and name not in mapped.values and not _is_empty(row.values[column]):
                 reason = _NOT_SENT.get(name) or "only mapped columns are; to send it, add " + _mapping(name, column)
                 findings.add(f"unsent {name}", f"the column {column!r} is not sent: " + reason)
+
+    def _check_decision(self, arguments: dict[str, Any], row: Row, source: str) -> None:
+        try:
+            check_decision_row(arguments, self.max_labels)
+        except InvalidInput as error:
+            raise InputError(source, row.place, error.reason) from None
 
     def _input(self, row: Row, source: str) -> dict[str, Any]:
         values, main = row.values, "text" if self.embeds else "prompt"
