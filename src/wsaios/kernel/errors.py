@@ -121,6 +121,12 @@ class InvalidInput(CallerError, ValueError):
         error.row = number
         return error
 
+    def followed_by(self, text: str) -> InvalidInput:
+        """Return this error with more text at its end. It keeps the options that it names."""
+        error = InvalidInput(self.field, self.reason + text, code=self.code)
+        error._parts = self._parts and (*self._parts, text)
+        return error
+
 
 class InputError(InvalidInput):
     """An input file has an error; `where` gives its location in `source`."""

@@ -103,3 +103,11 @@ def test_a_refusal_promises_reuse_only_if_the_ledger_has_answers(service, change
         not service.prompts,
         bool(service.prompts),
     )
+
+
+def test_a_refusal_names_the_flags_of_the_command_line():
+    run()
+    edit()
+    refused = run("--param", "seed=1", status=2)
+    assert "name another --out" in refused
+    assert "add --overwrite" in refused

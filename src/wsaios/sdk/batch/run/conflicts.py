@@ -119,7 +119,7 @@ class OutputGuard:
                 if self._plan.reuses:
                     has_answers = (found is not None and found.ended.get(State.SUCCEEDED)) or await self._answered()
                     cost = "; answers are reused either way" if has_answers else _NO_ANSWERS
-            raise InvalidInput(error.field, error.reason + cost) from None
+            raise error.followed_by(cost) from None
 
     async def _check_files(self, batch: Batch | None, *, compare: bool) -> None:
         plan, name = self._plan, "" if batch is None else encode(batch.id, "batch")
