@@ -137,6 +137,14 @@ async def test_waiting_client_has_its_own_parameters_passed_on(gpt):
         assert gpt.refusals == ["max_tokens", "temperature"]
 
 
+async def test_responses_request_gets_fitting_defaults_and_a_fitting_translation(gpt):
+    request = {"url": "/v1/responses", "body": {"input": "great", "max_output_tokens": 30}}
+    await ask(request, model=LUNA, params={"temperature": 0})
+    native, translated = (each.body for each in gpt.requests)
+    assert (native["max_output_tokens"], native["reasoning"]) == (30, {"effort": "none"})
+    assert (translated["max_completion_tokens"], translated["reasoning_effort"]) == (30, "none")
+
+
 async def test_shutdown_is_mentioned_once(service, warnings, monkeypatch):
     monkeypatch.setitem(shutdowns.SHUTDOWNS, "old", shutdowns.Shutdown("Acme", date(2020, 1, 2), "new"))
     assert await ask("France", "Peru", model="old", base_url=service.url) == ["Paris", "Lima"]

@@ -6,6 +6,7 @@ import pytest
 
 import wsaios
 from tests.integration.models.test_request_rules import GUIDE, LUNA, MOODS, ask, label
+from tests.servers.gpt_service import refusal
 from wsaios.inference.formats.instruction import instruction_first
 from wsaios.kernel.batch_definition import label_schema
 from wsaios.scheduler.planning.json_schema import instruction_for, with_instruction
@@ -32,6 +33,17 @@ def test_shared_text_is_written_once_and_then_read(gpt, options):
     tokens = gpt.input_tokens
     assert tokens["read"] == 18 * tokens["written"]
     assert gpt.share_paid < 0.25
+
+
+def test_deployment_gets_breakpoints_once_it_has_billed_a_cache_write(gpt):
+    assert label("production", 30, prompt=GUIDE + "Mood of: {review}", params={"max_tokens": 99}) == MOODS * 15
+    assert gpt.share_paid < 0.25
+
+
+def test_deployment_that_bills_writes_but_refuses_breakpoints_is_asked_once(gpt):
+    gpt.script = lambda request: "prompt_cache_options" in request.body and refusal("prompt_cache_options")
+    assert label("production", prompt=GUIDE + "Mood of: {review}") == MOODS * 3
+    assert gpt.refusals == ["prompt_cache_options"]
 
 
 @pytest.mark.slow

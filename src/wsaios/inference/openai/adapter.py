@@ -27,6 +27,7 @@ from wsaios.inference.openai.failover import Warn
 from wsaios.inference.openai.server import AZURE_URL, Server, for_online_calls
 from wsaios.inference.shared_starts import Marker, SharedStarts, awaited_prefix
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.model import ModelOutput
 
 T = TypeVar("T")
 Body = dict[str, Any]
@@ -55,6 +56,7 @@ class Adapter:
         self._say = say
         self._starts = SharedStarts(expects_system=False)
         self._accepted: frozenset[str] = frozenset()
+        self._may_need_breakpoints = not self._translated and rules_of(self._model) is UNKNOWN
         on_azure = re.search(AZURE_URL, endpoint.base_url) is not None
         self._shutdown = shutdown_warning(self._model, datetime.now(UTC).date(), on_azure=on_azure)
         self.rules = UNKNOWN if self._translated else rules_of(self._model)
@@ -111,6 +113,9 @@ class Adapter:
             else:
                 if rules is not first:
                     self.rules = rules
+                    self._may_need_breakpoints &= rules.breakpoints == first.breakpoints
+                if self._may_need_breakpoints and _was_written_unasked(body, result):
+                    self.rules = self.rules._replace(breakpoints=True)
                 self._accepted |= prepared.added
                 self.report(prepared)
                 return result
@@ -136,11 +141,20 @@ class Adapter:
 
     def with_fitting_defaults(self, body: Body) -> Body:
         """Return a client's own request, in which only the model's default parameters follow the rules."""
-        ours = {name: value for name, value in self._defaults.items() if name in body and body[name] == value}
+        ours = self._defaults_in(body)
         if not ours or "messages" not in body:
             return body
         effort = {EFFORT: body[EFFORT]} if EFFORT in body else {}
         return {name: body[name] for name in body if name not in ours} | apply_rules(ours | effort, self.rules)
+
+    def with_fitting_effort(self, body: Body) -> Body:
+        """Return a Responses request with reasoning turned off, if the model's default parameters need that."""
+        reasoning = body.get("reasoning") or {}
+        effort = apply_rules(self._defaults_in(body), self.rules).get(EFFORT)
+        return body | {"reasoning": reasoning | {"effort": effort}} if effort and not reasoning.get("effort") else body
+
+    def _defaults_in(self, body: Body) -> Body:
+        return {name: value for name, value in self._defaults.items() if name in body and body[name] == value}
 
 
 def explained(error: ApiError, rules: Rules, sent: Body) -> ApiError:
@@ -158,6 +172,11 @@ def outline_of(body: Body) -> Body:
 
 def _added(asked: Body, sent: Body) -> frozenset[str]:
     return frozenset(name for name in sent if asked.get(name) is None and sent[name] is not None)
+
+
+def _was_written_unasked(body: Body, result: object) -> bool:
+    """Return whether a request without a marker was billed for a cache write, as GPT-5.6 and later do."""
+    return isinstance(result, ModelOutput) and result.cache_write_tokens > 0 and "cache_control" not in str(body)
 
 
 def _same_form(body: Body, old: Rules, new: Rules) -> bool:

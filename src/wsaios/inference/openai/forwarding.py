@@ -4,6 +4,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from wsaios.inference.backend import OnChunk
+from wsaios.inference.formats.model_rules import Rules, apply_rules
 from wsaios.inference.formats.requests import RESPONSES
 from wsaios.inference.openai.adapter import Adapters
 from wsaios.inference.openai.answers import whole_response
@@ -37,9 +38,12 @@ class Forwarder:
         if given.request is None:
             raise TypeError("the input is not a whole request")
         send = self._post if on_chunk is None else partial(self._stream, on_chunk)
-        if given.request.url == RESPONSES:
-            return await self._responses.answer(send, given.request, given.params, server)
         url, body, adapter = given.request.url, given.request.body, self._adapters.of(server)
+        if url == RESPONSES:
+            # A translation to chat has to name the token limit as the model does.
+            params = apply_rules(given.params, Rules(token_limit=adapter.rules.token_limit))
+            request = ApiRequest(url, adapter.with_fitting_effort(body))
+            return await self._responses.answer(send, request, params, server)
         if given.at_most_once:
             return await send(ApiRequest(url, adapter.with_fitting_defaults(body)), server)
         return await adapter.send(lambda sent: send(ApiRequest(url, sent), server), body, whole=True)
