@@ -19,7 +19,7 @@ def flag_spelling(named: Option, given_as: Mapping[str, str] | None = None) -> s
     if value is None or value is True or (value == ANY_VALUE and key is None):
         return flag
     if key is not None:
-        return f"{flag} {key}={'N' if value == ANY_VALUE else _quoted(str(value))}"
+        return f"{flag} {_quoted(key)}={'N' if value == ANY_VALUE else _quoted(str(value))}"
     return f"{flag} {_quoted(str(value))}"
 
 

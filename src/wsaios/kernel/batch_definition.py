@@ -56,6 +56,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
             provider is too slow for are then sent online.
         cheap_model: The model that answers every row first. Its most confident answers are kept.
         agreement, confidence: With this confidence, at least this share of the answers equal the first model's.
+        recall: By label, the share of the first model's rows with it that get it, with the same confidence.
         expensive_handler: With a cheap model, the batch's first handler, whose system text and schema it gets too.
     """
 
@@ -81,6 +82,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     expensive_handler: str = ""
     labels: dict[str, str] | None = None
     multi_label: bool = False
+    recall: dict[str, float] | None = None
 
     @property
     def cheap_handler(self) -> str | None:

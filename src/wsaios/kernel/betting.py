@@ -1,6 +1,6 @@
 """The arithmetic of a "test by betting" (Waudby-Smith and Ramdas, arXiv 2010.09686).
 
-The hypothesis is that values between 0 and 1 have a mean of at most some limit. A notional wealth starts at 1, and part
+The hypothesis is that values of 0 or more have a mean of at most some limit. A notional wealth starts at 1, and part
 of it is staked on each value exceeding that limit. If the hypothesis is true, the wealth is not expected to grow. So it
 is rejected when the wealth reaches 1 / (1 − confidence), and that is valid whenever and however often one looks.
 """

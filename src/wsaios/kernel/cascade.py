@@ -1,10 +1,11 @@
 """What is stored about a cascade: a batch in which a cheap model answers first, and its confident answers are kept."""
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any, Final, Literal
 
 import msgspec
 
+from wsaios.kernel.message import joined, option
 from wsaios.kernel.usage import BILLION, Spend, format_money
 
 CASCADE: Final = "cascade"
@@ -13,7 +14,9 @@ AGREEMENT: Final = 0.95
 CONFIDENCE: Final = 0.9
 WAITS: Final = "waiting for its batch to choose between the cheap and the expensive model"
 Phase = Literal["starting", "pilot", "learning", "scoring", "sampling", "decided"]
-TrainingRole = Literal["", "reused", "random", "unsure"]
+TrainingRole = Literal["", "reused", "random", "unsure", "likely"]
+_SUGGESTED_RECALL: Final = 0.9
+_NAMED_LABELS: Final = 3
 
 
 class Place:
@@ -36,10 +39,12 @@ class CascadeRow(msgspec.Struct, array_like=True, gc=False):
         tokens, nanocost: What the cheap model has used for the row.
         error: Why the cheap model gave no answer with a score, if the cause may apply to all rows.
         training: Why a classifier is trained on the row; empty if it is not.
-        label: The expensive model's answer to such a row.
+        label: The expensive model's label, once it has given one.
         key: Decides the row's place in the random orders. It is a hash of what the row sends, so that a later batch
             draws the same rows. If it is 0, as in the batches of earlier releases, the row's id decides.
         answered: Whether an earlier batch has the expensive model's answer.
+        cheap_label: The cheap model's label, once the expensive model has given its own.
+        confirms: Whether the row went to the expensive model for its cheap label, and so is not part of the sample.
     """
 
     place: int = Place.HELD
@@ -54,6 +59,16 @@ class CascadeRow(msgspec.Struct, array_like=True, gc=False):
     label: str = ""
     key: int = 0
     answered: bool = False
+    cheap_label: str = ""
+    confirms: bool = False
+
+
+class RareLabel(msgspec.Struct, frozen=True):
+    """A label that `rows` rows have got, while the promised agreement allows `missing` more to have lost it."""
+
+    label: str
+    rows: int
+    missing: int
 
 
 class Cascade(msgspec.Struct):
@@ -76,6 +91,9 @@ class Cascade(msgspec.Struct):
         reused: The rows that take no part, because they have reused an answer of the expensive model.
         learns: Whether the cheap model gives vectors, from which a classifier learns the labels.
         trained: The rows that the expensive model has answered for that classifier.
+        confirmed: The rows that it has answered because their cheap label has a target for recall.
+        labels: The rows that have got each label for good. None without labels, or if an earlier release began it.
+        most_wrong: Once decided, how many kept answers the agreement allows to be wrong.
     """
 
     seed: int
@@ -98,6 +116,20 @@ class Cascade(msgspec.Struct):
     reused: int = 0
     learns: bool = False
     trained: int = 0
+    confirmed: int = 0
+    labels: dict[str, int] | None = None
+    most_wrong: int = 0
+
+    def count(self, label: str) -> None:
+        """Count a row's final label."""
+        if self.labels is not None and label in self.labels:
+            self.labels[label] += 1
+
+    def rare_labels(self, promised: Container[str]) -> list[RareLabel]:
+        """Return the labels that may have lost more rows than they have, rarest first, apart from those `promised`."""
+        missing = min(self.most_wrong, self.kept)
+        counts = sorted((self.labels or {}).items(), key=lambda each: each[1])
+        return [RareLabel(label, rows, missing) for label, rows in counts if rows < missing and label not in promised]
 
     def tokens_of(self, row: CascadeRow) -> int:
         """Return a row's weight in the estimate of the savings. Not every embedding model counts tokens."""
@@ -130,6 +162,9 @@ class CascadeView(msgspec.Struct, frozen=True):
         usd: Whether both amounts are known to be in US dollars.
         abandoned: Why the cheap model was not used after the pilot; otherwise empty.
         trained: If the cheap model is an embedding model, the rows whose answers its classifier has learned from.
+        recall: By label, the share of the expensive model's rows with that label that is promised to get it.
+        confirmed: The rows that the expensive model has answered because the cheap one gave them such a label.
+        rare_labels: Once the batch has finished, the other labels of which most rows may be lost, rarest first.
     """
 
     cheap_model: str
@@ -145,6 +180,9 @@ class CascadeView(msgspec.Struct, frozen=True):
     usd: bool = False
     abandoned: str = ""
     trained: int = 0
+    recall: dict[str, float] = {}
+    confirmed: int = 0
+    rare_labels: list[RareLabel] = []
 
 
 def cascade_of(meta: dict[str, Any]) -> Cascade | None:
@@ -165,17 +203,15 @@ def is_kept(row: CascadeRow | None) -> bool:
     return row is not None and row.place == Place.KEPT
 
 
-def view_of(cheap_model: str, agreement: float, confidence: float, cascade: Cascade | None) -> CascadeView:
-    """Return the public form of a cascade."""
+def view_of(promise: CascadeView, cascade: Cascade | None, *, finished: bool) -> CascadeView:
+    """Return the public form of a cascade. `promise` has only the batch's options."""
     if cascade is None:
-        return CascadeView(cheap_model, agreement, confidence)
+        return promise
     avoided = cascade.expensive_nanocost(cascade.kept_tokens)
     if not cascade.kept and (cascade.cheap_nanocost or cascade.online_nanocost):
         avoided = 0
-    return CascadeView(
-        cheap_model,
-        agreement,
-        confidence,
+    return msgspec.structs.replace(
+        promise,
         phase=cascade.phase,
         asked=cascade.asked,
         kept=cascade.kept,
@@ -186,6 +222,8 @@ def view_of(cheap_model: str, agreement: float, confidence: float, cascade: Casc
         usd=cascade.usd,
         abandoned=cascade.abandoned,
         trained=cascade.trained,
+        confirmed=cascade.confirmed,
+        rare_labels=cascade.rare_labels(promise.recall) if finished else [],
     )
 
 
@@ -204,6 +242,8 @@ def describe_cascade(view: CascadeView, rows: int) -> Iterator[str]:
         share = f"{view.kept:,} of {rows:,} rows, so {view.kept / rows:.0%} of the expensive calls were avoided"
         yield f"cheap model: {cheap} answered {share}"
         promise = f"at least {view.agreement * 100:g}% of all answers equal the expensive model's"
+        for label, recall in view.recall.items():
+            promise += f", and at least {recall * 100:g}% of the rows that it would call {label} have that label"
         yield f"guarantee: with a confidence of {view.confidence * 100:g}%, {promise}"
     elif not view.asked:
         yield f"cheap model: {cheap} was not needed"
@@ -211,14 +251,30 @@ def describe_cascade(view: CascadeView, rows: int) -> Iterator[str]:
     elif view.abandoned:
         tried = view.trained or view.asked
         yield f"cheap model: {cheap} was dropped after {tried:,} of {rows:,} rows, because {view.abandoned}"
+    elif view.recall:
+        yield f"cheap model: no answer of {cheap} was kept, because the sample could not show the recall and agreement"
     else:
         yield f"cheap model: no answer of {cheap} was kept, because the sample was too small or agreed too rarely"
     if view.trained and not view.abandoned:
         yield f"training: a classifier on its vectors learned from {view.trained:,} answers of the expensive model"
+    if view.confirmed:
+        yield f"recall: the expensive model checked {view.confirmed:,} of the rows called {' or '.join(view.recall)}"
     if view.sampled:
         agreed = f"{view.agreed:,} of {view.sampled:,} rows ({view.agreed / view.sampled:.0%})"
         yield f"sample: the two models agreed on {agreed}"
     yield _saving(view)
+
+
+def rare_label_warnings(view: CascadeView | None) -> Iterator[str]:
+    """Yield a warning if the promised agreement allows most rows of a label to be lost."""
+    if view is not None and (named := view.rare_labels[:_NAMED_LABELS]):
+        counts = ", ".join(f"{each.label} ({each.rows:,} found)" for each in named)
+        if more := len(view.rare_labels) - len(named):
+            counts += f" and {more:,} more"
+        which = "rare labels" if named[1:] else "rare label"
+        loss = f"an agreement of {view.agreement * 100:g}% allows up to {named[0].missing:,} rows to be missing"
+        fix = joined(" or ", (option("recall", _SUGGESTED_RECALL, key=each.label) for each in named))
+        yield f"{loss} from the {which} {counts}; to prevent that, add " + fix + " (answers are reused)"
 
 
 def _saving(view: CascadeView) -> str:

@@ -6,10 +6,14 @@ import msgspec
 
 
 class Prediction(NamedTuple):
-    """A classifier's label for a row. `margin` is the gap between its two highest probabilities."""
+    """A classifier's label for a row.
+
+    `margin` is the gap between its two highest probabilities, and `chance` is the probability of the sought labels.
+    """
 
     label: str
     margin: float
+    chance: float = 0.0
 
 
 class Fit(msgspec.Struct):
@@ -20,6 +24,7 @@ class Fit(msgspec.Struct):
         labels: The training rows, with their labels.
         rows: The rows to predict.
         checked: The training rows to predict too, each by a classifier that was fitted without it.
+        sought: The labels for which training looks for more rows.
         predictions: None until the core has the result.
     """
 
@@ -28,4 +33,5 @@ class Fit(msgspec.Struct):
     labels: dict[int, str]
     rows: list[int]
     checked: list[int] = []
+    sought: list[str] = []
     predictions: dict[int, Prediction] | None = None

@@ -51,6 +51,11 @@ CASES = [
     ({"labels": ["good", "bad"], "multi_label": True}, {"labels": {"good": "", "bad": ""}}),
     ({"labels": ["good", "bad"], "multi_label": True, "cheap_model": "unpriced"}, ("conflict", "multi_label")),
     ({"multi_label": True}, ("no_effect", "multi_label")),
+    (
+        {"labels": ["good", "a=b"], "cheap_model": "unpriced", "recall": ["A=B=0.9"]},
+        {"labels": {"good": "", "a=b": ""}, "expensive_handler": "model/chat", "recall": {"a=b": 0.9}},
+    ),
+    ({"labels": ["good", "bad"], "cheap_model": "unpriced", "recall": ["ugly=0.9"]}, ("invalid_input", "recall")),
     ({"labels": ["good", "Good."]}, ("invalid_input", "labels")),
     ({"labels": ["good", "bad"], "schema": SCHEMA}, ("conflict", "labels")),
     ({"max_cost": 0.0}, ("invalid_input", "max_cost")),

@@ -257,10 +257,21 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             help="With --cheap-model: the share of all answers that must equal those of --model. Default: 0.95.",
         ),
     ] = None
+    recall: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--recall",
+            metavar="LABEL=SHARE",
+            help="With --cheap-model: of the rows that --model would give this label, the share that must get it, "
+            "such as fraud=0.9. Repeatable.",
+        ),
+    ] = None
     confidence: Annotated[
         float | None,
         typer.Option(
-            "--confidence", metavar="PROBABILITY", help="The probability that --agreement is reached. Default: 0.9."
+            "--confidence",
+            metavar="PROBABILITY",
+            help="The probability that --agreement and every --recall are reached. Default: 0.9.",
         ),
     ] = None
     cheap_price: Annotated[
@@ -349,8 +360,8 @@ class RunCommand(GroupedOptions):
             "--map",
         ),
         "Cost": (
-            *("--provider-batch", "--finish-within", "--no-wait", "--cheap-model", "--agreement", "--confidence"),
-            *("--cheap-price", "--cache", "--price", "--token-budget", "--max-tokens"),
+            *("--provider-batch", "--finish-within", "--no-wait", "--cheap-model", "--agreement", "--recall"),
+            *("--confidence", "--cheap-price", "--cache", "--price", "--token-budget", "--max-tokens"),
         ),
         "Reading the input": (
             *("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet", "--quoting", "--skip"),

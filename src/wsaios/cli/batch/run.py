@@ -21,7 +21,7 @@ from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.batch_definition import Stop
-from wsaios.kernel.cascade import describe_cascade
+from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
 from wsaios.kernel.message import Spelling, option, spell
 from wsaios.kernel.views import amount
 from wsaios.sdk.batch.costs.changes import describe_no_work, describe_usage, how_to_ask_again
@@ -167,6 +167,8 @@ def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_j
     if quiet or as_json:
         for line in warning_lines(summary.prompt_warnings):
             print_stderr(spell(line, flag_spelling))
+        for line in _rare_label_lines(summary):
+            print_stderr(line)
     if as_json:
         print_json(plain(summary) | {"rate": round(summary.rate, 3)})
         return
@@ -225,6 +227,7 @@ def _usage_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield f"provider batches, at the batch price: {printable(', '.join(summary.provider_batches))}"
     if summary.cascade is not None and summary.finished:
         yield from map(printable, describe_cascade(summary.cascade, summary.rows))
+        yield from _rare_label_lines(summary)
     if summary.reused:
         again = spell(how_to_ask_again(request), flag_spelling)
         yield f"reused: {amount(summary.reused, 'row')} from earlier batches, at no cost ({again})"
@@ -233,6 +236,11 @@ def _usage_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     if summary.truncated:
         count = amount(summary.truncated, "result")
         yield f"truncated: {count} may be incomplete (token limit or unknown finish reason)"
+
+
+def _rare_label_lines(summary: Summary) -> Iterator[str]:
+    for line in rare_label_warnings(summary.cascade):
+        yield printable(f"warning: {spell(line, flag_spelling)}")
 
 
 def _error_lines(summary: Summary) -> Iterator[str]:

@@ -13,7 +13,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.kernel.usage import BILLION
 from wsaios.scheduler.planning.calls import ATTEMPT_CHECKS, check_integer, seconds
-from wsaios.scheduler.planning.cascade_options import model_name, share
+from wsaios.scheduler.planning.cascade_options import model_name, share, shares_by_label
 from wsaios.scheduler.planning.credentials import HIDDEN, has_hidden
 from wsaios.scheduler.planning.json_schema import check_schema
 from wsaios.scheduler.planning.labels import check_labels
@@ -123,6 +123,7 @@ class BatchOptions(msgspec.Struct, frozen=True, kw_only=True):
     cheap_model: Annotated[str | None, Rule(model_name, identity=True)] = None
     agreement: Annotated[float | None, Rule(share, identity=True)] = None
     confidence: Annotated[float | None, Rule(share, identity=True)] = None
+    recall: Annotated[dict[str, float] | list[str] | str | None, Rule(shares_by_label, identity=True)] = None
     reuse: Annotated[bool | None, Rule(_boolean)] = None
 
 

@@ -1,12 +1,15 @@
 """Validate the options of a batch in which a cheap model answers first."""
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.scheduler.planning.calls import check_name
+from wsaios.scheduler.planning.labels import find_label, spelling_of
 
 WHOLE_REQUEST: Final = "does not apply to whole requests, whose responses name their model and never compare equal"
 
@@ -26,6 +29,26 @@ def share(field: str, value: object) -> float:
     return float(value)
 
 
+def shares_by_label(field: str, value: object) -> dict[str, float]:
+    """Return the share of each label in a mapping, or in one or more texts ``LABEL=SHARE``. Raises `InvalidInput`."""
+    if isinstance(value, Mapping):
+        pairs = [(str(spelling_of(label)).strip(), each) for label, each in value.items()]
+    else:
+        pairs = [_label_and_share(field, each) for each in (value if isinstance(value, list | tuple) else [value])]
+    shares = {label: share(field, each) for label, each in pairs}
+    if not shares or len(shares) < len(pairs):
+        raise InvalidInput(field, "must name at least one label, and each label only once")
+    return shares
+
+
+def _label_and_share(field: str, text: object) -> tuple[str, float]:
+    label, _, number = text.rpartition("=") if isinstance(text, str) else ("", "", "")
+    if label.strip():
+        with suppress(ValueError):
+            return label.strip(), float(number)
+    raise InvalidInput(field, f"must be a label and a share, such as fraud=0.9, not {text!r:.80}")
+
+
 def cheap_handlers(options: Mapping[str, Any]) -> list[str]:
     """Return the handler of the cheap model that a batch's options name, if they name one. Raises `InvalidInput`."""
     name = options.get("cheap_model")
@@ -41,7 +64,7 @@ def cascade_fields(
         InvalidInput: the validated `options` cannot work with these handlers.
     """
     if "cheap_model" not in options:
-        if given := options.keys() & {"agreement", "confidence"}:
+        if given := options.keys() & {"agreement", "confidence", "recall"}:
             raise InvalidInput(option(min(given)), "applies only with " + option("cheap_model"), code="no_effect")
         return {}
     if reason := why_no_cascade(MODEL + options["cheap_model"], handlers, specs, options.get("params", {})):
@@ -49,7 +72,22 @@ def cascade_fields(
     cheap = specs(MODEL + options["cheap_model"])
     if cheap is not None and embeds(cheap) and (reason := why_no_classifier(cheap, has_labels="labels" in options)):
         raise InvalidInput(option("cheap_model"), reason, code="no_effect")
-    return {"expensive_handler": handlers[0]}
+    recall = _recall_of_labels(options["recall"], list(options.get("labels", ()))) if "recall" in options else None
+    return {"expensive_handler": handlers[0], "recall": recall}
+
+
+def _recall_of_labels(shares: Mapping[str, float], labels: Sequence[str]) -> dict[str, float]:
+    """Return the shares with each label spelled as in `labels`. Raises `InvalidInput`."""
+    field, found = option("recall"), dict[str, float]()
+    if not labels:
+        raise InvalidInput(field, "applies only with " + option("labels"), code="no_effect")
+    for given, each in shares.items():
+        if (label := find_label(given, labels)) is None:
+            raise InvalidInput(field, f"{given!r:.80} is not one of the labels, which are {listed(labels)}")
+        if label in found:
+            raise InvalidInput(field, f"the label {label!r:.80} is given twice")
+        found[label] = each
+    return found
 
 
 def embeds(spec: HandlerSpec | None) -> bool:

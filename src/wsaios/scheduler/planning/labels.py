@@ -87,13 +87,14 @@ def _pairs(field: str, value: Any) -> Iterable[tuple[object, object]]:
         within_size(field, ((label, None) for label in value))
         value = sorted(value, key=str)  # its order differs between runs, which would change the prompt
     if isinstance(value, Mapping):
-        return within_size(field, ((_spelling(label), description) for label, description in value.items()))
+        return within_size(field, ((spelling_of(label), description) for label, description in value.items()))
     if isinstance(value, str | bytes) or not isinstance(value, Iterable):
         raise InvalidInput(field, f"must be a list, a dict of descriptions, a Literal or an Enum, not {value!r:.80}")
-    return within_size(field, ((_spelling(label), None) for label in value))
+    return within_size(field, ((spelling_of(label), None) for label in value))
 
 
-def _spelling(label: object) -> object:
+def spelling_of(label: object) -> object:
+    """Return the text that stands for a member of an `Enum`, and any other label as it is."""
     if isinstance(label, Enum):
         return label.value if isinstance(label.value, str) else label.name
     return label

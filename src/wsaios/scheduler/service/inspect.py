@@ -13,10 +13,11 @@ from wsaios.kernel.batch_definition import (
     PROMPT_START,
     PROMPT_START_LENGTH,
     STOP,
+    BatchDefinition,
     definition_of,
     stop_of,
 )
-from wsaios.kernel.cascade import CASCADE, WAITS, cascade_of, is_held, view_of
+from wsaios.kernel.cascade import CASCADE, WAITS, CascadeView, cascade_of, is_held, view_of
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.durable import LATE, decode_late, end_of, prefix_of
 from wsaios.kernel.errors import UnknownBatch, UnknownTask
@@ -471,7 +472,6 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         STARTED_WORK,
     }
     meta = {name: value for name, value in batch.meta.items() if name not in internal}
-    cheap, targets = definition.cheap_model, (definition.agreement, definition.confidence)
     return BatchView(
         id=encode(batch.id, "batch"),
         state=BatchState(batch.state).name.lower(),
@@ -490,9 +490,17 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         reused=batch.meta.get(REUSED, 0),
         stores_columns=definition.renders,
         provider_batches=provider_batch_views(batch.meta, finished=over(batch)),
-        cascade=None if cheap is None else view_of(cheap, *targets, cascade_of(batch.meta)),
+        cascade=_cascade_view(batch, definition),
         parent=lineage_in(batch.meta).parent,
     )
+
+
+def _cascade_view(batch: Batch, definition: BatchDefinition) -> CascadeView | None:
+    if definition.cheap_model is None:
+        return None
+    recall = definition.recall or {}
+    promise = CascadeView(definition.cheap_model, definition.agreement, definition.confidence, recall=recall)
+    return view_of(promise, cascade_of(batch.meta), finished=over(batch))
 
 
 def _prompt_start(batch: Batch) -> str | None:

@@ -513,7 +513,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
           model.
         - `cheap_model`: a model that answers every row first. Its most confident answers are kept, and the main model
           answers the rest. With probability `confidence`, at least the share `agreement` of the final answers equal
-          those that the main model would give.
+          those that the main model would give. With `recall`, such as ``{"fraud": 0.9}``, at least that share of the
+          rows that it would give a label also get it.
         - `provider_batch`: send the rows through the provider's batch API, at half the price. With `finish_within_s`,
           rows that would not finish within that time are sent as ordinary requests instead.
 

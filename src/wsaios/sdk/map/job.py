@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from wsaios.kernel.cascade import describe_cascade
+from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
@@ -197,7 +197,7 @@ class MapJob:
             self.listener.note(line)
         for line in () if trial is None else trial_lines(tuple(trial.examples), trial.accuracy, self.projection):
             self.listener.note(line)
-        for line in warning_lines(self._results.tally.warnings):
+        for line in (*warning_lines(self._results.tally.warnings), *rare_label_warnings(driver.cascade.view)):
             self._warn(line)
         return rows
 

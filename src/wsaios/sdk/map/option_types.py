@@ -62,6 +62,7 @@ class MapOptions(TypedDict, total=False):
     cheap_model: str | None
     cheap_price: PriceOption | None
     agreement: float | None
+    recall: Mapping[Any, float] | Sequence[str] | None
     confidence: float | None
 
     base_url: str | None

@@ -12,6 +12,7 @@ from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import Answer, ById
 from wsaios.kernel.reuse import FoundRow
 from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task
+from wsaios.scheduler.core.cascade.answers import label_in
 from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
 from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.dispatch.cycle import Cycle
@@ -74,6 +75,7 @@ class Cascades:
         if batch.meta.get(DEFINITION, {}).get("cheap_model"):
             cascade = self._cascade_of(batch)
             cascade.reused += 1
+            cascade.count(label_in(result))
             self.rows.note_spelling(batch, cascade, result)
 
     def holds_looked_up(self, batch: Batch, task: Task, found: FoundRow) -> bool:
@@ -120,7 +122,8 @@ class Cascades:
         """Return the cascade of a batch with a cheap model, creating it on first use."""
         cascade = cascade_of(batch.meta)
         if cascade is None:
-            cascade = batch.meta[CASCADE] = Cascade(seed=0)
+            labels = batch.meta[DEFINITION].get("labels")
+            cascade = batch.meta[CASCADE] = Cascade(seed=0, labels=labels and dict.fromkeys(labels, 0))
             self._table.touch_batch(batch)
         return cascade
 

@@ -4,10 +4,11 @@ Each step reads what it needs from the ledger, and skips what has been done. So 
 earlier one was interrupted, and draws the same rows.
 """
 
-from collections.abc import Callable, Generator, Iterable
+from collections import Counter
+from collections.abc import Callable, Generator, Iterable, Sequence
 from heapq import nsmallest
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -19,6 +20,8 @@ from wsaios.kernel.ports.ledger import Answer, ById
 from wsaios.kernel.stage import queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure, Task
+from wsaios.scheduler.core.cascade.answers import label_in
+from wsaios.scheduler.core.cascade.recall import recall_targets
 from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.cascade.sampling import allowed_errors, count_to_keep, pays_off, pilot_size, sample_key
 from wsaios.scheduler.core.cascade.training import MAX_REUSED_ROWS, POOL_ROWS, Training, cross_validated, training_order
@@ -30,11 +33,21 @@ PROBE_ROWS: Final = 5
 """The cheap model is first tried on this many rows. If it fails all of them, or gives no logprobs, the batch stops."""
 _CHUNK_ROWS: Final = 1000
 _SAMPLED: Final = "it is in the sample that both models answer"
+_CONFIRMS: Final = "the cheap model has given it a label whose recall is promised"
 _TRAINS: Final = "a classifier learns from its answer"
 _TOO_SMALL: Final = "the batch is too small for it to pay for itself"
 Condition = Callable[[], bool]
 Steps = Generator[ById | Condition, Answer, None]
 """A generator that yields either a ledger query, and is then sent its answer, or a condition to wait for."""
+
+
+class _Ranked(NamedTuple):
+    """A row with a cheap answer. `doubt` is the negative score, and `key` is its place in the sample's order."""
+
+    doubt: float
+    id: int
+    key: int
+    label: str
 
 
 class Procedure:
@@ -46,7 +59,8 @@ class Procedure:
         self._stops = stops
         self._batch = batch
         self._cascade = cascade
-        self._definition = definition_of(batch.meta)
+        self._definition = definition = definition_of(batch.meta)
+        self._recalls = recall_targets(definition.recall, definition.confidence)
 
     def steps(self) -> Steps:
         """Run the steps that are left."""
@@ -155,7 +169,7 @@ class Procedure:
         order = training_order(cascade.seed, keys)
         reused, fresh = ([each for each in order if (roles[each] == "reused") is wanted] for wanted in (True, False))
         targets = definition.agreement, definition.confidence, definition.provider_batch
-        training = Training(len(fresh), len(definition.labels or ()), *targets)
+        training = Training(len(fresh), len(definition.labels or ()), *targets, self._recalls)
         # The rows without an answer must pay for the training and the sample, unless an earlier batch has done so.
         has_sample = any(not roles[each] for each in answered)
         if not has_sample and training._replace(rows=len(set(fresh) - answered)).is_too_small:
@@ -176,11 +190,17 @@ class Procedure:
             yield from self._read([*pool, *reused[:MAX_REUSED_ROWS]], rows.__setitem__)
             labels = {number: row.label for number, row in rows.items() if row.label}
             others = sorted(number for number, row in rows.items() if not row.training)
-            found = yield from self._fit(labels, others, [each for each in drawn if each in labels])
-            agrees, chosen = cross_validated(drawn, labels, found), sum(r.training == "unsure" for r in rows.values())
-            unsure = training.next_round(agrees, {each: found[each] for each in others if each in found}, chosen)
-            if not (yield from self._train_on(unsure, "unsure")):
-                return "" if training.pays(agrees) else "its classifier agrees too rarely to pay for itself"
+            counts, chosen = Counter(labels.values()), Counter(row.training for row in rows.values())
+            checked = [each for each in drawn if each in labels]
+            found = yield from self._fit(labels, others, checked, training.sought(counts))
+            agrees = cross_validated(drawn, labels, found)
+            candidates = {each: found[each] for each in others if each in found}
+            if (yield from self._train_on(training.next_round(agrees, candidates, chosen["unsure"]), "unsure")):
+                continue
+            if not training.pays(agrees):
+                return "its classifier agrees too rarely to pay for itself"
+            if not (yield from self._train_on(training.next_search(counts, candidates, chosen["likely"]), "likely")):
+                return ""
 
     def _train_on(self, ids: list[int], role: TrainingRole) -> Generator[ById | Condition, Answer, int]:
         """Get the expensive model's answers for those of these rows that are held, and return their number."""
@@ -206,7 +226,7 @@ class Procedure:
                 others.append(number)
 
         def store(task: Task, row: CascadeRow) -> None:
-            label, row.score = found[task.id]
+            label, row.score, _ = found[task.id]
             row.answer = msgspec.json.encode(label).decode()
             self._table.touch(task)
 
@@ -215,42 +235,72 @@ class Procedure:
         yield from self._change(found, store)
 
     def _fit(
-        self, labels: dict[int, str], rows: list[int], checked: list[int]
+        self, labels: dict[int, str], rows: list[int], checked: list[int], sought: Sequence[str] = ()
     ) -> Generator[Condition, Answer, dict[int, Prediction]]:
         """Have a classifier fitted outside the core, and return its predictions. See `Fit` for the arguments."""
-        fit = Fit(self._batch.id, self._definition.cheap_handler or "", labels, rows, checked)
+        fit = Fit(self._batch.id, self._definition.cheap_handler or "", labels, rows, checked, list(sought))
         self._table.effects.fits.append(fit)
         yield lambda: fit.predictions is not None
         return fit.predictions or {}
 
     def _sample(self) -> Steps:
-        seed, definition = self._cascade.seed, self._definition
-        ranked, known = list[tuple[float, int, int]](), dict[int, CascadeRow]()
+        cascade, definition = self._cascade, self._definition
+        ranked, known = list[_Ranked](), dict[int, CascadeRow]()
 
         def note(number: int, row: CascadeRow) -> None:
             if row.score is not None:
-                ranked.append((-row.score, number, sample_key(seed, row.key or number)))
+                label = (row.cheap_label or label_in(row.answer.encode())) if self._recalls else ""
+                ranked.append(_Ranked(-row.score, number, sample_key(cascade.seed, row.key or number), label))
                 if row.place == Place.EXPENSIVE:
                     known[number] = row
 
         yield from self._read(self._all(), note)
         ranked.sort()
-        order = sorted(range(len(ranked)), key=lambda rank: ranked[rank][2])
-        # A sampled row without an expensive answer counts as a disagreement, which can only lower the savings.
-        agrees = {rank: bool(known[number].agrees) for rank, (_, number, _) in enumerate(ranked) if number in known}
         # Rows without a cheap answer do not count towards the allowed errors, because they may never get an answer.
-        errors = allowed_errors(len(ranked) + self._cascade.reused + self._cascade.trained, definition.agreement)
-        search = count_to_keep(order, agrees, errors, definition.confidence)
+        errors = allowed_errors(len(ranked) + cascade.reused + cascade.trained, definition.agreement)
+        confirmed = yield from self._confirm(ranked, self._found_outside(ranked, known))
+        ranked = [each for each in ranked if each.id not in confirmed]
+        order = sorted(range(len(ranked)), key=lambda rank: ranked[rank].key)
+        agrees, expensive = dict[int, bool](), dict[int, str]()
+
+        def compare(ranks: Iterable[int]) -> None:
+            for rank in ranks:
+                # A sampled row without an expensive answer counts as a disagreement, which can only lower the savings.
+                row = known.get(ranked[rank].id, CascadeRow())
+                agrees[rank], expensive[rank] = bool(row.agrees), row.label
+
+        compare(rank for rank, each in enumerate(ranked) if each.id in known)
+        cheap, found = [each.label for each in ranked], self._found_outside(ranked, known)
+        bounds = [each.bound(cheap, expensive, found[each.label]) for each in self._recalls]
+        search = count_to_keep(order, agrees, errors, definition.confidence, bounds)
         while True:
             try:
-                wanted = {ranked[rank][1]: rank for rank in next(search)}
+                wanted = next(search)
             except StopIteration as end:
                 count = end.value
                 break
-            yield from self._ask_expensive(list(wanted), known)
-            agrees |= {rank: number in known and bool(known[number].agrees) for number, rank in wanted.items()}
-        self._cascade.cutoff = (-ranked[count - 1][0], ranked[count - 1][1]) if count else None
+            yield from self._ask_expensive([ranked[rank].id for rank in wanted], known)
+            compare(wanted)
+        cascade.most_wrong = errors
+        cascade.cutoff = (-ranked[count - 1].doubt, ranked[count - 1].id) if count else None
         self._enter("decided")
+
+    def _found_outside(self, ranked: list[_Ranked], known: dict[int, CascadeRow]) -> Counter[str]:
+        """Count the labels that the expensive model has given to rows other than these."""
+        return Counter(self._cascade.labels) - Counter(known[each.id].label for each in ranked if each.id in known)
+
+    def _confirm(self, ranked: list[_Ranked], found: Counter[str]) -> Generator[ById | Condition, Answer, set[int]]:
+        """Have the expensive model answer rows whose cheap label has a target for recall, and return their ids."""
+
+        def ask(task: Task, row: CascadeRow) -> None:
+            row.confirms = True
+            self._rows.ask_expensive(task, row, _CONFIRMS)
+
+        cheap = [each.label for each in ranked]
+        ids = [ranked[rank].id for each in self._recalls for rank in each.rows_to_confirm(cheap, found[each.label])]
+        yield from self._change(ids, ask)
+        yield self.is_idle
+        return set(ids)
 
     def _distribute(self) -> Steps:
         held, waiting = self._cascade.held, list[int]()

@@ -78,6 +78,7 @@ class CascadeRows:
         cascade.kept += 1
         cascade.kept_tokens += cascade.tokens_of(row)
         result, row.answer = respelled(cascade.spellings, row.answer.encode()), ""
+        cascade.count(label_in(result))
         table.move(task, State.READY)
         table.move(task, State.RUNNING, reason, fence=True)
         if task.body.then:
@@ -104,16 +105,24 @@ class CascadeRows:
             is_partial = spend.truncated or spend.cut_prompts
             self._take_back(task, row, Scored(error=found.error) if is_partial else found, "has answered")
             return True
-        if row.place == Place.EXPENSIVE:
-            self.note_spelling(batch, cascade, result)
-        if row.place == Place.EXPENSIVE and row.training and not row.label and cascade.phase == "learning":
+        if row.place != Place.EXPENSIVE:
+            return False
+        self.note_spelling(batch, cascade, result)
+        is_first = not row.label
+        if is_first and cascade.labels is not None:
+            row.label, row.cheap_label = label_in(result), label_in(row.answer.encode())
+            cascade.count(row.label)
+            self._table.touch_batch(batch)
+        if row.training and is_first and cascade.phase == "learning":
             row.label = label_in(result)
             cascade.trained += 1
             cascade.compare_costs(row, spend)
             self._table.touch_batch(batch)
-        elif row.place == Place.EXPENSIVE and row.answer:
+        elif row.answer:
             row.agrees, row.answer = answers_agree(row.answer, result, has_schema=self._has_schema(batch)), ""
-            if cascade.phase != "decided":
+            if row.confirms:
+                cascade.confirmed += 1
+            elif cascade.phase != "decided":
                 cascade.sampled += 1
                 cascade.agreed += row.agrees
             cascade.compare_costs(row, spend)

@@ -4,13 +4,16 @@ A candidate is a number of answers to keep. The candidates are tested in ascendi
 the search. Each test can therefore use the full confidence level, without a correction for multiple tests (BARGAIN,
 arXiv 2509.02896). Each test is a sequential "test by betting", which is valid for sampling without replacement and for
 any stopping rule (Waudby-Smith and Ramdas, arXiv 2010.09686).
+
+With targets for recall, a candidate has one test for each bound, and must pass all. That needs no correction either:
+the first candidate that breaks any bound is accepted only if the test of that bound errs.
 """
 
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from hashlib import blake2b
-from itertools import islice
+from itertools import islice, product
 from math import ceil, floor, inf, log, sqrt
-from typing import Final
+from typing import Final, NamedTuple
 
 from wsaios.kernel.betting import MAX_RISK, log_gain, log_goal
 
@@ -57,8 +60,23 @@ def pays_off(
     return share * remaining - max(0.0, draws) > (price_ratio + _MIN_SAVING) * remaining
 
 
+class Bound(NamedTuple):
+    """A limit on the total loss of the answers that are kept.
+
+    Attributes:
+        loss: Returns the loss of a drawn rank: 1 for an error, 0, or a credit of −`most_credit`.
+        allowed: The highest total that keeps the promise.
+        step: The least amount by which a total can exceed that, if all losses are whole numbers.
+    """
+
+    loss: Callable[[int], float]
+    allowed: float
+    most_credit: float = 0.0
+    step: int = 0
+
+
 def count_to_keep(
-    order: Sequence[int], agrees: Mapping[int, bool], errors: int, confidence: float
+    order: Sequence[int], agrees: Mapping[int, bool], errors: int, confidence: float, recalls: Sequence[Bound] = ()
 ) -> Generator[list[int], None, int]:
     """Return a number k such that, with this `confidence`, at most `errors` of the k most confident answers differ.
 
@@ -71,64 +89,72 @@ def count_to_keep(
         agrees: by rank, whether the two models' answers are equal.
         errors: see `allowed_errors`.
         confidence: between 0 and 1.
+        recalls: further bounds that those answers keep, all together with the same confidence.
     """
-    rows, kept = len(order), min(errors, len(order))
+    bounds = [Bound(lambda rank: not agrees[rank], errors, step=1), *recalls]
+    rows, kept = len(order), min(len(order), *(floor(bound.allowed) for bound in bounds))
     at_once, drawn = min(200, max(10, rows // 1000)), set[int]()
     for count in sorted({ceil(rows * step / _CANDIDATES) for step in range(1, _CANDIDATES + 1)}):
         if count <= kept:
             continue
-        test, draws = _Test(count, errors, confidence), (rank for rank in order if rank < count)
-        budget = len(drawn) + _PATIENCE * max(count - kept, _MIN_DRAWS)
-        while not test.passed:
+        tests, draws = [_Test(count, bound, confidence) for bound in bounds], (rank for rank in order if rank < count)
+        budget, used = len(drawn) + _PATIENCE * max(count - kept, _MIN_DRAWS), 0
+        if recalls:
+            # The sample for a rare label is a large share of the rows, so a candidate must pay for its own new draws.
+            budget = len(drawn) + max(count - kept, _PATIENCE * _MIN_DRAWS)
+        while tests := [test for test in tests if not test.passed]:
             ranks = list(islice(draws, at_once))
-            if not ranks or test.draws_needed() > budget - len(drawn):
+            if not ranks or max(test.draws_needed() for test in tests) > budget - (used if recalls else len(drawn)):
                 return kept
             if missing := [rank for rank in ranks if rank not in agrees]:
                 yield missing
             drawn.update(ranks)
-            for rank in ranks:
-                test.add(agrees=agrees[rank])
+            used += len(ranks)
+            for test, rank in product(tests, ranks):
+                test.add(rank)
         kept = count
     return kept
 
 
 class _Test:
-    """A sequential test of the hypothesis that more than `errors` of `rows` rows disagree.
+    """A sequential test of the hypothesis that the total loss of `rows` rows exceeds a bound.
 
-    It bets on each drawn row agreeing; see `wsaios.kernel.betting`. `passed` is set when the hypothesis is rejected.
+    It bets on each drawn row's value, which is 1 minus its loss; see `wsaios.kernel.betting`. `passed` is set when the
+    hypothesis is rejected.
     """
 
-    def __init__(self, rows: int, errors: int, confidence: float) -> None:
+    def __init__(self, rows: int, bound: Bound, confidence: float) -> None:
         self._rows = rows
-        self._errors = errors
+        self._bound = bound
         self._goal = log_goal(confidence)
         self._draws = self._agreed = 0
-        self._log_wealth = 0.0
+        self._log_wealth = self._credit = 0.0
         self.passed = False
 
-    def add(self, *, agrees: bool) -> None:
+    def add(self, rank: int) -> None:
         """Update the test with one drawn row.
 
         The stake depends only on earlier draws, as the test's validity requires.
         """
         if self.passed:
             return
-        limit, mean = self._limit(), self._mean()
-        if 0 < limit < 1:
+        loss, limit, needed = self._bound.loss(rank), self._limit(), self._agreement_needed()
+        if 0 < needed < 1:
             # Use the Kelly stake for an optimistic estimate of the agreement, capped so that one disagreement cannot
             # take the wealth to zero.
-            hope = max(mean, (1 + limit) / 2)
-            stake = min((hope - limit) / (limit * (1 - limit)), MAX_RISK / limit)
-            self._log_wealth += log_gain(agrees, limit, stake)
+            hope = max(self._mean(), (1 + needed) / 2)
+            stake = min((hope - needed) / (needed * (1 - needed)), MAX_RISK / limit)
+            self._log_wealth += log_gain(1 - loss, limit, stake)
         self._draws += 1
-        self._agreed += agrees
-        self.passed = self._log_wealth >= self._goal or self._agreed >= self._rows - self._errors
+        self._agreed += loss <= 0
+        self._credit += max(0.0, -loss)
+        self.passed = self._log_wealth >= self._goal or self._agreed + self._credit >= self._rows - self._bound.allowed
 
     def draws_needed(self) -> float:
         """Estimate how many more draws the test needs to pass, if the agreement is at the upper end of its range."""
-        if self._draws - self._agreed > self._errors:
+        if self._draws - self._agreed > self._bound.allowed + self._bound.most_credit * self._rows:
             return inf
-        limit = self._limit()
+        limit = self._agreement_needed()
         if self._draws < _MIN_DRAWS or limit <= 0:
             return 0.0
         mean = self._mean()
@@ -139,8 +165,14 @@ class _Test:
         return (self._goal - self._log_wealth) / max(growth, 1e-12)
 
     def _limit(self) -> float:
-        """Return the highest agreement that the undrawn rows can have under the hypothesis."""
-        return (self._rows - self._errors - 1 - self._agreed) / (self._rows - self._draws)
+        """Return the highest mean value that the undrawn rows can have under the hypothesis."""
+        total = self._rows - self._bound.allowed - self._bound.step
+        return (total - self._agreed - self._credit) / (self._rows - self._draws)
+
+    def _agreement_needed(self) -> float:
+        """Estimate the share of the undrawn rows that must be no errors to reach that mean, after their credits."""
+        limit = self._limit()
+        return max(limit - self._credit / max(1, self._draws), limit / 2)
 
     def _mean(self) -> float:
         return (self._agreed + 0.5) / (self._draws + 1)

@@ -1,16 +1,19 @@
 """Choose the rows on which a classifier is trained, and decide when to stop.
 
 The expensive model first answers some random rows. In each round after that, it answers the rows that the classifier is
-least sure of (margin sampling). Those cost nothing extra as long as it would have had to answer them anyway. These
-choices affect only the savings. The guarantee comes from the sample, which is drawn afterwards from the other rows.
+least sure of (margin sampling). Those cost nothing extra as long as it would have had to answer them anyway. With a
+target for recall, further rounds take the rows that most likely have that label. These choices affect only the savings.
+The guarantee comes from the sample, which is drawn afterwards from the other rows.
 """
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from heapq import nsmallest
 from math import log
 from typing import Final, NamedTuple
 
 from wsaios.kernel.classifier import Prediction
+from wsaios.scheduler.core.cascade.recall import Recall
 from wsaios.scheduler.core.cascade.sampling import pays_off, sample_key
 
 POOL_ROWS: Final = 20_000
@@ -22,6 +25,8 @@ _MAX_RANDOM_ROWS: Final = 1000
 _MAX_ROUNDS: Final = 10
 _TRIAL_ROUNDS: Final = 2
 """A classifier that does not pay is given up after this many rounds."""
+_ROWS_PER_FIND: Final = 2
+"""The search for a label ends when it has taken one round more than this many rows for each row found."""
 _CHANCE_SAVING: Final = 0.1
 """The share of the rows that a classifier must save beyond a cheap model, since a guess among labels is often right."""
 _ONLINE_SHARE: Final = 0.05
@@ -41,6 +46,7 @@ class Training(NamedTuple):
     agreement: float
     confidence: float
     provider_batch: bool = False
+    recalls: tuple[Recall, ...] = ()
 
     @property
     def random_rows(self) -> int:
@@ -71,14 +77,36 @@ class Training(NamedTuple):
 
     def next_round(self, agrees: Sequence[bool], candidates: Mapping[int, Prediction], chosen: int) -> list[int]:
         """Return the `candidates` to train on next; none if training should end. Earlier rounds had `chosen` rows."""
-        size = self.random_rows // 2
-        most = size * (_MAX_ROUNDS if self.pays(agrees) else _TRIAL_ROUNDS)
-        if self.provider_batch:
-            most = min(most, round(_ONLINE_SHARE * self.rows))
+        size, most = self._round_rows, self._most_rows(_MAX_ROUNDS if self.pays(agrees) else _TRIAL_ROUNDS)
         needed_anyway = (1 - self._kept_share(agrees)) * (len(candidates) + chosen)
         if chosen + size > min(most, needed_anyway):
             return []
         return nsmallest(size, candidates, key=lambda row: candidates[row].margin)
+
+    def sought(self, found: Counter[str]) -> list[str]:
+        """Return the labels with a target for recall of which too few rows have been `found`."""
+        return [each.label for each in self.recalls if found[each.label] < each.enough_found(self.rows)]
+
+    def next_search(self, found: Counter[str], candidates: Mapping[int, Prediction], chosen: int) -> list[int]:
+        """Return the `candidates` that most likely have a sought label; none if the search should end.
+
+        Its earlier rounds had `chosen` rows.
+        """
+        sought, size = self.sought(found), self._round_rows
+        # With so few rows found, no label of the classifier could be kept, so the search costs nothing extra.
+        is_free = any(found[each.label] < each.fewest_found for each in self.recalls)
+        is_exhausted = not is_free and chosen >= _ROWS_PER_FIND * sum(found[label] for label in sought) + size
+        if not sought or is_exhausted or chosen + size > self._most_rows(_MAX_ROUNDS):
+            return []
+        return nsmallest(size, candidates, key=lambda row: (-candidates[row].chance, candidates[row].margin))
+
+    @property
+    def _round_rows(self) -> int:
+        return self.random_rows // 2
+
+    def _most_rows(self, rounds: int) -> int:
+        most = rounds * self._round_rows
+        return min(most, round(_ONLINE_SHARE * self.rows)) if self.provider_batch else most
 
     def _kept_share(self, agrees: Sequence[bool]) -> float:
         """Estimate the share of the rows that could keep the classifier's label."""

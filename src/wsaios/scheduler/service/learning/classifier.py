@@ -1,7 +1,7 @@
 """A logistic regression from the vectors of rows to their labels. Importing it needs the extra ``classifier``."""
 
 import warnings
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 import numpy as np
@@ -38,7 +38,7 @@ class Classifier:
             with self._threads.limit(limits=1):
                 self._model.fit(_matrix(vectors, rows), [numbers[labels[row]] for row in rows])
 
-    def predict(self, vectors: Vectors) -> dict[int, Prediction]:
+    def predict(self, vectors: Vectors, sought: Collection[str] = ()) -> dict[int, Prediction]:
         """Return a prediction for each row; none if there were no training rows."""
         if not vectors or not self._names:
             return {}
@@ -47,7 +47,9 @@ class Classifier:
         # The column of zeros is the second highest if there is only one label.
         ordered = np.sort(np.pad(chances, ((0, 0), (1, 0))))
         labels = [self._names[number] for number in chances.argmax(axis=1)]
-        return dict(zip(vectors, map(Prediction, labels, (ordered[:, -1] - ordered[:, -2]).tolist()), strict=True))
+        margins = (ordered[:, -1] - ordered[:, -2]).tolist()
+        of_sought = chances[:, [name in sought for name in self._names]].sum(axis=1).tolist()
+        return dict(zip(vectors, map(Prediction, labels, margins, of_sought), strict=True))
 
 
 def cross_validate(vectors: Vectors, labels: Mapping[int, str], rows: Sequence[int]) -> dict[int, Prediction]:

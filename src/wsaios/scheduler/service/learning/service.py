@@ -80,7 +80,7 @@ class FitService:
         found = await asyncio.to_thread(cross_validate, known, fit.labels, fit.checked)
         classifier = await asyncio.to_thread(Classifier, known, fit.labels)
         async for part in self._vectors(fit, fit.rows):
-            found |= await asyncio.to_thread(classifier.predict, part)
+            found |= await asyncio.to_thread(classifier.predict, part, fit.sought)
         return found
 
     async def _vectors(self, fit: Fit, rows: Sequence[int]) -> AsyncIterator[dict[int, "array[float]"]]:

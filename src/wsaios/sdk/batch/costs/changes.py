@@ -42,7 +42,7 @@ _LABELS: Final = {
     "params": option("params"),
     "schema": option("schema"),
     "labels": option("labels"),
-    "cheap": _any_of("cheap_model", "agreement", "confidence"),
+    "cheap": _any_of("cheap_model", "agreement", "recall", "confidence"),
     "models": "the model's settings",
 }
 

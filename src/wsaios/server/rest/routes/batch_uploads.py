@@ -93,7 +93,8 @@ class BatchOptions(_Options, kw_only=True):
     rows that the provider is too slow for are sent online, so that the batch finishes that long after its submission.
 
     `cheap_model` answers every row first, and its most confident answers are kept. With probability `confidence` (0.9),
-    at least `agreement` (0.95) of the final answers equal those of the batch's own model.
+    at least `agreement` (0.95) of the final answers equal those of the batch's own model. With `recall`, such as
+    `{"fraud": 0.9}`, at least that share of the rows that it would give a label also get it.
     """
 
     name: Name | None = None

@@ -107,6 +107,22 @@ function cascadeStatus({ cascade, rows }) {
   );
 }
 
+const recallNote = ([label, share]) =>
+  note(t("At least {0} of the rows that the main model would call {1} have that label.", exactPercent(share), label));
+
+function rareLabelNote(labels) {
+  const named = labels.slice(0, 3).map(({ label, rows }) => `${label} (${number(rows)})`);
+  return note(
+    t(
+      "Up to {0} rows may be missing from a rare label: {1}. To prevent that, run the file again with {2} under “{3}”.",
+      number(labels[0].missing),
+      [...named, ...(labels.length > named.length ? ["…"] : [])].join(", "),
+      `${labels[0].label}=0.9`,
+      t("Recall of rare labels"),
+    ),
+  );
+}
+
 export function cascadeCard(batch) {
   const { cascade, rows } = batch;
   if (!cascade) return null;
@@ -130,6 +146,8 @@ export function cascadeCard(batch) {
       ],
     ),
     note(status),
+    cascade.kept > 0 && Object.entries(cascade.recall).map(recallNote),
+    cascade.rare_labels.length > 0 && rareLabelNote(cascade.rare_labels),
   );
 }
 

@@ -64,6 +64,12 @@ export const wayFields = () => [
       }),
     ),
     h("small", {}, t("With this confidence, at least this share of the answers equal those of the main model.")),
+    field(
+      t("Recall of rare labels"),
+      "textarea",
+      { name: "recall", rows: 2, placeholder: "fraud=0.9" },
+      t("One LABEL=SHARE a line. At least that share of the rows that the main model would give the label get it."),
+    ),
     h(
       "small",
       {},
@@ -95,12 +101,14 @@ export function offerWays(form, model, models) {
 /** Return the options of a batch for the chosen way. */
 export function wayOptions(data) {
   const { hours, agreement, confidence } = numbersIn(data, "hours", "agreement", "confidence");
+  const recall = (data.get("recall") ?? "").split("\n").filter((line) => line.trim());
   return {
     ...(isBatched(data.get("way")) && { provider_batch: true, finish_within_s: hours && hours * 3600 }),
     ...(isCheap(data.get("way")) && {
       cheap_model: data.get("cheap_model"),
       agreement: agreement / 100,
       confidence: confidence / 100,
+      ...(recall.length > 0 && { recall }),
     }),
   };
 }
