@@ -429,6 +429,20 @@ def test_a_cheap_model_is_estimated_and_each_row_names_its_model(served, page, k
     expect(page.locator(".rows tbody td:nth-child(5)")).to_have_text([row["model"] for row in rows])
 
 
+def test_a_recall_is_promised_for_the_labels_that_the_form_names(page, key, tmp_path):
+    fill_in(page, key, tmp_path / "reviews.csv", 160)
+    page.locator("[name=labels]").fill("even\nodd\nwrong")
+    page.get_by_role("radio", name=re.compile("^Cheap model first")).check()
+    page.get_by_label("Cheap model", exact=True).select_option("small")
+    page.get_by_label("Agreement").fill("80")
+    page.get_by_label("Recall of rare labels").fill("odd=0.6\n")
+    press(page, "Start batch")
+    shows_state(page, "succeeded")
+    summary = page.locator("section", has_text="Cheap model: small")
+    expect(summary).to_contain_text("At least 60% of the rows that the main model would call odd")
+    expect(summary).to_contain_text("may be missing from a rare label: wrong (0)")
+
+
 def test_the_batches_at_the_provider_are_listed(page, key, provider, tmp_path):
     provider.outcomes = ["stall"]
     fill_in(page, key, tmp_path / "reviews.csv", 6)

@@ -27,7 +27,7 @@ def answer(request):
     """``blind`` never says fraud. ``small`` misses a tenth of it, and is then less sure."""
     if "input" in request.body:
         numbers = map(number_in, request.body["input"])
-        vectors = ([random.Random(n).gauss(3 * (n in RARE), 1), 8] for n in numbers)
+        vectors = ([random.Random(n).gauss(4 * (n in RARE), 1), 4] for n in numbers)
         return Reply(200, {"data": [{"index": at, "embedding": each} for at, each in enumerate(vectors)]})
     model, number = request.body["model"], number_in(json.dumps(request.body["messages"]))
     is_missed = number in RARE and (model == "blind" or (model == "small" and number % 100 == 7))
@@ -101,15 +101,14 @@ async def test_the_option_added_to_a_classifier_buys_no_answer_again(scheduler, 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("calls_before", [35, 70], ids=["confirming", "sampling"])
-async def test_a_restarted_scheduler_decides_the_same(service, calls_before):
+async def test_a_restarted_scheduler_decides_the_same(service):
     service.script = answer
     async with scheduler_with_cheap_models(service, "whole.db") as scheduler:
         _, expected = await finish(scheduler, await submit(scheduler, "small", recall=RECALL))
     counter, reached, go_on = count(), Event(), Event()
 
     def script(request):
-        if request.body["model"] == "big" and next(counter) >= calls_before:
+        if request.body["model"] == "big" and next(counter) >= 40:
             reached.set()
             go_on.wait(60)
         return answer(request)

@@ -22,6 +22,8 @@ _MIN_DRAWS: Final = 30
 """A candidate's test draws this many rows before it estimates how many more it would need to pass."""
 _PATIENCE: Final = 3
 """A candidate is abandoned if its test is likely to need more than this many new draws per additional row kept."""
+_RECALL_PATIENCE: Final = 0.25
+"""With a target for recall, it gets one new draw per additional row, or this share of all rows not yet kept."""
 _MIN_SAVING: Final = 0.05
 """The cascade continues only if the pilot predicts that it saves more than this share of the expensive model's cost."""
 
@@ -98,13 +100,14 @@ def count_to_keep(
         if count <= kept:
             continue
         tests, draws = [_Test(count, bound, confidence) for bound in bounds], (rank for rank in order if rank < count)
-        budget, used = len(drawn) + _PATIENCE * max(count - kept, _MIN_DRAWS), 0
+        budget, unconditional, used = len(drawn) + _PATIENCE * max(count - kept, _MIN_DRAWS), 0, 0
         if recalls:
-            # The sample for a rare label is a large share of the rows, so a candidate must pay for its own new draws.
-            budget = len(drawn) + max(count - kept, _PATIENCE * _MIN_DRAWS)
+            # The sample for a rare label is large, and the earlier candidates have paid for most of it.
+            unconditional = len(drawn)
+            budget = len(drawn) + max(count - kept, _PATIENCE * _MIN_DRAWS, ceil(_RECALL_PATIENCE * (rows - kept)))
         while tests := [test for test in tests if not test.passed]:
             ranks = list(islice(draws, at_once))
-            if not ranks or max(test.draws_needed() for test in tests) > budget - (used if recalls else len(drawn)):
+            if not ranks or (used >= unconditional and any(t.draws_needed() > budget - len(drawn) for t in tests)):
                 return kept
             if missing := [rank for rank in ranks if rank not in agrees]:
                 yield missing

@@ -25,8 +25,8 @@ _MAX_RANDOM_ROWS: Final = 1000
 _MAX_ROUNDS: Final = 10
 _TRIAL_ROUNDS: Final = 2
 """A classifier that does not pay is given up after this many rounds."""
-_ROWS_PER_FIND: Final = 2
-"""The search for a label ends when it has taken one round more than this many rows for each row found."""
+_MIN_GAIN: Final = 0.02
+"""The search for a label ends when a round is expected to add less than this share to the rows found."""
 _CHANCE_SAVING: Final = 0.1
 """The share of the rows that a classifier must save beyond a cheap model, since a guess among labels is often right."""
 _ONLINE_SHARE: Final = 0.05
@@ -93,12 +93,13 @@ class Training(NamedTuple):
         Its earlier rounds had `chosen` rows.
         """
         sought, size = self.sought(found), self._round_rows
+        if not sought or chosen + size > self._most_rows(_MAX_ROUNDS):
+            return []
+        rows = nsmallest(size, candidates, key=lambda row: (-candidates[row].chance, candidates[row].margin))
         # With so few rows found, no label of the classifier could be kept, so the search costs nothing extra.
         is_free = any(found[each.label] < each.fewest_found for each in self.recalls)
-        is_exhausted = not is_free and chosen >= _ROWS_PER_FIND * sum(found[label] for label in sought) + size
-        if not sought or is_exhausted or chosen + size > self._most_rows(_MAX_ROUNDS):
-            return []
-        return nsmallest(size, candidates, key=lambda row: (-candidates[row].chance, candidates[row].margin))
+        expected = sum(candidates[row].chance for row in rows)
+        return rows if is_free or expected >= _MIN_GAIN * sum(found[label] for label in sought) else []
 
     @property
     def _round_rows(self) -> int:

@@ -84,6 +84,8 @@ def test_training_takes_the_likeliest_rows_until_the_label_is_exhausted_or_commo
     training = Training(10_000, 2, 0.95, 0.9, recalls=(Recall("rare", 0.9, 0.9),))
     candidates = {row: Prediction("other", 0.5, row / 1000) for row in range(1000)}
     assert training.next_search(Counter(rare=100), candidates, 200) == list(range(999, 799, -1))
-    assert training.next_search(Counter(rare=100), candidates, 400) == []
+    unlikely = dict.fromkeys(range(1000), Prediction("other", 0.99, 0.005))
+    assert training.next_search(Counter(rare=100), unlikely, 200) == []
+    assert len(training.next_search(Counter(rare=5), unlikely, 200)) == 200
     assert training.next_search(Counter(rare=1000), candidates, 0) == []
     assert training._replace(recalls=()).next_search(Counter(), candidates, 0) == []
