@@ -440,7 +440,7 @@ def test_a_recall_is_promised_for_the_labels_that_the_form_names(page, key, tmp_
     shows_state(page, "succeeded")
     summary = page.locator("section", has_text="Cheap model: small")
     expect(summary).to_contain_text("At least 60% of the rows that the main model would call odd")
-    expect(summary).to_contain_text("may be missing from a rare label: wrong (0)")
+    expect(summary).to_contain_text("Up to 32 rows may be missing from a rare label: wrong")
 
 
 def test_the_batches_at_the_provider_are_listed(page, key, provider, tmp_path):
