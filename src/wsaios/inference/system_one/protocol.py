@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.inference.openai.token_counts import counted
+from wsaios.inference.openai.answers import piece_of
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 from wsaios.scheduler.planning.labels import LABEL_KEY, label_instruction, labels_in
 from wsaios.scheduler.planning.model_inputs import starts_with_system
@@ -49,7 +49,8 @@ def output_of(document: dict[str, Any], given: ModelInput) -> ModelOutput:
     Raises:
         UnusableAnswer: the response does not choose one of the labels.
     """
-    paid, answers = counted("", "stop", document.get("usage")), document.get("answers")
+    # A chat response has `model` and `usage` in the same places.
+    paid, answers = replace(piece_of(document), finish_reason="stop"), document.get("answers")
     try:
         answer = msgspec.convert(answers.get(LABEL_KEY) if isinstance(answers, dict) else None, _Choice)
     except msgspec.ValidationError as error:
