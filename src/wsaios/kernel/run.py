@@ -188,9 +188,9 @@ class Published(msgspec.Struct):
     reserved: bool = False
 
     @property
-    def latest(self) -> str:
-        """The hash of the newest version that gets new runs."""
-        return next(each.version for each in reversed(self.versions) if each.number in self.route)
+    def latest(self) -> PublishedVersion:
+        """The newest version that gets new runs."""
+        return next(each for each in reversed(self.versions) if each.number in self.route)
 
     def numbered(self, number: int) -> PublishedVersion | None:
         """Return the version with this number, or None."""

@@ -43,12 +43,14 @@ def in_state(run, state):
         ({"prompt": "${input.topic} {text} ${index}"}, [{"text": "a"}], ["{TEXT} A 0"]),
         ({"prompt": "on ${item}", "max_parallel": 1}, ["{item}", "${index} }"], ["ON {ITEM}", "ON ${INDEX} }"]),
         ({"prompt": "{item} {more}", "args": {"more": "${item}"}}, ["{a}"], ["{A} {A}"]),
+        ({"prompt": "{item}", "then": ["model/next"], "then_prompt": "{result} ${index}"}, ["a"], ["A 0"]),
         ({"hold": True, "args": {"prompt": "on ${item}"}}, ["{a}"], ["ON {A}"]),
         ({"system": "${input.topic}"}, [{"prompt": "a"}], ["A"]),
         ({"prompt": "{text}", "on_failure": "continue"}, [{"other": 1}, {"text": "a"}], [None, "A"]),
     ],
 )
-async def test_the_elements_are_the_rows_of_one_batch_below_the_run(scheduler, fields, rows, expected):
+async def test_the_elements_are_the_rows_of_one_batch_below_the_run(scheduler, service, fields, rows, expected):
+    scheduler.add_model("next", base_url=service.url, price={"input": 0, "output": 0})
     assert await result(scheduler, flow(**fields), rows) == expected
     (batch,), (run,) = await scheduler.batches(), await scheduler.runs()
     assert (batch.parent, batch.meta["name"], batch.finished) == (run.id, "flow/ask", True)
@@ -114,12 +116,14 @@ async def test_a_run_pauses_at_its_steps_cap_or_its_own_and_continues_after_a_re
     assert len(service.bill) == 8
 
 
-async def test_cancelling_the_run_cancels_its_batch(scheduler):
-    run = await scheduler.run_workflow(flow(prompt="on {item}", max_cost=2), input={"rows": list(range(20))})
+@pytest.mark.parametrize("rows", [20, pytest.param(5000, marks=pytest.mark.slow)])
+async def test_cancelling_the_run_cancels_its_batch(scheduler, rows):
+    run = await scheduler.run_workflow(flow(prompt="on {item}", max_cost=2), input={"rows": list(range(rows))})
     await in_state(run, "paused")
     await run.cancel()
     assert (await run.wait(LIMIT_S)).state == "cancelled"
-    assert (await scheduler.batches())[0].finished
+    (batch,) = await scheduler.batches()
+    assert batch.ended == {"succeeded": 2, "cancelled": rows - 2}
 
 
 async def test_a_retry_asks_only_for_the_failed_rows(scheduler, service):

@@ -1,5 +1,9 @@
 """A retry keeps finished steps: on a corrected definition, and inside child runs."""
 
+import json
+import subprocess
+import sys
+
 import pytest
 
 from wsaios import Scheduler, errors
@@ -60,7 +64,10 @@ async def test_the_latest_version_repeats_only_changed_steps_and_their_dependent
     assert (view.version, view.input) == (published.versions[1].version, {"more": "?"})
 
 
-async def test_the_latest_version_must_be_published_and_take_the_runs_input(scheduler):
+@pytest.mark.parametrize("has_older", [False, True])
+async def test_the_latest_version_must_be_published_and_take_the_runs_input(scheduler, has_older):
+    if has_older:
+        await scheduler.publish(flow(step("a", "older")))
     run = await failed_run(scheduler, flow(step("a", "bad")))
     with pytest.raises(errors.UnknownWorkflow, match="publish the corrected definition"):
         await run.retry(latest=True)
@@ -103,3 +110,29 @@ async def test_a_new_child_repeats_the_steps_whose_definition_or_input_has_chang
     await run.retry(latest=True)
     await run.result(60)
     assert calls == ["a", "old", "bad", "new", "good"]
+
+
+@pytest.mark.slow
+def test_the_command_says_which_steps_it_keeps(tmp_path):
+    def wsaios(*words):
+        command = [sys.executable, "-m", "wsaios", "workflow", *words]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=100, check=False)
+
+    def write(text):
+        first = {"id": "first", "handler": "jobs:parse", "args": {"text": "1"}}
+        last = {
+            "id": "last",
+            "handler": "jobs:parse",
+            "args": {"text": text},
+            "depends_on": ["first"],
+            "max_attempts": 1,
+        }
+        (tmp_path / "flow.json").write_text(json.dumps(flow(first, last)))
+
+    (tmp_path / "jobs.py").write_text("def parse(text):\n    return int(text)\n")
+    write("two")
+    run_id = json.loads(wsaios("run", "flow.json", "--json").stdout)["run"]["id"]
+    write("2")
+    wsaios("publish", "flow.json")
+    done = wsaios("retry", run_id, "--latest", "--json")
+    assert (json.loads(done.stdout)["result"], done.stderr.splitlines()[0]) == ({"last": 2}, "keeping first")

@@ -194,16 +194,20 @@ class WorkflowService:
         if not latest:
             self._prepare(await self.plan(run.version))
             return None
-        try:
-            version = (await self.versions.published(run.name)).latest
-        except UnknownWorkflow:
-            raise UnknownWorkflow(run.name, "publish the corrected definition, and then retry the run") from None
-        plan = await self.plan(version)
+        plan = await self.plan(await self._latest_version(run))
         given = {name: value for name, value in msgspec.json.decode(run.input).items() if name in plan.definition.input}
         values = bind_input(plan.definition, given)
         self._prepare(plan)
         self._check_steps(plan, capped=(await self._view(run)).max_cost is not None)
         return NewRun(plan, msgspec.json.encode(values).decode())
+
+    async def _latest_version(self, run: Run) -> str:
+        with suppress(UnknownWorkflow):
+            known = await self.versions.published(run.name)
+            # A run that was started from a file must not go back to what had been published before it.
+            if known.latest.at_us >= run.created_us or any(each.version == run.version for each in known.versions):
+                return known.latest.version
+        raise UnknownWorkflow(run.name, "publish the corrected definition, and then retry the run")
 
     def check(self, content: bytes) -> WorkflowPlan:
         """Validate a definition sent by a client and return its plan. A very large one can take seconds.

@@ -53,7 +53,7 @@ def require_models(
         view = client.run_status(run_id)
         if (view.ended and not retrying) or live_owner(ledger) is not None:
             return
-        version = client.published(view.workflow).latest if latest else view.version
+        version = client.published(view.workflow).latest.version if latest else view.version
         steps = plan_of(client.run_definition(version)).steps
         for name in {name for step in steps for name in handlers_of(step) if name.startswith(MODEL)}:
             if not is_served(name.removeprefix(MODEL), declared):
