@@ -115,6 +115,14 @@ def test_as_the_cheap_model_it_is_ranked_by_its_probabilities_despite_ties(servi
 
 
 @pytest.mark.slow
+def test_a_recall_target_protects_a_label_that_it_never_chooses(service):
+    service.decide, service.script = lambda *_: ("even", 0.99), answer_chats
+    texts = [{"text": f"row {2 * each + (each % 25 == 0)}"} for each in range(100)]
+    found = wsaios.map(texts, model="big", cheap_model=JEV, agreement=0.8, recall={"odd": 0.9}, **ASKED)
+    assert [row["result"] for row in found] == [kind(each["text"]) for each in texts]
+
+
+@pytest.mark.slow
 def test_it_answers_online_before_a_model_whose_rows_go_to_a_batch_api(service, gpt):
     options = {"model": "gpt-6-luna", "cheap_model": JEV, "provider_batch": True, "labels": ["positive", "negative"]}
     found = wsaios.map([{"text": f"great {each}"} for each in range(8)], **ASKED | options)

@@ -54,7 +54,7 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             "--model",
             metavar="NAME",
             help="Model to run instead of a handler: one in wsaios.toml, a built-in one, openai:NAME, "
-            "anthropic:NAME, hf:NAME_OR_FOLDER, or any name on the server at --base-url.",
+            "anthropic:NAME, system-one:NAME, hf:NAME_OR_FOLDER, or any name on the server at --base-url.",
         ),
     ] = None
     base_url: Annotated[
@@ -63,7 +63,8 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             "--base-url",
             metavar="URL",
             help="OpenAI-compatible API, such as http://127.0.0.1:8000/v1. Default: OPENAI_BASE_URL. "
-            "The key is read from OPENAI_API_KEY, or for anthropic:NAME from ANTHROPIC_API_KEY.",
+            "The key is read from OPENAI_API_KEY, for anthropic:NAME from ANTHROPIC_API_KEY, and for "
+            "system-one:NAME from SYSTEM_ONE_API_KEY.",
         ),
     ] = None
     prompt: Annotated[
