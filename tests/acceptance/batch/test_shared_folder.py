@@ -136,6 +136,19 @@ def test_runs_share_a_models_limit_and_an_abandoned_batch_stays_still(folder, se
     assert sorted(calls.asked) == [*texts("a", 4), *texts("c", 4)]
 
 
+def test_one_run_after_another_joins_with_a_model_that_the_first_does_not_use(folder, service, started, monkeypatch):
+    monkeypatch.chdir(folder.path)
+    monkeypatch.setenv("OPENAI_API_KEY", KEY)
+    with model_service() as other, ThreadPoolExecutor() as pool:
+        monkeypatch.setenv("OPENAI_BASE_URL", other.url)
+        with HeldCalls(service) as calls, started(*command(folder.path, "a", "m", rows=1)):
+            calls.wait_for(1)
+            for text, running in (("b", 2), ("c", 1)):
+                options = {"model": "other", "prompt": "{text}", "running": running, "quiet": True}
+                (row,) = pool.submit(wsaios.map, [{"text": text}], **options).result(TIMEOUT_S)
+                assert row["result"] == text.upper()
+
+
 @pytest.mark.parametrize(
     "model, options, variables, reason",
     [

@@ -121,6 +121,7 @@ class JoinedRuns:
         registry, name = self.registry, need.name.removeprefix(MODEL)
         registry.models.start()
         registry.models.retire(name)
+        registry.handlers.put_back(need.name, None)
         model = registry.models.add(name, settings)
         registry.install_model(model, need.options, lane=need.lane, batch_size=need.batch_size)
 
