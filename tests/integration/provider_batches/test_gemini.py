@@ -1,7 +1,16 @@
 """What is special about Gemini's batches. The tests that take `provider` cover the rest."""
 
 from tests.acceptance.model_service import chat, error
-from tests.integration.provider_batches.helpers import LEDGER, assert_paid_once, finished, outcome, run, submit, until
+from tests.integration.provider_batches.helpers import (
+    LEDGER,
+    assert_paid_once,
+    finished,
+    outcome,
+    run,
+    submit,
+    until,
+    view_with,
+)
 from tests.servers.batch_apis import DROP
 from wsaios import Scheduler
 
@@ -52,8 +61,20 @@ async def test_all_rows_go_online_in_time_if_a_cancelled_job_returns_none(gemini
         batch = await submit(scheduler, finish_within_s=3600)
         await until(lambda: gemini.batched)
         await scheduler.update_batch(batch, finish_within_s=1)
-        view, _, _ = await outcome(scheduler, batch)
+        view, usage, _ = await outcome(scheduler, batch)
     assert (view.ended, len(gemini.online)) == ({"succeeded": 6}, 6)
+    assert (usage.calls, usage.estimated) == (6 + len(gemini.batched), len(gemini.batched))
+
+
+async def test_cap_counts_the_finished_rows_that_an_expired_job_does_not_return(gemini, capsys):
+    gemini.outcomes, gemini.keeps_partial_results = ["expire"] * 50, False
+    gemini.share = 1
+    async with Scheduler(LEDGER) as scheduler:
+        batch = await submit(scheduler, params={"max_tokens": 20}, token_budget=200)
+        view = await view_with(scheduler, batch, lambda view: view.stopped or view.ended)
+    assert view.stopped.reason == "cap"
+    assert len(gemini.batched) * 9 <= 200, "each answer has 9 tokens"
+    assert "returns none of the rows" in capsys.readouterr().err
 
 
 async def test_embeddings_stop_the_batch_before_anything_is_sent(gemini):

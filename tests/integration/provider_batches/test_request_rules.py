@@ -41,3 +41,14 @@ def test_refused_markers_are_left_out(gpt):
     gpt.script = lambda request: "prompt_cache_options" in request.body and refusal("prompt_cache_options")
     assert label(LUNA, provider_batch=True, system=GUIDE) == MOODS * 3
     assert len(gpt.answered) == 6
+
+
+@pytest.mark.parametrize("code, others", [("invalid_image_format", []), (None, ["great"])])
+async def test_line_that_is_refused_for_its_content_changes_no_rule(gpt, code, others):
+    gpt.script = lambda request: "bad" in str(request.body) and refusal(None, code, "This picture is unsupported.")
+    async with wsaios.Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("m", model=LUNA, params={"temperature": 0})
+        for prompts in (["bad", *others], ["late"]):
+            batch = await scheduler.submit_many("model/m", [{"prompt": each} for each in prompts], provider_batch=True)
+            await scheduler.wait(batch.id)
+    assert (gpt.refusals, len(gpt.answered)) == ([None], len(others) + 1)

@@ -35,6 +35,11 @@ def is_vague(error: ErrorResponse) -> bool:
     return field is not None and (not field or field.startswith("messages"))
 
 
+def blames_attachment(error: ErrorResponse) -> bool:
+    """Return whether a refusal's code is about an attachment, as ``invalid_image_url`` is."""
+    return isinstance(error.body, dict) and any(word in str(error.body.get("code")) for word in ("image", "file"))
+
+
 def rules_after(error: ErrorResponse, rules: Rules, asked: Collection[str], untried: Collection[str]) -> Rules:
     """Return the rules with which to send a refused request again; the same rules if no other form can help.
 

@@ -10,10 +10,12 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from wsaios.config.convert import key_path
 from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig
+from wsaios.engines.provider.classify import blames_input
 from wsaios.inference.formats.model_rules import EFFORT, UNKNOWN, Rules, apply_rules, needing_no_reasoning, rules_of
 from wsaios.inference.formats.refusals import (
     BREAKPOINT,
     CACHE_OPTIONS,
+    blames_attachment,
     is_unsupported,
     is_vague,
     refused_field,
@@ -55,8 +57,8 @@ class Adapter:
         self._defaults = config.params
         self._say = say
         self._starts = SharedStarts(expects_system=False)
-        self._accepted: frozenset[str] = frozenset()
         self._may_need_breakpoints = not self._translated and rules_of(self._model) is UNKNOWN
+        self._accepted: set[str] = set()
         on_azure = re.search(AZURE_URL, endpoint.base_url) is not None
         self._shutdown = shutdown_warning(self._model, datetime.now(UTC).date(), on_azure=on_azure)
         self.rules = UNKNOWN if self._translated else rules_of(self._model)
@@ -116,12 +118,16 @@ class Adapter:
                     self._may_need_breakpoints &= rules.breakpoints == first.breakpoints
                 if self._may_need_breakpoints and _was_written_unasked(body, result):
                     self.rules = self.rules._replace(breakpoints=True)
-                self._accepted |= prepared.added
+                self.accept(prepared.added)
                 self.report(prepared)
                 return result
         # If no other form helped, a vague refusal was about the row, and those that followed were about our guesses.
         refusal, sent = next((each for each in refusals.values() if is_vague(each[0])), refusals[rules])
         raise refusal if whole else explained(refusal, rules, sent)
+
+    def accept(self, added: Collection[str]) -> None:
+        """Take note of an answered request, so that a vague refusal is no longer blamed on the fields that we added."""
+        self._accepted.update(added)
 
     def learn(self, error: ApiError, asked: Body, added: Collection[str]) -> bool:
         """Take note of a refused line of a provider's batch. Return whether it would now be sent in another form.
@@ -137,7 +143,8 @@ class Adapter:
     def _rules_after(self, error: ApiError, rules: Rules, asked: Body, added: frozenset[str]) -> Rules:
         if self._translated or "messages" not in asked:
             return rules
-        return rules_after(error, rules, [name for name in asked if asked[name] is not None], added - self._accepted)
+        untried = () if blames_input(error) or blames_attachment(error) else added - self._accepted
+        return rules_after(error, rules, [name for name in asked if asked[name] is not None], untried)
 
     def with_fitting_defaults(self, body: Body) -> Body:
         """Return a client's own request, in which only the model's default parameters follow the rules."""

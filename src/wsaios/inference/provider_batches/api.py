@@ -31,6 +31,7 @@ class Status(msgspec.Struct, frozen=True):
         files: The files with its results.
         errors: Why it was refused as a whole, each with the row that is at fault, if one is named.
         lacks_output: Whether it has ended and seems to have answers, but names no file with them yet.
+        lost: How many rows it had finished, and so may bill, if it has ended early and returns none of them.
     """
 
     id: str
@@ -41,6 +42,7 @@ class Status(msgspec.Struct, frozen=True):
     files: tuple[str, ...] = ()
     errors: tuple[tuple[int | None, ApiError], ...] = ()
     lacks_output: bool = False
+    lost: int = 0
 
 
 class Search(NamedTuple):

@@ -148,16 +148,18 @@ class GeminiBatches:
         state = str(about.get("state") or "pending").rpartition("_STATE_")[2].lower()
         file = (about.get("output") or operation.get("response") or {}).get("responsesFile")
         failure = operation.get("error") or {"message": "the batch has failed"}
+        done = int((about.get("batchStats") or {}).get("successfulRequestCount") or 0)
         return Status(
             str(operation["name"]),
             "cancelling" if state not in _ENDED and operation["name"] in self._cancelled else state,
             ended=state in _ENDED,
             whole=state == "succeeded",
             # A job that is cancelled may return none of its finished rows, so a time limit must not rely on them.
-            done=int((about.get("batchStats") or {}).get("successfulRequestCount") or 0) if file else 0,
+            done=done if file else 0,
             files=(str(file),) if file else (),
             errors=((None, self._error(failure)),) if state == "failed" else (),
             lacks_output=state == "succeeded" and not file,
+            lost=done if state in _ENDED - {"succeeded"} and not file else 0,
         )
 
     def _error(self, error: dict[str, Any]) -> ApiError:

@@ -8,15 +8,20 @@ from typing import IO, Any, Final
 import msgspec
 
 from wsaios.engines.invoke.outcomes import failed, raised
+from wsaios.engines.invoke.usage import add_charges
+from wsaios.engines.invoke.verdicts import RetryAfter
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.provider_batches.api import BatchApi, Status, row_of
 from wsaios.inference.provider_batches.host import Host, adapter_of
 from wsaios.inference.provider_batches.queue_quota import is_queue_full, stated_limit
-from wsaios.inference.provider_batches.rows import AnswerReader, Outcome, SentRows, attempt_of
+from wsaios.inference.provider_batches.rows import AnswerReader, Outcome, SentRow, SentRows, attempt_of
 from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Cause, Report, Returned
 from wsaios.kernel.ports.job_actions import StopSending
+from wsaios.kernel.prices import BATCH_TIER
 from wsaios.kernel.provider_batch import Job
+from wsaios.kernel.usage import Charge
 
 _COMMIT_ROWS: Final = 500
 _COMMIT_BYTES: Final = 4 << 20
@@ -37,17 +42,22 @@ class JobResults:
         self._invalid = {row: error for row, error in status.errors if row is not None and 0 <= row < job.rows}
         self._stop: Stop | None = None
         model, holds = host.model(job.handler), host.definition(job.batch).holds(job.handler)
-        adapter = None if model is None else adapter_of(model)
-        self._reader = AnswerReader(api, job, host.writer, adapter, holds=holds)
+        self._adapter = None if model is None else adapter_of(model)
+        self._reader = AnswerReader(api, job, host.writer, self._adapter, holds=holds)
 
     async def commit(self, commit: Commit) -> None:
         """Download the results, and commit those that are not committed yet."""
         job, model = self._job, self._host.model(self._job.handler)
         await self._read_refusal()
+        if self._status.lost and not job.settled:
+            message = "the provider returns none of the rows that its batch had finished; they count as paid for"
+            self._host.log.warning(message, batch=encode(job.batch, "batch"), rows=self._status.lost)
         with tempfile.TemporaryFile() as file:
             await self._api.download(self._status, file)
             places = await asyncio.to_thread(self._places, file)
-            order = sorted(range(job.rows), key=lambda row: (places.get(row, (True,))[0], row))
+            answered = {row for row in range(job.rows) if row in places and not places[row][0]}
+            self._accept(answered)
+            order = sorted(range(job.rows), key=lambda row: (row not in answered, row))
             reports, answers, size_bytes = list[Report](), {}, 0
             for count, row in enumerate(order[job.settled :], job.settled + 1):
                 sent = self._sent.rows[row]
@@ -98,10 +108,28 @@ class JobResults:
             offset += len(text)
         return places
 
+    def _accept(self, answered: set[int]) -> None:
+        """Tell the adapter which of its fields the server has taken."""
+        if self._adapter is not None:
+            for at in {self._sent.rows[row].reading for row in answered}:
+                self._adapter.accept(self._sent.readings[at].added)
+
+    def _lost(self, row: SentRow) -> Outcome:
+        """Charge a row what it had reserved, since the provider does not say what it used, and send it again."""
+        job = self._job
+        written = max(0, job.reserved_tokens - job.input_tokens) // job.rows
+        ended = raised([attempt_of(row.ref)], RetryAfter(0, "the provider has not returned the answer"))
+        charge = Charge(job.handler, row.input_tokens, written, estimated=True, service_tier=BATCH_TIER)
+        add_charges(ended, {row.ref[0]: [charge]})
+        return Outcome([*ended])
+
     def _without_result(self, row: int) -> Outcome:
         ref = self._sent.rows[row].ref
         if row in self._invalid:
             return Outcome([*raised([attempt_of(ref)], self._invalid[row])])
+        # The provider says only how many rows it had finished, so the first ones stand for them.
+        if row < self._status.lost:
+            return self._lost(self._sent.rows[row])
         if self._status.whole:
             # This uses up an attempt, so that a row which is always left out cannot be sent for ever.
             return Outcome([*failed([attempt_of(ref)], "NoResult", f"{self._status.id} has no result for this row")])

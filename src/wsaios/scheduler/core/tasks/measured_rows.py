@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.ports.engine import Ended, Report
+from wsaios.kernel.ports.engine import Ended, Report, Verdict
 from wsaios.kernel.ports.job_actions import RowSize
 from wsaios.kernel.provider_batch import MEASURED, Job
 from wsaios.kernel.task import Batch
@@ -59,6 +59,8 @@ def measure(batch: Batch, job: Job, reports: Sequence[Report]) -> None:
     known = measured_of(batch, job.handler)
     for report in reports:
         if type(report) is Ended and (spend := report.spend) is not None and spend.tokens:
+            if spend.estimated and report.verdict == Verdict.RETRY_AFTER:
+                continue  # the provider has not returned this answer
             known.rows += 1
             known.input_tokens = max(known.input_tokens, spend.input_tokens)
             known.output_tokens = max(known.output_tokens, spend.output_tokens)
