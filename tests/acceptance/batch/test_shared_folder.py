@@ -136,6 +136,15 @@ def test_runs_share_a_models_limit_and_an_abandoned_batch_stays_still(folder, se
     assert sorted(calls.asked) == [*texts("a", 4), *texts("c", 4)]
 
 
+def test_a_trial_goes_ahead_of_the_rows_of_a_long_run_with_the_same_model(folder, service, started):
+    with HeldCalls(service) as calls, started(*command(folder.path, "a", "m", "--running", "1")):
+        calls.wait_for(1)
+        with started(*command(folder.path, "b", "m", "--sample", "2")) as trial:
+            trial.wait_for("allows 1 at a time")
+            calls.answer_until(lambda: calls.count("b") == 2)
+            assert calls.count("a") == 1
+
+
 def test_one_run_after_another_joins_with_a_model_that_the_first_does_not_use(folder, service, started, monkeypatch):
     monkeypatch.chdir(folder.path)
     monkeypatch.setenv("OPENAI_API_KEY", KEY)

@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning
-from wsaios.kernel.task import Batch
+from wsaios.kernel.task import INTERACTIVE_FROM, Batch
 from wsaios.scheduler.api.requests import A, BatchEnd, BatchOpen, FollowBatch, JoinRun, Request
 from wsaios.scheduler.planning.calls import TaskBuilder
 from wsaios.sdk.batch.hosts.driver import BatchListener, Host, Rows
@@ -19,6 +19,8 @@ from wsaios.sdk.transport.unix.connection import Connection
 from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES
 
 _MARGIN_BYTES: Final = 1 << 16
+_TRIAL_PRIORITY: Final = INTERACTIVE_FROM - 1
+"""The highest priority that takes no reserved calls. Without it, a trial would wait for all rows of a long run."""
 
 
 class FirstRun(Host):
@@ -28,10 +30,12 @@ class FirstRun(Host):
 
     def __init__(self, url: str) -> None:
         self._client = SocketClient(url)
+        self._is_trial = False
 
     async def join(self, plan: BatchPlan) -> str | None:
         """Return why the owner cannot run the plan: an empty text if it can, and None if it does not listen now."""
         needs = needs_of(plan)
+        self._is_trial = plan.request.sample is not None or plan.request.limit is not None
         try:
             connection = await self._client.connect()
         except LedgerUnavailable as error:
@@ -55,7 +59,9 @@ class FirstRun(Host):
             raise ConnectionLost(str(error)) from error
 
     async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
-        """Upload the batch."""
+        """Upload the batch. The rows of a trial go ahead of those that wait."""
+        if self._is_trial and not options.get("priority"):
+            options = options | {"priority": _TRIAL_PRIORITY}
         builder = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
         chunks = chunked(rows(), lambda row: builder.encode(row, None))
         return await send_batch(self, BatchOpen(handler, plain(options), keep=True, meta=meta, key=key), chunks)

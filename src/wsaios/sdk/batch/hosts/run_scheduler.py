@@ -175,7 +175,8 @@ class RunScheduler(CommandHost):
         if (reason := await first.join(self._plan)) is None:
             return None
         if not reason:
-            self._say(f"joined {holder.described()}; the two runs share the limits of a model", self._listener.note)
+            sharing = "runs of the same model share its limits: trials go first, then the earlier run"
+            self._say(f"joined {holder.described()}; {sharing}", self._listener.note)
             return first
         self._wait_for(LedgerOwned(self._location.name, holder.described()), reason)
         for _ in range(_JOIN_AGAIN_TICKS):
