@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from wsaios.cli.terminal.output import fields, plain, printable, table
 from wsaios.kernel.cascade import cascade_status
@@ -14,6 +15,7 @@ from wsaios.kernel.policy import CriticalPath, Ordering
 from wsaios.kernel.stage import Queue
 from wsaios.kernel.usage import format_cost, format_usage
 from wsaios.kernel.views import BatchView, Status, Transition, about, amount, format_rate
+from wsaios.sdk.trial.method import method_fields, method_of
 
 if TYPE_CHECKING:
     from wsaios.sdk.batch.results.reader import RowId
@@ -52,7 +54,9 @@ def batch_lines(views: Iterable[BatchView]) -> Iterator[str]:
 
 def batch_fields(view: BatchView) -> Iterator[str]:
     """Format one batch, one field per line."""
-    meta = view.meta
+    meta, method = view.meta, replace(method_of(view.definition), model_versions=view.model_versions)
+    later = ((f"prompt of {handler}", text) for handler, text in view.definition.then_prompts.items())
+    asked = [*method_fields(method), *later]
     yield from fields(
         [
             ("batch", view.id),
@@ -73,6 +77,11 @@ def batch_fields(view: BatchView) -> Iterator[str]:
             ("token budget", view.definition.token_budget),
             ("input", meta.get("input")),
             ("results", meta.get("out")),
+            *(
+                (name if not at else "", line or " ")
+                for name, text in asked
+                for at, line in enumerate(text.splitlines())
+            ),
         ]
     )
 

@@ -10,11 +10,15 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
         endpoint: The `Endpoint.id` of the server and model that gave it; empty if the model had only one.
         failover: Whether that endpoint had the weight 0.
         shared: Whether it went through the cache, so that equal requests may have copies of it.
+        version: The model's name in the provider's response, which may have a date; empty if there was none.
+        day: The day of that response, counted from 1970-01-01 in UTC; 0 if it did not say.
     """
 
     endpoint: str = ""
     failover: bool = False
     shared: bool = False
+    version: str = ""
+    day: int = 0
 
 
 class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -8,6 +8,7 @@ import msgspec
 from wsaios.kernel.batch_definition import BatchDefinition, Stop
 from wsaios.kernel.cascade import CascadeView
 from wsaios.kernel.limit import Rate
+from wsaios.kernel.model_versions import ModelVersion
 from wsaios.kernel.provider_batch import ProviderBatchView
 from wsaios.kernel.stage import Queue
 from wsaios.kernel.task import Failure
@@ -127,6 +128,7 @@ class BatchView(msgspec.Struct, frozen=True):
         prompt_start: In a list of batches, the start of its template, or else of its system text. It is None if the
             batch has neither, and for a viewer.
         parent: The id of the task that started it.
+        model_versions: The models that have answered its rows, as their providers name them, and on which days.
     """
 
     id: str
@@ -148,6 +150,7 @@ class BatchView(msgspec.Struct, frozen=True):
     cascade: CascadeView | None = None
     prompt_start: str | None = None
     parent: str | None = None
+    model_versions: tuple[ModelVersion, ...] = ()
 
     @property
     def done(self) -> int:

@@ -3,16 +3,17 @@
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from datetime import date, datetime
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from wsaios.kernel.alert import AlertList
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.durable import SignalReceipt, TaskStep
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import Forbidden, InvalidInput, WrongVersion
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit, LimitView
@@ -229,9 +230,17 @@ class Operations(ABC):
         cursor = number_of(before, "batch") if before else 0
         return await self._send(requests.ListBatches(limit, cursor, tenant or "", handler or "", list(states)))
 
-    async def batch_status(self, batch_id: str) -> BatchView:
-        """Return the current status of a batch."""
-        return await self._send(requests.BatchStatusOf(number_of(batch_id, "batch")))
+    async def batch_status(self, batch_id: str, *, with_prompt: bool = False) -> BatchView:
+        """Return the current status of a batch.
+
+        With `with_prompt`, its `definition` also has what the batch asks, if the caller may read that.
+        """
+        number = number_of(batch_id, "batch")
+        view = await self._send(requests.BatchStatusOf(number))
+        if with_prompt and view.stores_columns:
+            with suppress(Forbidden, WrongVersion):  # the caller is a viewer, or the owner is of an earlier release
+                return replace(view, definition=await self._send(requests.BatchDefinitionOf(number)))
+        return view
 
     async def update_batch(self, batch_id: str, /, **options: Any) -> None:
         """Change a batch's `max_cost`, `token_budget`, `hold`, `outage_timeout_s` or `on_stop`; None changes nothing.

@@ -379,6 +379,11 @@ def test_a_workbook_goes_through_graded_trials_to_a_download(page, key, provider
     expect(page.locator("#trials tbody tr").last).to_contain_text("0.18 USD≈ 0.27 USD")
     expect(card(page, t("Summary"))).to_contain_text(f"{t('Accuracy')}{accuracy}{t('95% interval')}")
     expect(page.locator(".grades table").last.locator("td")).to_have_text(["odd", "even", str(len(wrong))])
+    odd = sum(n % 2 for n in asked(provider, "small"))
+    expect(card(page, t("Figures by label"))).to_contain_text(t("Cohen's kappa"))
+    expect(page.locator(".figures tr", has_text=f"odd{odd}100.0%")).to_contain_text(f"){1 - len(wrong) / odd:.1%} (")
+    expect(page.locator(".figures table").last.locator("tbody tr")).to_have_count(3)
+    expect(page.get_by_label(t("A row can have several of them, or none"))).not_to_be_checked()
     expect(page.locator(".wrong-rows tbody tr")).to_have_text([f"{n}<b>order</b> {n}oddeven" for n in wrong])
     page.screenshot(path=tmp_path / "trials.png", full_page=True)
 

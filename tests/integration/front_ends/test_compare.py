@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 
 import wsaios
-from tests.acceptance.model_service import chat, error
+from tests.acceptance.model_service import Reply, chat, error
 from wsaios.cli.application import build_app
 from wsaios.cli.compare.run import full_run_command
 from wsaios.system.windows import shell as windows_shell
@@ -204,3 +204,31 @@ def test_the_command_is_quoted_for_powershell_on_windows(monkeypatch):
     monkeypatch.setattr("wsaios.cli.compare.run.shell", windows_shell)
     found = full_run_command("a b.csv", {"prompt": "Is {x} $5?", "params": ["n=1"]})
     assert found == """wsaios batch run "a b.csv" --prompt 'Is {x} $5?' --param n=1 --out "a b-results.csv\""""
+
+
+@pytest.mark.slow
+def test_a_model_that_never_finds_a_rare_label_is_not_recommended(command, provider):
+    truth = {number: "odd" if number % 100 else "<b>even" for number in range(1, 1201)}
+
+    def answer(request):
+        model, number = request.body["model"], int(request.body["messages"][-1]["content"].split()[2])
+        return Reply(200, chat(truth[number] if model == "big" else "odd").body | {"model": f"{model}-2026-01-01"})
+
+    provider.script = answer
+    write([{"text": f"row {number}", "kind": label} for number, label in truth.items()])
+    more = ("--tolerance", "0.1", "--sample", "200", "--system", "Be <i>brief", "--param", "seed=7")
+    out = command(*BIG_AND_POOR, "--expect", "kind", *more, "--report", "report.html", "--out", "both.csv")
+    assert "recommended: big" in out
+    assert "poor is not recommended, because it misses the label <b>even: it found 0 of 12 rows, and big 12" in out
+    assert "too few rows to tell whether a candidate misses: <b>even (12 rows)" in out
+    assert len(provider.requests) == 2 * len(pd.read_csv("both.csv")) <= 400
+    page = Path("report.html").read_text(encoding="utf-8")
+    for part in ("Confusion table", "macro-F1", "Be &lt;i&gt;brief", "seed", "poor-2026-01-01, answered on"):
+        assert part in page
+
+
+def test_several_labels_are_compared_as_sets_and_stay_in_the_printed_command(command):
+    found = command(*BIG_AND_POOR, "--multi-label", "--expect", "kind", "--limit", "4", "--out", "both.csv", "--json")
+    assert [each["accuracy"]["share"] for each in found["candidates"]] == [1, 0.5]
+    assert " --multi-label --" in found["command"]
+    assert list(pd.read_csv("both.csv").poor) == ["odd"] * 4

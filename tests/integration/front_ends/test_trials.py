@@ -265,3 +265,14 @@ def test_a_label_that_is_a_signed_number_reaches_a_csv_file_unchanged(batch, pro
     provider.script = lambda request: chat("-1" if "row 1\\n" in str(request.body) else "+1")
     batch("run", "in.csv", *ASKED[:4], "--labels=-1,0,+1", "--limit", "2", "--out", "out.csv")
     assert [row["result"] for row in read("out.csv")] == ["-1", "+1"]
+
+
+def test_the_status_has_what_a_methods_section_needs_also_for_reused_answers(run, batch, provider):
+    asked = ("--system", "Be brief.\nBe fair.", "--param", "seed=7", "--json")
+    for version, created, size in (("chat-01", 1_767_225_600, "2"), ("chat-02", 1_769_904_000, "3")):
+        provider.script = lambda _, more={"model": version, "created": created}: Reply(200, chat("odd").body | more)
+        name = run(*asked, "--sample", size)["id"]
+    status = " ".join(batch("status", name).split())
+    assert 'prompt Say {text} system text Be brief. Be fair. labels odd even parameters {"seed":7}' in status
+    assert "model versions chat-01, answered on 2026-01-01 chat-02, answered on 2026-02-01" in status
+    assert batch("status", name, "--json")["model_versions"][0]["version"] == "chat-01"

@@ -51,11 +51,11 @@ def list_batches(ledger: LedgerOption = None, limit: LimitOption = 50, *, as_jso
 
 @batch.command()
 def status(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show the status of a batch."""
+    """Show the status of a batch, what it asks, and which model versions have answered."""
     from wsaios.cli.views import batch_fields, batch_json
 
     with open_client(ledger, as_json=as_json) as client:
-        view = client.batch_status(batch_id)
+        view = client.batch_status(batch_id, with_prompt=True)
         if as_json:
             print_json(batch_json(view))
         else:

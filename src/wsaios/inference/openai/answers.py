@@ -13,10 +13,15 @@ from wsaios.inference.formats.deltas import has_content
 from wsaios.inference.formats.endings import Ending, ending_of_reason, worst_reason
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.token_counts import counted
+from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
 
 T = TypeVar("T")
 _FLOAT32_BYTES: Final = 4
+_VERSION_CHARS: Final = 200
+_DAY_S: Final = 86_400
+_PLAUSIBLE_TIMES_S: Final = range(10**9, 10**10)
 
 
 class _Message(msgspec.Struct):
@@ -48,6 +53,16 @@ class _Completion(msgspec.Struct):
     choices: list[_Choice] | None = None
     usage: Any = None
     service_tier: Any = None
+    model: Any = None
+    created: Any = None
+
+    @property
+    def origin(self) -> Origin | None:
+        """The model's version and the day, as far as the response gives them."""
+        if not self.model or not isinstance(self.model, str):
+            return None
+        has_time = type(self.created) is int and self.created in _PLAUSIBLE_TIMES_S
+        return Origin(version=storable(self.model[:_VERSION_CHARS]), day=self.created // _DAY_S if has_time else 0)
 
 
 class _Vector(msgspec.Struct):
@@ -82,6 +97,7 @@ def piece_of(document: object) -> ModelOutput:
         tool_calls=calls and list(filter(has_content, calls)),
         logprobs=choice.logprobs,
         refusal=message.refusal or "",
+        origin=completion.origin,
     )
 
 
@@ -113,7 +129,8 @@ def summary_of(document: dict[str, Any]) -> ModelOutput:
     completion = _convert(document, _Completion)
     choices = completion.choices or [_Choice()]
     reason = worst_reason(each.reason for each in choices)
-    return counted(document, reason, completion.usage or choices[0].usage, completion.service_tier)
+    output = counted(document, reason, completion.usage or choices[0].usage, completion.service_tier)
+    return replace(output, origin=completion.origin)
 
 
 def vectors_of(document: object, texts: Sequence[str], *, packed: bool = False) -> list[ModelOutput]:

@@ -43,9 +43,11 @@ def origin_of(endpoint: EndpointConfig, endpoints: Sequence[EndpointConfig]) -> 
     return Origin(endpoint_id(endpoint), failover=not endpoint.weight) if len(endpoints) > 1 else None
 
 
-def answered_by(output: ModelOutput, server: Server) -> ModelOutput:
-    """Return an output with the origin of the server that gave it."""
-    return output if server.origin is None else replace(output, origin=server.origin)
+def answered_by(output: ModelOutput, server: Origin | None) -> ModelOutput:
+    """Return an output whose origin also has the endpoint of the server that gave it."""
+    if server is None:
+        return output
+    return replace(output, origin=replace(output.origin or server, endpoint=server.endpoint, failover=server.failover))
 
 
 class Failover:

@@ -191,7 +191,7 @@ class OpenAiModel(Backend, Instance):
             return (await self._embed([given]))[0]
 
         async def send(server: Server) -> ModelOutput:
-            return answered_by(await self._forwarder.forward(given, server), server)
+            return answered_by(await self._forwarder.forward(given, server), server.origin)
 
         return await self._failover.call(send, [given], at_most_once=given.at_most_once)
 
@@ -203,7 +203,7 @@ class OpenAiModel(Backend, Instance):
 
         document, server = await self._failover.call(send, inputs, at_most_once=inputs[0].at_most_once)
         vectors = vectors_of(document, texts, packed=inputs[0].params.get("encoding_format") == "base64")
-        return [answered_by(each, server) for each in vectors]
+        return [answered_by(each, server.origin) for each in vectors]
 
     async def _generate(self, given: ModelInput, server: Server) -> ModelOutput:
         if given.request is not None:
@@ -211,7 +211,7 @@ class OpenAiModel(Backend, Instance):
         else:
             path, body = plain_request(given, self.api)
             output = await self.adapters.of(server).send(partial(self._ask, given, server, path), body)
-        return self._cut_prompts.check(given, answered_by(output, server))
+        return self._cut_prompts.check(given, answered_by(output, server.origin))
 
     async def _ask(self, given: ModelInput, server: Server, path: str, body: Body) -> ModelOutput:
         try:

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from wsaios.inference.formats.deltas import NewParts
 from wsaios.inference.formats.endings import worst_reason
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.ports.model import ModelOutput
 
 
@@ -22,6 +23,7 @@ class StreamedAnswer:
         self.finish_reason: str | None = None
         self._new_parts = NewParts()
         self._counts = ModelOutput("")
+        self._origin: Origin | None = None
         self._text: list[str] = []
         self._thinking: list[str] = []
         self._refusal: list[str] = []
@@ -42,6 +44,7 @@ class StreamedAnswer:
         self.finish_reason = worst_reason((piece.finish_reason, self.finish_reason))
         if piece.input_tokens is not None:
             self._counts = piece
+        self._origin = piece.origin or self._origin
         self._text.append(piece.value)
         self._thinking.append(piece.thinking)
         self._refusal.append(piece.refusal)
@@ -61,6 +64,7 @@ class StreamedAnswer:
             refusal="".join(self._refusal),
             tool_calls=self._tool_calls,
             logprobs=self._logprobs or None,
+            origin=self._origin,
         )
 
     def _add_to_tool_call(self, fragment: dict[str, Any]) -> None:

@@ -19,6 +19,7 @@ from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.openai.adapter import Adapter, explained, outline_of
 from wsaios.inference.openai.answers import piece_of, rejected_answer, vectors_of, whole_response
 from wsaios.inference.openai.errors import ApiError, UnsupportedAttachment
+from wsaios.inference.openai.failover import answered_by
 from wsaios.inference.openai.model import delivered
 from wsaios.inference.provider_batches.api import BatchApi
 from wsaios.inference.serving.cache import shared
@@ -219,7 +220,7 @@ class AnswerReader:
                 output = delivered(piece_of(response), given, server)
         except UnusableAnswer as error:
             return UnusableAnswer(server.key.redact(str(error)), error.paid)
-        output = replace(output, origin=self._origin)
+        output = answered_by(output, self._origin)
         output = shared(output) if row.cache_key else output
         return output if output.input_tokens else replace(output, input_tokens=row.input_tokens, estimated=True)
 

@@ -73,7 +73,7 @@ class ModelOutput(msgspec.Struct, frozen=True):
         service_tier: The tier that served the request, if the provider says.
         long_cache_write_tokens: How many of the cache writes are kept for an hour, which costs more.
         prompt_cut: Whether the server seems to have read only a part of the prompt.
-        origin: Which of several endpoints answered, and whether a cache has the answer. WSAIOS sets it.
+        origin: Which endpoint and model version answered, and whether a cache has the answer. WSAIOS sets it.
     """
 
     value: Any

@@ -23,6 +23,7 @@ from wsaios.kernel.durable import LATE, decode_late, end_of, prefix_of
 from wsaios.kernel.errors import UnknownBatch, UnknownTask
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.intake import NOT_ADMITTED
+from wsaios.kernel.model_versions import MODEL_VERSIONS, versions_in
 from wsaios.kernel.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import PausedKeys, Payload, Reads, RecordsBetween, Rows, TaskView, Totals
 from wsaios.kernel.provider_batch import PACE, SHOWN, provider_batch_views
@@ -470,6 +471,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         PROMPT_START,
         LINEAGE,
         STARTED_WORK,
+        MODEL_VERSIONS,
     }
     meta = {name: value for name, value in batch.meta.items() if name not in internal}
     return BatchView(
@@ -492,6 +494,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         provider_batches=provider_batch_views(batch.meta, finished=over(batch)),
         cascade=_cascade_view(batch, definition),
         parent=lineage_in(batch.meta).parent,
+        model_versions=versions_in(batch.meta),
     )
 
 

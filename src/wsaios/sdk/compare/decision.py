@@ -55,6 +55,7 @@ class Decision:
     Attributes:
         correct: For each candidate, whether its answers are right, in the order of the rows.
         remaining: The candidates that have not been dropped.
+        excluded: Those of them that must not be recommended. They still count as the possible best.
     """
 
     def __init__(self, candidates: int, tolerance: float, confidence: float) -> None:
@@ -65,6 +66,7 @@ class Decision:
         self._costs: Sequence[float] = [0.0] * candidates
         self.correct: list[list[bool]] = [[] for _ in range(candidates)]
         self.remaining = list(range(candidates))
+        self.excluded: set[int] = set()
 
     def add_round(self, correct: Sequence[Sequence[bool]], costs: Sequence[float]) -> None:
         """Add the same further rows for each remaining candidate, and drop those that have lost.
@@ -82,19 +84,25 @@ class Decision:
         return min(self.remaining, key=lambda at: (-sum(self.correct[at]), self._costs[at]))
 
     @property
+    def passed(self) -> list[int]:
+        """The candidates that are shown to be within the tolerance of the best."""
+        return [at for at in self.remaining if self._passes(self._pairs(at), self._tolerance)]
+
+    @property
     def recommended(self) -> int | None:
-        """The cheapest candidate that is shown to be within the tolerance of the best, or None."""
-        passed = (at for at in self.remaining if self._passes(self._pairs(at), self._tolerance))
+        """The cheapest candidate that has passed and is not excluded, or None."""
+        passed = (at for at in self.passed if at not in self.excluded)
         return min(passed, key=lambda at: (self._costs[at], -sum(self.correct[at])), default=None)
 
     @property
     def is_final(self) -> bool:
-        """Whether a candidate is recommended, and further rows could not show that a cheaper one is good enough."""
-        return (at := self.recommended) is not None and not self.cheaper_than(at)
+        """Whether all are excluded, or one is recommended and further rows could not show a cheaper one to pass."""
+        at = self.recommended
+        return self.excluded.issuperset(self.remaining) if at is None else not self.cheaper_than(at)
 
     def cheaper_than(self, at: int) -> list[int]:
-        """Return the remaining candidates that cost less than this one."""
-        return [other for other in self.remaining if self._costs[other] < self._costs[at]]
+        """Return the remaining candidates that cost less than this one, and are not excluded."""
+        return [each for each in self.remaining if self._costs[each] < self._costs[at] and each not in self.excluded]
 
     def supported_tolerance(self, at: int) -> float:
         """Return the smallest tolerance, in steps of 0.001, that these rows support for a remaining candidate."""

@@ -1,45 +1,70 @@
 """Turn the answers of a comparison into its result, and into the table that has them side by side."""
 
 from itertools import combinations
+from pathlib import Path
 from typing import Any
 
 from msgspec.structs import replace
 
+from wsaios.kernel.trial_views import LabelRecall
 from wsaios.sdk.batch.results.error_counts import one_line
+from wsaios.sdk.compare.label_checks import ENOUGH_ROWS
 from wsaios.sdk.compare.report import Comparison
-from wsaios.sdk.compare.result import Agreement, CandidateResult
+from wsaios.sdk.compare.result import Agreement, CandidateResult, MissedLabel
 from wsaios.sdk.compare.rounds import Answers, Rounds
+from wsaios.sdk.trial.figures import share_of
+from wsaios.sdk.trial.grading import Score
+from wsaios.tables.output.formats import writer_for
 from wsaios.tables.output.layout import INPUT_PREFIX, free_names
 
 
 def result_of(rounds: Rounds) -> Comparison:
     """Return what the finished rounds show."""
-    decision, names = rounds.decision, [each.name for each in rounds.candidates]
+    schedule, decision = rounds.schedule, rounds.schedule.decision
+    names = [each.name for each in rounds.candidates]
     found = [_candidate(rounds, at) for at in range(len(names))]
     agreement = []
     for (first, one), (second, other) in combinations(zip(names, rounds.answers, strict=True), 2):
         rows = one.values.keys() & other.values.keys()
         agreement.append(Agreement(first, second, len(rows), sum(_agree(one, other, row) for row in rows) / len(rows)))
-    ended_by = "rows" if rounds.done == (len(rounds.expected) or rounds.input_rows) else "sample"
+    ended_by = "rows" if schedule.done == (len(rounds.expected) or rounds.input_rows) else "sample"
     result = Comparison(
         candidates=found,
         tolerance=rounds.options.tolerance,
         confidence=rounds.options.confidence,
         agreement=agreement,
-        rows=rounds.done,
+        rows=schedule.done,
+        label_rows=len(schedule.asked) - schedule.done,
         input_rows=rounds.input_rows,
         ended_by="max_cost" if rounds.reached_cap else ended_by,
         usage=rounds.spent.view(),
     )
     if not rounds.expected:
         return result
-    leader, chosen = decision.leader, decision.recommended
+    leader, chosen = decision.leader, decision.recommended if schedule.has_checked_labels else None
     result = replace(result, leader=found[leader], supported_tolerance=decision.supported_tolerance(leader))
+    result = replace(result, missed_labels=_missed_labels(rounds, chosen), rare_labels=_rare_labels(rounds, leader))
+    if chosen is None and decision.is_final and not rounds.reached_cap:
+        return replace(result, ended_by="decision")
     if chosen is None:
-        return replace(result, more_rows=decision.rows_needed(leader))
+        return replace(result, more_rows=None if leader in decision.passed else decision.rows_needed(leader))
     cheaper = [names[at] for at in decision.cheaper_than(chosen)]
     ended_by = result.ended_by if cheaper else "decision"
     return replace(result, recommended=found[chosen], undecided=cheaper, ended_by=ended_by)
+
+
+def _missed_labels(rounds: Rounds, chosen: int | None) -> list[MissedLabel]:
+    names = [each.name for each in rounds.candidates]
+    return [
+        MissedLabel(names[each.candidate], each.label, each.rows, each.found, names[each.better], each.found_by_better)
+        for each in rounds.schedule.labels.misses([at for at in range(len(names)) if at != chosen])
+    ]
+
+
+def _rare_labels(rounds: Rounds, leader: int) -> dict[str, int]:
+    found = rounds.schedule.labels.found[leader]
+    rows = {label: len(found.get(label, ())) for label in rounds.answers[leader].grader.labels}
+    return {label: rows[label] for label in sorted(rows, key=rows.__getitem__) if rows[label] < ENOUGH_ROWS}
 
 
 def side_by_side(rounds: Rounds) -> tuple[list[str], list[dict[str, Any]]]:
@@ -48,15 +73,16 @@ def side_by_side(rounds: Rounds) -> tuple[list[str], list[dict[str, Any]]]:
     errors = [f"{name} error" for name, each in zip(names, rounds.answers, strict=True) if each.errors]
     own = ["row", "agree", *expected, *names, *errors]
     inputs = free_names(dict.fromkeys(name for row in rounds.inputs.values() for name in row), own, INPUT_PREFIX)
-    lines = {}
-    for row in rounds.order[: rounds.done]:
+    lines, is_jsonl = {}, writer_for(Path(rounds.options.out or "")) is None
+    shown = (lambda value: value) if is_jsonl else rounds.answers[0].grader.shown
+    for row in rounds.schedule.asked:
         asked = {name: each for name, each in zip(names, rounds.answers, strict=True) if row in each.values}
         agree = all(_agree(one, other, row) for one, other in combinations(asked.values(), 2))
-        line = {"row": row, "agree": agree, "expected": rounds.expected.get(row)}
+        line = {"row": row, "agree": agree, "expected": shown(rounds.expected.get(row))}
         line |= {inputs[name]: value for name, value in rounds.inputs[row].items()}
         for name, each in asked.items():
-            line |= {name: each.values[row], f"{name} error": each.errors.get(row)}
-        lines[agree, all(each.correct.get(row) for each in asked.values()), row] = line
+            line |= {name: shown(each.values[row]), f"{name} error": each.errors.get(row)}
+        lines[agree, all(each.get(row, True) for each in rounds.schedule.correct), row] = line
     return ["row", *inputs.values(), *own[1:]], [lines[place] for place in sorted(lines)]
 
 
@@ -67,6 +93,11 @@ def _agree(one: Answers, other: Answers, row: int) -> bool:
 
 def _candidate(rounds: Rounds, at: int) -> CandidateResult:
     candidate, answers = rounds.candidates[at], rounds.answers[at]
+    score, recalls = Score(answers.grader), []
+    for row in rounds.schedule.order[: len(rounds.schedule.decision.correct[at])]:
+        score.add(rounds.expected[row], answers.values[row], failed=row in answers.errors)
+    for label, found in rounds.schedule.labels.found[at].items():
+        recalls.append(LabelRecall(label, len(found), sum(found.values()), *share_of(sum(found.values()), len(found))))
     return CandidateResult(
         name=candidate.name,
         model=candidate.options["model"],
@@ -75,7 +106,9 @@ def _candidate(rounds: Rounds, at: int) -> CandidateResult:
         rows=len(answers.values),
         failed=len(answers.errors),
         first_error=next(map(one_line, answers.errors.values()), None),
-        accuracy=answers.score.accuracy(None),
+        accuracy=score.accuracy(None),
+        recalls=recalls,
+        method=answers.method,
         projected_cost=answers.cost,
-        dropped=at not in rounds.decision.remaining,
+        dropped=at not in rounds.schedule.decision.remaining,
     )

@@ -1,14 +1,18 @@
 """The result of a comparison, and its description in words."""
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from wsaios.kernel.message import option
-from wsaios.kernel.trial_views import Accuracy
+from wsaios.kernel.trial_views import Accuracy, LabelRecall
 from wsaios.kernel.usage import Usage, format_cost, format_usage
 from wsaios.kernel.views import amount
+from wsaios.sdk.trial.method import Method
+from wsaios.sdk.trial.report import SHOWN_LABELS, aligned, recall_text
+
+_SHOWN_MISSES: Final = 3
 
 
 class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -17,7 +21,10 @@ class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         options: The options of `map` that run this candidate on all rows, and reuse its answers.
         rows, failed: The rows that it was asked, and those of them without an answer.
-        accuracy: The `share` of right answers, its 95% interval from `low` to `high`, and the `confusions`.
+        accuracy: The `share` of right answers, its 95% interval from `low` to `high`, the `confusions`, and the figures
+            of its `labels`. They describe the random rows.
+        recalls: The recall of each label, which also counts the rows that were chosen for their labels.
+        method: What it was asked, when, and which versions of the model answered.
         projected_cost: What the whole input would cost; None if that is unknown.
         dropped: Whether it was shown to be worse than another.
     """
@@ -30,8 +37,21 @@ class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):
     failed: int
     first_error: str | None
     accuracy: Accuracy | None
+    recalls: list[LabelRecall]
+    method: Method
     projected_cost: float | None
     dropped: bool
+
+
+class MissedLabel(msgspec.Struct, frozen=True):
+    """A label that a candidate `found` in fewer of its `rows` than a `better` one did, by a paired test."""
+
+    candidate: str
+    label: str
+    rows: int
+    found: int
+    better: str
+    found_by_better: int
 
 
 class Agreement(msgspec.Struct, frozen=True):
@@ -47,12 +67,16 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
     """What `compare` found. Printing it gives a summary.
 
     Attributes:
-        recommended: The cheapest candidate that is shown to be within `tolerance` of the best, or None.
+        recommended: The cheapest candidate that is shown to be within `tolerance` of the best and misses no label,
+            or None.
         leader: The most accurate candidate; None without expected answers.
         supported_tolerance: The tolerance that the rows support for the leader.
         more_rows: About how many more rows a recommendation needs; None if there is one, or none is in sight.
         undecided: The names of cheaper candidates than the recommended one, which may also be good enough.
-        rows, input_rows: The rows that were compared, and those of the whole input.
+        missed_labels: The labels that rule a candidate out.
+        rare_labels: The labels with too few compared rows to tell, with the number of those rows.
+        rows, input_rows: The random rows that were compared, and the rows of the whole input.
+        label_rows: The further rows that were chosen for their labels.
         ended_by: ``decision``, ``max_cost``, ``sample``, or ``rows`` if no further row could be compared.
         usage: What the comparison's batches have used, including their earlier runs.
     """
@@ -65,6 +89,9 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
     supported_tolerance: float | None = None
     more_rows: int | None = None
     undecided: list[str] = []
+    missed_labels: list[MissedLabel] = []
+    rare_labels: dict[str, int] = {}
+    label_rows: int = 0
     agreement: list[Agreement]
     rows: int
     input_rows: int
@@ -82,6 +109,18 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
             state = "recommended" if each is self.recommended else "dropped" if each.dropped else ""
             lines.append([each.name, f"{each.rows:,}", *cells, cost, state])
         return lines
+
+    def recall_table(self) -> list[list[str]]:
+        """Return a header, and each candidate's recall of each label, the worst first. It is empty without labels."""
+        labels = sorted(
+            zip(*(each.recalls for each in self.candidates), strict=True),
+            key=lambda found: min(1 if each.recall is None else each.recall for each in found),
+        )
+        header = ["recall of", "rows", *(each.name for each in self.candidates)]
+        lines = [
+            [found[0].label[:60], f"{max(each.rows for each in found):,}", *map(recall_text, found)] for found in labels
+        ]
+        return [header, *lines] if lines else []
 
     def findings(self) -> Iterator[str]:
         """Yield the sentences that follow the table."""
@@ -104,6 +143,7 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
 
     def _verdict(self, leader: CandidateResult) -> Iterator[str]:
         yield f"the accuracies describe the rows that have an expected answer, of which {self.rows:,} were compared"
+        yield from self._label_findings()
         if any(each.projected_cost is None for each in self.candidates):
             yield "a candidate whose cost is unknown counts as the most expensive; to set prices, add " + option(
                 "price"
@@ -114,6 +154,11 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
             for name in self.undecided:
                 yield f"{name} costs less, but these rows do not show whether it is good enough"
             return
+        if (self.supported_tolerance or 0) <= self.tolerance:
+            is_missing = any(each.candidate == leader.name for each in self.missed_labels)
+            problem = "misses a label" if is_missing else "has not been checked on each label"
+            yield f"no recommendation: {leader.name} is the most accurate, but {problem}"
+            return
         yield f"no recommendation: these rows do not show that any candidate is within {100 * self.tolerance:g} points"
         supported = self.supported_tolerance or 0
         yield f"the leader is {leader.name}; it is within {100 * supported:.1f} points {sure}"
@@ -121,10 +166,21 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
             how = "give more rows an expected answer" if self.ended_by == "rows" else "raise " + option(self.ended_by)
             yield f"about {self.more_rows:,} more rows would be needed; " + how
 
+    def _label_findings(self) -> Iterator[str]:
+        if self.label_rows:
+            yield f"the recalls also count {amount(self.label_rows, 'further row')}, chosen by label"
+        for candidate in self.candidates:
+            for each in [each for each in self.missed_labels if each.candidate == candidate.name][:_SHOWN_MISSES]:
+                counts = f"it found {each.found:,} of {each.rows:,} rows, and {each.better} {each.found_by_better:,}"
+                yield f"{each.candidate} is not recommended, because it misses the label {each.label}: {counts}"
+        if rare := [f"{label} ({amount(rows, 'row')})" for label, rows in self.rare_labels.items()]:
+            rest = [amount(len(rare) - SHOWN_LABELS, "other")] if rare[SHOWN_LABELS:] else []
+            yield "too few rows to tell whether a candidate misses: " + ", ".join(rare[:SHOWN_LABELS] + rest)
+
     def table_lines(self) -> list[str]:
-        """Return the table as aligned text."""
-        widths = [max(map(len, column)) for column in zip(*self.table(), strict=True)]
-        return ["  ".join(map(str.ljust, line, widths)).rstrip() for line in self.table()]
+        """Return the table, and the start of that of the labels, as aligned text."""
+        recalls = aligned(self.recall_table()[: SHOWN_LABELS + 1])
+        return [*aligned(self.table()), *([""] if recalls else []), *recalls]
 
     def __str__(self) -> str:
         return "\n".join((*self.table_lines(), *self.findings()))

@@ -13,23 +13,29 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.usage import BILLION, NOTHING
+from wsaios.kernel.views import amount
+from wsaios.scheduler.api.requests import BatchStatusOf
+from wsaios.scheduler.planning.credentials import without_credentials
 from wsaios.sdk.batch.costs.projection import project
 from wsaios.sdk.batch.hosts.driver import BatchDriver, CommandHost
-from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
+from wsaios.sdk.batch.plan.planner import PROMPT_OPTIONS, BatchPlan, prepare
 from wsaios.sdk.batch.plan.supplied import InputRows
-from wsaios.sdk.compare.decision import Decision, round_ends
 from wsaios.sdk.compare.options import Candidate, CompareOptions
+from wsaios.sdk.compare.schedule import Schedule
 from wsaios.sdk.map.frames import DictRows, Frame
 from wsaios.sdk.map.job import HANDLER_WAIT_S
 from wsaios.sdk.map.results import Results
 from wsaios.sdk.open_host import open_host
 from wsaios.sdk.progress.displays import SilentProgress
-from wsaios.sdk.trial.grading import Grader, Score
+from wsaios.sdk.trial.figures import Labels
+from wsaios.sdk.trial.grading import Grader
+from wsaios.sdk.trial.method import Method, method_of, with_batch
 from wsaios.sdk.trial.order import random_order
 from wsaios.sdk.working_dir import ledger_from
 from wsaios.tables.files.opening import open_source
@@ -39,24 +45,18 @@ _WHO: Final = "wsaios compare"
 
 
 class Answers:
-    """What one candidate has answered. `values` and `errors` are by row number, and `correct` is if rows are graded."""
+    """What one candidate has answered. `values` and `errors` are by row number."""
 
-    def __init__(self, grader: Grader) -> None:
+    def __init__(self, grader: Grader, method: Method) -> None:
         self.grader = grader
-        self.score = Score(grader)
+        self.method = method
         self.values: dict[int, Any] = {}
         self.errors: dict[int, str] = {}
-        self.correct: dict[int, bool] = {}
         self.projections: list[Projection] = []
 
-    def add(self, rows: Sequence[int], results: Results, expected: dict[int, object]) -> None:
-        """Add the results of these rows."""
-        for row, value, error in zip(rows, results.values, results.errors, strict=True):
-            self.values[row] = self.grader.answer(value)
-            if error is not None:
-                self.errors[row] = error
-            if (is_right := self.score.add(expected.get(row), value, failed=error is not None)) is not None:
-                self.correct[row] = is_right
+    def labels(self, value: object) -> Labels:
+        """Return the labels in an answer or in an expected one; none if the answers are not labels."""
+        return tuple(each for each in self.grader.items(value) if each in self.grader.labels)
 
     @property
     def cost(self) -> float | None:
@@ -69,13 +69,14 @@ class Rounds:
     """One comparison: call `check`, and then `run`. `frame` is None if the input is a file.
 
     Attributes:
-        order: The numbers of the rows that may be asked, in their random order.
+        schedule: Chooses the rows and decides, once `check` has returned.
         inputs: By row number, the columns that the prompts use.
         expected: By row number, the right answers.
-        done: How many rows of `order` have been compared.
         spent: What the batches have used, including their earlier runs.
         reached_cap: Whether `max_cost` ended the comparison.
     """
+
+    schedule: Schedule
 
     def __init__(self, candidates: list[Candidate], options: CompareOptions, frame: Frame | None) -> None:
         self.candidates = candidates
@@ -84,12 +85,10 @@ class Rounds:
         self._folder = Path.cwd()
         self._url = ledger_from(self._folder, candidates[0].call.run.ledger)
         self.request = candidates[0].call.request
-        self.decision = Decision(len(candidates), options.tolerance, options.confidence)
         self.answers: list[Answers] = []
-        self.order: list[int] = []
         self.inputs: dict[int, dict[str, Any]] = {}
         self.expected: dict[int, object] = {}
-        self.input_rows = self.done = 0
+        self.input_rows = 0
         self.spent = NOTHING
         self.reached_cap = False
         self._last_batch = "the comparison"
@@ -109,15 +108,24 @@ class Rounds:
                     raise InvalidInput("data", "has no rows")
                 if plan.intake.prompts is None or plan.intake.prompts.embeds:
                     raise InvalidInput(option("model"), f"{candidate.name} is an embedding model, and gives no answers")
-                for row in plan.table.rows():
-                    used = {name: row.values[name] for name in plan.table.wanted if name in row.values}
-                    self.inputs.setdefault(row.number, {}).update(used)
-                self.answers.append(Answers(trial.grader or Grader("")))
+                self._keep_inputs(plan)
+                self.answers.append(Answers(trial.grader or Grader(""), _method_of(plan)))
                 self.input_rows, self.expected = trial.rows, trial.expected
-        size = min(len(self.inputs), len(self.expected) or self.input_rows)
-        self.order = random_order(self.input_rows, size, self.expected)
+        sample, options = len(self.inputs), self.options
+        order = random_order(self.input_rows, len(self.expected) or sample, self.expected)
+        labels = {row: self.answers[0].labels(self.expected.get(row)) for row in order}
+        self.schedule = Schedule(len(self.candidates), labels, sample, options.tolerance, options.confidence)
+        further = sorted(self.schedule.labels.first_rows() - self.inputs.keys())
+        for candidate in self.candidates if further else ():
+            async with self._planned(candidate, len(further), notes.append, further) as (plan, _):
+                self._keep_inputs(plan)
         for note in dict.fromkeys(notes):
             warn(note)
+
+    def _keep_inputs(self, plan: BatchPlan) -> None:
+        for row in plan.table.rows():
+            used = {name: row.values[name] for name in plan.table.wanted if name in row.values}
+            self.inputs.setdefault(row.number, {}).update(used)
 
     async def run(self, listener: SilentProgress) -> None:
         """Run rounds until the result is final, or the rows or `max_cost` are used up.
@@ -125,25 +133,32 @@ class Rounds:
         Raises:
             BatchStopped: a provider is down or refuses the calls, or `max_cost` is too low for the first round.
         """
-        decision = self.decision
-        for end in round_ends(len(self.order)):
-            rows, found = sorted(self.order[self.done : end]), {}
-            for at in decision.remaining:
-                listener.note(f"rows {self.done + 1:,} to {end:,}: {self.candidates[at].name}")
+        for asked, end in self.schedule.rounds(self._costs if self.expected else None):
+            done, found = self.schedule.done, {}
+            for at, rows in asked.items():
+                if not rows:
+                    continue
+                which = f"rows {done + 1:,} to {end:,}" if end else f"{amount(len(rows), 'row')} chosen by label"
+                listener.note(f"{which}: {self.candidates[at].name}")
                 if (results := await self._ask(at, rows, end, listener)) is None:
-                    if not self.done:
+                    if not done:
                         raise self._stopped("cap", option("max_cost") + f" is too low for the first {end:,} rows")
                     self.reached_cap = True
                     return
                 found[at] = results
             for at, results in found.items():
-                self.answers[at].add(rows, results, self.expected)
-            self.done = end
-            if self.expected:
-                costs = [inf if each.cost is None else each.cost for each in self.answers]
-                decision.add_round([[self.answers[at].correct[row] for row in rows] for at in found], costs)
-                if decision.is_final:
-                    return
+                self._add(at, asked[at], results)
+
+    def _costs(self) -> list[float]:
+        return [inf if each.cost is None else each.cost for each in self.answers]
+
+    def _add(self, at: int, rows: Sequence[int], results: Results) -> None:
+        answers = self.answers[at]
+        for row, value, error, correct in zip(rows, results.values, results.errors, results.correct, strict=True):
+            answers.values[row] = answers.grader.answer(value)
+            if error is not None:
+                answers.errors[row] = error
+            self.schedule.add(at, row, answers.labels(answers.values[row]), correct=correct)
 
     @asynccontextmanager
     async def host(self) -> AsyncIterator[CommandHost]:
@@ -152,13 +167,13 @@ class Rounds:
             await host.start(plan, _WHO, SilentProgress())
             yield host
 
-    async def _ask(self, at: int, rows: list[int], end: int, listener: SilentProgress) -> Results | None:
+    async def _ask(self, at: int, rows: list[int], end: int | None, listener: SilentProgress) -> Results | None:
         """Return a candidate's results for the rows of one round, or None if `max_cost` is reached."""
         candidate, cap, results = self.candidates[at], self.request.max_cost, Results()
         left = None if cap is None else round(cap - self.spent.nanocost / BILLION, 9)
         if left is not None and left <= 0:
             return None
-        async with self._planned(candidate, end) as (sample, host):
+        async with self._planned(candidate, end or len(rows), numbers=None if end else rows) as (sample, host):
             plan = replace(_restricted(sample, rows, left), warn=listener.note)
             await host.start(plan, _WHO, listener)
             driver = BatchDriver(plan, host, listener, handler_wait_s=HANDLER_WAIT_S)
@@ -174,6 +189,7 @@ class Rounds:
             if (stop := driver.stopped) is None:
                 await results.read(plan, host.ask, batch.id, listener, DictRows([]))
                 self.answers[at].projections += filter(None, [await project(plan, host.ask, batch)])
+                self.answers[at].method = with_batch(self.answers[at].method, await host.ask(BatchStatusOf(batch.id)))
                 return results
         if stop.reason == "cap":
             return None
@@ -184,17 +200,30 @@ class Rounds:
 
     @asynccontextmanager
     async def _planned(
-        self, candidate: Candidate, sample: int | None, note: Callable[[str], None] = lambda _: None
+        self,
+        candidate: Candidate,
+        sample: int | None,
+        note: Callable[[str], None] = lambda _: None,
+        numbers: list[int] | None = None,
     ) -> AsyncIterator[tuple[BatchPlan, CommandHost]]:
-        """Yield the plan of a sample, and its host, which has not been started."""
+        """Yield the plan of a sample, which may have these row `numbers`, and its host, which has not been started."""
         with open_host(self._url, self.candidates[0].call.run.grace_s) as host:
             try:
                 request, supplied = await host.planning(replace(candidate.call.request, sample=sample))
                 rows = self._source if self._frame is None else InputRows(self._frame, request.attach)
-                supplied = replace(supplied, rows=rows, writes_file=False)
+                supplied = replace(supplied, rows=rows, writes_file=False, sample=numbers)
                 yield prepare(request, self._folder, lambda _: None, lambda _: None, note, supplied), host
             finally:
                 await host.stop()
+
+
+def _method_of(plan: BatchPlan) -> Method:
+    """Return what a plan asks, including the settings of its model as far as they are known."""
+    method = method_of(BatchDefinition(**plan.request.given(("multi_label", *PROMPT_OPTIONS))))
+    if (model := plan.models.served.get(plan.request.model or "")) is not None:
+        system = model.config.system if method.system is None else method.system
+        method = replace(method, system=system, params=model.config.params | (method.params or {}))
+    return replace(method, params=without_credentials(method.params))
 
 
 def _restricted(sample: BatchPlan, rows: list[int], max_cost: float | None) -> BatchPlan:

@@ -43,13 +43,19 @@ class TrialResults:
         """Add the row with this number in the input. Return whether it is correct, or None if that is not known."""
         value = result["content"] if is_message(result) else result
         if number in self._inputs and not failed:
-            self.examples.append(Example(number, _shortened(self._inputs[number]), _shortened(as_text(value))))
+            self.examples.append(
+                Example(number, _shortened(self._inputs[number]), _shortened(self.answer_text(result)))
+            )
         before = self._score.without_field
         correct = self._score.add(self.expected(number, columns), result, failed=failed, model=model)
         if self._score.without_field and not before and isinstance(value, dict):
             problem = f"a result has no field {self._grader.field!r}, first in row {number}, and so counts as wrong"
             self._warn(f"{problem}; it has {listed(value) or 'none'}; give the field the name of the expected column")
         return correct
+
+    def answer_text(self, result: object) -> str:
+        """Return a row's result as it is shown."""
+        return as_text(self._grader.shown(result["content"] if is_message(result) else result))
 
     def expected(self, number: int, columns: Mapping[str, object]) -> object:
         """Return a row's expected answer: the one that was read when the batch was planned, or that in its columns."""

@@ -1,9 +1,19 @@
 """The decisions of a comparison hold however often it looks at the result."""
 
 import pytest
+from scipy.stats import binom
 
-from benchmarks.compare import call_ratio, recommending_share, simulate, wrong_share
+from benchmarks.compare import (
+    call_ratio,
+    equal_candidates,
+    rare_label,
+    recommend,
+    recommending_share,
+    simulate,
+    wrong_share,
+)
 from wsaios.sdk.compare.decision import Decision, Pair, round_ends
+from wsaios.sdk.compare.label_checks import sign_test
 
 
 def decided(costs, *wrong_rows, rows):
@@ -52,3 +62,37 @@ def test_simulated_comparisons_meet_their_targets():
     assert wrong_share([simulate([0.819, 0.85], seed) for seed in range(100)]) <= 0.05
     assert recommending_share([simulate([0.85] * 2, seed) for seed in range(30)]) >= 0.7
     assert call_ratio([simulate([0.75] * 4 + [0.85] * 2, seed, easy=0.7) for seed in range(30)]) <= 0.7
+
+
+@pytest.mark.parametrize("losses, wins", [(6, 0), (15, 4), (900, 850)])
+def test_the_paired_test_of_a_label_is_mcnemars_with_mid_p(losses, wins):
+    chance = binom(losses + wins, 0.5)
+    assert sign_test(losses, wins) == pytest.approx(chance.cdf(wins) - chance.pmf(wins) / 2)
+
+
+TRUTH = ["rare" if row % 200 == 199 else "other" for row in range(8000)]
+BLIND = ["other"] * len(TRUTH)
+
+
+def test_the_sample_keeps_room_for_a_label_that_its_random_rows_would_lack():
+    chosen, schedule = recommend(TRUTH, [BLIND, TRUTH], sample=400)
+    assert (chosen, len(schedule.labels.found[0]["rare"])) == (1, 30)
+    assert len(schedule.asked) <= 400
+    assert [(each.candidate, each.label, each.found) for each in schedule.labels.misses([0, 1])] == [(0, "rare", 0)]
+
+
+def test_a_dropped_candidate_can_show_that_the_most_accurate_one_misses_a_label():
+    eager = ["rare" if row % 4 == 3 else "other" for row in range(len(TRUTH))]
+    chosen, schedule = recommend(TRUTH, [BLIND, eager])
+    assert (chosen, schedule.decision.remaining, schedule.decision.is_final) == (None, [0], True)
+
+
+def test_a_recall_that_is_within_the_tolerance_rules_nobody_out():
+    wary = ["rare" if row % 100 == 0 else label for row, label in enumerate(TRUTH)]
+    assert recommend(TRUTH, [wary, TRUTH])[0] == 0
+
+
+@pytest.mark.slow
+def test_simulated_comparisons_with_labels_meet_their_targets():
+    assert sum(rare_label(seed, (0.5, 1))[0] == 0 for seed in range(20)) <= 1
+    assert sum(equal_candidates(seed, 77)[0] is not None for seed in range(10)) >= 7

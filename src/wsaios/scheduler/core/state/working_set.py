@@ -4,9 +4,11 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Any, Final
 
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.batch_definition import STOP, definition_of, pauses, stop_of
 from wsaios.kernel.durable import PARENT
 from wsaios.kernel.ids import IdMaker
+from wsaios.kernel.model_versions import note_version
 from wsaios.kernel.ports.events import Effects, Reply, Token
 from wsaios.kernel.ports.ledger import Commit, Payload, Query, ReadyAfter, RecoveryState
 from wsaios.kernel.states import State
@@ -148,6 +150,12 @@ class WorkingSet:
         self._touched_batches[batch.id] = batch
         if PARENT in batch.meta:
             self.active.functions = True
+
+    def note_version(self, task: Task, origin: Origin) -> None:
+        """Record in a row's batch which version of a model has answered it."""
+        batch = self.batches.get(self.shards[task.shard].batch)
+        if batch is not None and origin.version and note_version(batch.meta, origin, self.now_us):
+            self.touch_batch(batch)
 
     def touched_batches(self) -> list[Batch]:
         """Return the batches that are in the commit so far."""

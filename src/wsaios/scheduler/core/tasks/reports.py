@@ -133,6 +133,8 @@ class Reports:
                     continue
                 if breakers.active:
                     breakers.answered(task, succeeded=True)
+                if report.origin is not None:
+                    table.note_version(task, report.origin)
                 if task.looked_up:
                     self.record_in_index(task, report)
                 if task.body.cascade is not None and table.cascade_rows.succeeded(task, report.result):

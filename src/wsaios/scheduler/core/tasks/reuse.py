@@ -213,6 +213,8 @@ class Reuse:
         entry.completion = replace(ended, thinking="" if is_result else row.thinking)
         if entry.occurrence:
             self._note_origin(batch, ended.origin)
+        if ended.origin is not None:
+            table.note_version(task, ended.origin)
         table.move(task, State.RUNNING, reason, fence=True)
         body.thinking = row.thinking or body.thinking
         body.spend = (body.spend or NOTHING) + Spend(

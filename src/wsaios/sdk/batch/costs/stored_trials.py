@@ -11,7 +11,6 @@ from wsaios.sdk.batch.costs.projection import project_stored
 from wsaios.sdk.batch.results.reader import Ask, ResultReader
 from wsaios.sdk.trial.grading import as_text
 from wsaios.sdk.trial.report import input_text
-from wsaios.tables.output.table import is_message
 
 _SCANNED_ROWS: Final = 10_000
 _PAGE_BYTES: Final = 8 << 20
@@ -51,8 +50,8 @@ async def wrong_rows(ask: Ask, batch: BatchView, after: int, limit: int) -> tupl
     async for page in reader.pages(inputs=True, after=after):
         for row in page:
             if row.correct is False:
-                expected, value = as_text(trial.expected(row.number, row.inputs)), row.value
-                answer = None if row.error else as_text(value["content"] if is_message(value) else value)
+                expected = as_text(trial.expected(row.number, row.inputs))
+                answer = None if row.error else trial.answer_text(row.value)
                 text = input_text(row.inputs, columns)
                 found.append(WrongRow(row.number, row.outcome.id, row.input_id, text, expected, answer, row.error))
                 size_bytes += len(text) + len(row.outcome.result)

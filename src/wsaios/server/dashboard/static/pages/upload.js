@@ -25,6 +25,7 @@ const ESTIMATED_FIELDS = [
   "system",
   "schema",
   "labels",
+  "multi_label",
   "params",
   "max_tokens",
   "id",

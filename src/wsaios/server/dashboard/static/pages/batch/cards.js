@@ -58,13 +58,14 @@ export function statusCard(batch, hold, { changeable = true } = {}) {
 }
 
 /** Return what a batch asks. The server leaves it out for a viewer. */
-export function templateCard({ definition: { prompt, system, schema, labels, params, then_prompts } }) {
+export function templateCard({ definition, model_versions: versions = [] }) {
+  const { prompt, system, schema, labels, params, then_prompts } = definition;
   const parts = [
     [t("Prompt template"), prompt],
     [t("System text"), system],
     ...Object.entries(then_prompts).map(([handler, template]) => [t("Template for {0}", handler), template]),
     [
-      t("Labels"),
+      definition.multi_label ? t("Labels (any number)") : t("Labels"),
       labels &&
         Object.entries(labels)
           .map((pair) => pair.filter(Boolean).join(": "))
@@ -72,6 +73,10 @@ export function templateCard({ definition: { prompt, system, schema, labels, par
     ],
     [t("Schema"), schema && text(schema)],
     [t("Parameters"), pairs(params)],
+    [
+      t("Model versions"),
+      versions.map((each) => `${each.version}: ${t("{0} to {1}", each.first_day, each.last_day)}`).join("\n"),
+    ],
   ].filter(([, value]) => value);
   return (
     parts.length > 0 &&

@@ -77,6 +77,12 @@ export const steps = (models, chosen) => [
       { name: "labels", rows: 3, placeholder: "positive\nnegative\nneutral" },
       t("Optional. Each result is then one of these. Write one per line; a description may follow a colon."),
     ),
+    h(
+      "label",
+      { class: "check" },
+      h("input", { type: "checkbox", name: "multi_label" }),
+      t("A row can have several of them, or none"),
+    ),
     more(
       t("System text, schema and parameters"),
       field(t("System text"), "textarea", { name: "system", rows: 2 }),
@@ -159,9 +165,10 @@ export async function uploadOf(form, options) {
   if (files.length) body.set("attachments", await archiveOf(files), "attachments.zip");
   const params = { ...jsonIn(data, "params", t("Parameters")), ...numbersIn(data, "max_tokens") };
   const schema = jsonIn(data, "schema", t("Schema"));
+  const labels = { labels: labelsIn(data), ...(data.has("multi_label") && { multi_label: true }) };
   body.set(
     "options",
-    JSON.stringify({ ...options, schema, labels: labelsIn(data), ...(Object.keys(params).length && { params }) }),
+    JSON.stringify({ ...options, schema, ...labels, ...(Object.keys(params).length && { params }) }),
   );
   return body;
 }

@@ -45,8 +45,52 @@ const labelTable = (labels) =>
     [t("Rows"), ([, rows]) => number(rows), "number"],
   ]);
 
-const confusionTable = (accuracy) =>
-  table(accuracy?.confusions ?? [], [
+const score = (value) => value?.toFixed(3);
+const withInterval = (value, low, high) =>
+  value === null ? "" : `${share(value)} (${t("{0} to {1}", share(low), share(high))})`;
+
+const figureTable = (accuracy) =>
+  table(accuracy?.labels ?? [], [
+    [t("Label"), (each) => shortened(each.label, 60)],
+    [t("Rows"), (each) => number(each.rows), "number"],
+    [t("Precision"), (each) => withInterval(each.precision, each.precision_low, each.precision_high), "number"],
+    [t("Recall"), (each) => withInterval(each.recall, each.recall_low, each.recall_high), "number"],
+    ["F1", (each) => score(each.f1), "number"],
+  ]);
+
+/** Return notes on which rows the accuracy describes. */
+const scopeNotes = ({ models, ungraded, without_field: withoutField }) => [
+  models.map(({ model, rows, graded, correct }) =>
+    note(
+      graded
+        ? t("{0} answered {1} of the graded rows, and {2} of those are correct.", model, number(graded), number(correct))
+        : t("{0} answered no graded row, so the accuracy says nothing about its {1} answers.", model, number(rows)),
+    ),
+  ),
+  ungraded > 0 && note(t("These figures say nothing about the {0} rows without an expected answer.", number(ungraded))),
+  withoutField > 0 &&
+    note(t("{0} results count as wrong because they have no field named like the column.", number(withoutField))),
+];
+
+function figuresCard(accuracy) {
+  return card(
+    t("Figures by label"),
+    facts(
+      [t("Macro-F1"), score(accuracy.macro_f1)],
+      [t("Cohen's kappa"), score(accuracy.kappa)],
+      [t("Always answering “{0}”", shortened(accuracy.commonest_label, 60)), share(accuracy.commonest_share)],
+    ),
+    h(
+      "div",
+      { class: "figures" },
+      part(t("The worst labels first, with 95% intervals"), figureTable(accuracy)),
+      part(t("Confusion table"), confusionTable(accuracy.table)),
+    ),
+  );
+}
+
+const confusionTable = (cells = []) =>
+  table(cells, [
     [t("Expected"), (each) => shortened(each.expected, 60)],
     [t("Answer"), (each) => (each.answer === null ? t("failed") : shortened(each.answer, 60))],
     [t("Rows"), (each) => number(each.rows), "number"],
@@ -88,9 +132,11 @@ export function gradeCards(grades, handler) {
         "div",
         { class: "grades" },
         part(t("Labels"), labelTable(labels)),
-        part(t("Most frequent mistakes"), confusionTable(accuracy)),
+        part(t("Most frequent mistakes"), confusionTable(accuracy?.confusions)),
       ),
+      accuracy && scopeNotes(accuracy),
     ),
+    accuracy?.labels.length > 0 && figuresCard(accuracy),
     wrong.length > 0 && wrongRowsCard(grades),
   ];
 }

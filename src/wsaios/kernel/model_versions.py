@@ -1,0 +1,53 @@
+"""The versions of the models whose answers a batch has. They are stored in the batch's metadata."""
+
+from collections.abc import Iterable
+from datetime import date, timedelta
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.stage import Meta
+from wsaios.kernel.usage import DAY_US
+
+MODEL_VERSIONS: Final = "model_versions_by_day"
+"""The key under which the metadata has the first and the last day of each version, counted from 1970-01-01."""
+_MAX_VERSIONS: Final = 50
+_EPOCH: Final = date(1970, 1, 1)
+
+
+class ModelVersion(msgspec.Struct, frozen=True):
+    """A model's name as its provider returned it, and the UTC days of its first and last answer, reused or not."""
+
+    version: str
+    first_day: date
+    last_day: date
+
+    def __str__(self) -> str:
+        days = f"on {self.last_day}" if self.first_day == self.last_day else f"from {self.first_day} to {self.last_day}"
+        return f"{self.version}, answered {days}"
+
+
+def note_version(meta: Meta, origin: Origin, now_us: int) -> bool:
+    """Record the version that gave an answer, and return whether that changed the metadata."""
+    day, known = origin.day or now_us // DAY_US, meta.get(MODEL_VERSIONS, {})
+    days = known.get(origin.version, [])
+    if (days and days[0] <= day <= days[1]) or (not days and len(known) >= _MAX_VERSIONS):
+        return False
+    meta[MODEL_VERSIONS] = known | {origin.version: [min([day, *days]), max([day, *days])]}
+    return True
+
+
+def versions_in(meta: Meta) -> tuple[ModelVersion, ...]:
+    """Return the versions that a batch has recorded."""
+    found = sorted(meta.get(MODEL_VERSIONS, {}).items())
+    return tuple(ModelVersion(name, *(_EPOCH + timedelta(day) for day in days)) for name, days in found)
+
+
+def merged(*batches: Iterable[ModelVersion]) -> tuple[ModelVersion, ...]:
+    """Return the versions of several batches, each once."""
+    days: dict[str, list[date]] = {}
+    for versions in batches:
+        for each in versions:
+            days.setdefault(each.version, []).extend((each.first_day, each.last_day))
+    return tuple(ModelVersion(name, min(found), max(found)) for name, found in days.items())

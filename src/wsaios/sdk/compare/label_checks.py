@@ -1,0 +1,96 @@
+"""Find the candidates that miss a label which another one finds. Accuracy alone hides that if the label is rare.
+
+A mistake here can cost a saving or a recommendation, but never lets a less accurate candidate pass. So the test may be
+repeated after each round, and needs no share of the error rate in `decision`.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from math import exp, fsum, lgamma, log
+from typing import Final, NamedTuple
+
+from wsaios.sdk.trial.figures import Labels
+
+ENOUGH_ROWS: Final = 30
+_MOST_ROWS: Final = 100
+"""So many rows of a label are asked if the first ones leave a doubt."""
+_DOUBT: Final = 0.2
+"""The uncorrected p-value below which they do."""
+_POOR_RECALL: Final = 0.75
+"""Dropped candidates are asked about a label only if a remaining one has a lower recall."""
+
+
+class Miss(NamedTuple):
+    """Of the `rows` of a label that two candidates have answered, how many each one has found."""
+
+    candidate: int
+    label: str
+    better: int
+    rows: int
+    found: int
+    found_by_better: int
+    p_value: float
+
+
+def sign_test(losses: int, wins: int) -> float:
+    """Return the one-sided mid-p value for so many losses or more, if a loss is as likely as a win (McNemar's test)."""
+    n = losses + wins
+    chances = [exp(lgamma(n + 1) - lgamma(k + 1) - lgamma(n - k + 1) - n * log(2)) for k in range(wins + 1)]
+    return fsum(chances) - chances[-1] / 2
+
+
+class LabelChecks:
+    """The candidates' answers by label. `expected` has the labels of each row, in the random order of the rows.
+
+    Attributes:
+        rows: The rows of each label, in that order.
+        found: For each candidate and label, whether it gave the label to each such row that it has answered.
+    """
+
+    def __init__(self, candidates: int, expected: Mapping[int, Labels], tolerance: float, confidence: float) -> None:
+        self._expected = expected
+        self._tolerance = tolerance
+        self.rows: dict[str, list[int]] = {}
+        for row, labels in expected.items():
+            for label in labels:
+                self.rows.setdefault(label, []).append(row)
+        self._level = (1 - confidence) / max(1, len(self.rows))
+        self.found: list[dict[str, dict[int, bool]]] = [{label: {} for label in self.rows} for _ in range(candidates)]
+
+    def add(self, at: int, row: int, given: Labels) -> None:
+        """Add a candidate's answer."""
+        for label in self._expected.get(row, ()):
+            self.found[at][label][row] = label in given
+
+    def first_rows(self, count: int = _MOST_ROWS) -> set[int]:
+        """Return so many rows of each label; by default, all that `wanted` may name."""
+        return {row for rows in self.rows.values() for row in rows[:count]}
+
+    def wanted(self, remaining: Sequence[int]) -> Iterator[tuple[int, int]]:
+        """Yield the candidates with the rows that they should answer, first those of the labels that have fewest."""
+        doubtful = {each.label for each in self._gaps(remaining) if self._level < each.p_value < _DOUBT}
+        own = [(label, self.found[at][label]) for at in remaining for label in self.rows]
+        enough = {label: min(ENOUGH_ROWS, len(rows)) for label, rows in self.rows.items()}
+        poor = {label for label, found in own if sum(found.values()) < _POOR_RECALL * len(found)}
+        for rank in range(_MOST_ROWS):
+            for label, rows in self.rows.items():
+                if rank < (len(rows) if label in doubtful else enough[label]):
+                    yield from ((at, rows[rank]) for at in (range(len(self.found)) if label in poor else remaining))
+
+    def misses(self, candidates: Sequence[int]) -> list[Miss]:
+        """Return each label on which one of these candidates is shown to be worse than another, the clearest first."""
+        clearest: dict[tuple[int, str], Miss] = {}
+        for each in sorted(self._gaps(candidates), key=lambda each: each.p_value):
+            if each.p_value <= self._level:
+                clearest.setdefault((each.candidate, each.label), each)
+        return list(clearest.values())
+
+    def _gaps(self, candidates: Sequence[int]) -> Iterator[Miss]:
+        """Yield the differences in recall that exceed the tolerance, whether or not they are significant."""
+        for at in candidates:
+            for other, theirs in enumerate(self.found):
+                for label, own in self.found[at].items() if other != at else ():
+                    pairs = Counter((own[row], theirs[label][row]) for row in own.keys() & theirs[label].keys())
+                    losses, both, wins = pairs[False, True], pairs[True, True], pairs[True, False]
+                    if losses - wins > self._tolerance * pairs.total():
+                        yield Miss(at, label, other, pairs.total(), both + wins, both + losses, sign_test(losses, wins))
