@@ -25,7 +25,7 @@ _OWN: Final = (
     ("max_cost", float, "AMOUNT", "Stop once all candidates together have cost this much. Needs their prices."),
     ("price", list[str], "INPUT,OUTPUT", "The price per million tokens. Give one for each --model, in order."),
     ("out", str, "FILE", "Write the answers side by side, disagreements first: .jsonl, .csv, .xlsx or .parquet."),
-    ("report", str, "FILE", "Write an HTML page with a plot of accuracy against cost, and the confusions."),
+    ("report", str, "FILE", "Write an HTML page with accuracy against cost, each label's figures and the method."),
 )
 
 

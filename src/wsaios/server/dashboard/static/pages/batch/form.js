@@ -166,10 +166,7 @@ export async function uploadOf(form, options) {
   const params = { ...jsonIn(data, "params", t("Parameters")), ...numbersIn(data, "max_tokens") };
   const schema = jsonIn(data, "schema", t("Schema"));
   const labels = { labels: labelsIn(data), ...(data.has("multi_label") && { multi_label: true }) };
-  body.set(
-    "options",
-    JSON.stringify({ ...options, schema, ...labels, ...(Object.keys(params).length && { params }) }),
-  );
+  body.set("options", JSON.stringify({ ...options, schema, ...labels, ...(Object.keys(params).length && { params }) }));
   return body;
 }
 

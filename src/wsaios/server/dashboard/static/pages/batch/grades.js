@@ -63,7 +63,12 @@ const scopeNotes = ({ models, ungraded, without_field: withoutField }) => [
   models.map(({ model, rows, graded, correct }) =>
     note(
       graded
-        ? t("{0} answered {1} of the graded rows, and {2} of those are correct.", model, number(graded), number(correct))
+        ? t(
+            "{0} answered {1} of the graded rows, and {2} of those are correct.",
+            model,
+            number(graded),
+            number(correct),
+          )
         : t("{0} answered no graded row, so the accuracy says nothing about its {1} answers.", model, number(rows)),
     ),
   ),
