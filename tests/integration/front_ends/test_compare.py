@@ -219,7 +219,7 @@ def test_a_model_that_never_finds_a_rare_label_is_not_recommended(command, provi
     more = ("--tolerance", "0.1", "--sample", "200", "--system", "Be <i>brief", "--param", "seed=7")
     out = command(*BIG_AND_POOR, "--expect", "kind", *more, "--report", "report.html", "--out", "both.csv")
     assert "recommended: big" in out
-    assert "poor is not recommended, because it misses the label <b>even: it found 0 of 12 rows, and big 12" in out
+    assert "poor is ruled out, because it misses the label <b>even: it found 0 of 12 rows, and big 12" in out
     assert "too few rows to tell whether a candidate misses: <b>even (12 rows)" in out
     assert len(provider.requests) == 2 * len(pd.read_csv("both.csv")) <= 400
     page = Path("report.html").read_text(encoding="utf-8")

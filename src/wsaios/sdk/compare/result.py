@@ -172,7 +172,7 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
         for candidate in self.candidates:
             for each in [each for each in self.missed_labels if each.candidate == candidate.name][:_SHOWN_MISSES]:
                 counts = f"it found {each.found:,} of {each.rows:,} rows, and {each.better} {each.found_by_better:,}"
-                yield f"{each.candidate} is not recommended, because it misses the label {each.label}: {counts}"
+                yield f"{each.candidate} is ruled out, because it misses the label {each.label}: {counts}"
         if rare := [f"{label} ({amount(rows, 'row')})" for label, rows in self.rare_labels.items()]:
             rest = [amount(len(rare) - SHOWN_LABELS, "other")] if rare[SHOWN_LABELS:] else []
             yield "too few rows to tell whether a candidate misses: " + ", ".join(rare[:SHOWN_LABELS] + rest)
