@@ -11,6 +11,7 @@ from typesafe_sdk import Choice, TypeSafeAuthenticationError, TypeSafeClient
 
 import wsaios
 from tests.acceptance.model_service import Reply, chat
+from tests.integration.front_ends.ways import Way, finished
 from tests.servers.system_one_service import INPUT_TOKENS, KEY, VERSION, system_one_service
 from tests.servers.wsaios_serve import Served
 from wsaios import Scheduler
@@ -196,7 +197,15 @@ def test_a_later_stage_and_a_comparison_without_labels_are_refused_before_any_ca
     assert (exited.value.code, service.requests) == (2, [])
 
 
-async def test_a_scheduler_takes_labels_and_refuses_the_rest(service):
+async def test_a_batch_names_the_version_that_answered():
+    Path("wsaios.toml").write_text(DECLARED)
+    async with Scheduler("sqlite:///work.db") as scheduler:
+        batch = await scheduler.submit_many("model/jev", [{"prompt": "odd"}], labels=LABELS)
+        view = await finished(Way(None, scheduler), batch.id)
+    assert [each.version for each in view.model_versions] == [VERSION]
+
+
+async def test_a_scheduler_refuses_what_it_cannot_do(service):
     Path("wsaios.toml").write_text(DECLARED)
     async with Scheduler("sqlite:///work.db") as scheduler:
         for words, options in (REFUSED | REFUSED_AS_MODEL).items():

@@ -31,4 +31,4 @@ class SystemOneModel(OpenAiModel):
 
     async def _generate(self, given: ModelInput, server: Server) -> ModelOutput:
         document = await self._client.post(server, PATH, request_of(given))
-        return answered_by(delivered(output_of(document, given), given, server), server)
+        return answered_by(delivered(output_of(document, given), given, server), server.origin)
