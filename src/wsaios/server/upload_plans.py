@@ -70,7 +70,7 @@ class UploadPlan:
 
     @property
     def meta(self) -> dict[str, Any]:
-        """What the batch records. Viewers read it, so it lacks the note that quotes expected answers."""
+        """What the batch records. Of the notes, it has those on how the file was read."""
         plan, meta = self._plan, dict[str, Any]()
         if plan.trial is not None:
             meta = plan.meta() | {"file": plan.file.path.name, "name": None, "key": None}

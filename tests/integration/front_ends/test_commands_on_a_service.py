@@ -12,6 +12,7 @@ from tests.integration.front_ends.ways import HANDLER
 from wsaios import AsyncClient
 from wsaios.cli.root import app
 from wsaios.kernel.errors import Forbidden, InvalidInput
+from wsaios.kernel.ids import decode
 from wsaios.scheduler.api import requests
 
 pytestmark = pytest.mark.slow
@@ -72,6 +73,22 @@ def test_another_tenant_neither_replaces_the_file_nor_gets_the_answers(user, pro
 def test_a_viewer_runs_nothing(user, provider):
     assert "needs the role submitter" in user("viewer")(RUN, status=2)
     assert not provider.requests
+
+
+async def test_a_viewer_reads_neither_the_input_nor_the_question_in_a_batchs_record(server, provider):
+    tenant, file = secrets.token_hex(8), ("in.csv", "Private title\n\ntext,right\na,private label\n")
+    options = json.dumps({"labels": ["private label", "other"]})
+    form = {"handler": HANDLER, "prompt": "{text}", "expect": "right", "options": options}
+    submitter = server.client(server.new_key(tenant, "submitter"))
+    batch = submitter.post("/batches/upload", files={"file": file}, data=form).raise_for_status().json()["id"]
+    number, meta = decode(batch, "batch"), submitter.get(f"/batches/{batch}").json()["meta"]
+    assert ("Private title" in str(meta), "private label" in str(meta)) == (True, True)
+    async with AsyncClient(server.url, api_key=server.new_key(tenant, "viewer")) as viewer:
+        views = [await viewer.asked(kind(number)) for kind in (requests.BatchEnd, requests.BatchStatusOf)]
+        views += [(await viewer.asked(requests.BatchProgressOf(number))).view, *await viewer.batches()]
+        assert ["private" in str(each).lower() for each in views] == [False] * 4
+        with pytest.raises(Forbidden):
+            await viewer.asked(requests.BatchFind("the key that a run shows in its meta"))
 
 
 def test_a_comparison_is_repeated_without_paying_again(user, provider):

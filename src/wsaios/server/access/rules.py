@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.errors import Forbidden, InvalidInput
 from wsaios.kernel.ids import encode
+from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.locks import SERVER_TENANT
 from wsaios.server.access import goals, settings, tasks, triggers, workflows
@@ -17,6 +18,8 @@ from wsaios.server.access.identity import Role
 
 Answer = Callable[[Caller, Any], Awaitable[Any]]
 _MAX_WRITTEN_BYTES: Final = 1 << 16
+_QUOTING_META: Final = frozenset({"notes", "expect"})
+"""The reader's notes quote the input, and the record of the expected answers lists the labels."""
 
 
 class Rule(NamedTuple):
@@ -64,9 +67,30 @@ async def _usage(caller: Caller, request: requests.GetUsage) -> Any:
 
 
 async def _batches(caller: Caller, request: requests.ListBatches) -> Any:
-    """List the tenant's batches. A viewer may not read what they ask."""
-    found = await of_tenant(caller, request)
-    return found if caller.identity.role >= Role.SUBMITTER else [replace(each, prompt_start=None) for each in found]
+    return [_shown(caller, each) for each in await of_tenant(caller, request)]
+
+
+async def _batch_status(caller: Caller, request: requests.BatchStatusOf) -> BatchView:
+    return _shown(caller, await caller.status("batch", request.batch))
+
+
+async def _batch_end(caller: Caller, request: requests.BatchEnd) -> BatchView:
+    await caller.check_batch(request.batch)
+    return _shown(caller, await caller.forward(request))
+
+
+async def _batch_progress(caller: Caller, request: requests.BatchProgressOf) -> Any:
+    await caller.check_batch(request.batch)
+    progress = await caller.forward(request)
+    return replace(progress, view=_shown(caller, progress.view))
+
+
+def _shown(caller: Caller, view: BatchView) -> BatchView:
+    """Return what the caller may see of a batch. A viewer may read neither its input nor what it asks."""
+    if caller.identity.role >= Role.SUBMITTER:
+        return view
+    meta = {name: value for name, value in view.meta.items() if name not in _QUOTING_META}
+    return replace(view, prompt_start=None, meta=meta)
 
 
 async def _batch_rows(caller: Caller, request: requests.BatchRowsOf) -> Any:
@@ -194,17 +218,17 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchRows: Rule(Role.SUBMITTER, tasks.add_rows),
     requests.BatchSeal: Rule(Role.SUBMITTER, tasks.seal_batch, audits_itself=True),
     requests.BatchAbort: Rule(Role.SUBMITTER, tasks.abort_batch),
-    requests.BatchFind: Rule(Role.VIEWER, tasks.find_batch),
+    requests.BatchFind: Rule(Role.SUBMITTER, tasks.find_batch),
     requests.BatchLookUp: Rule(Role.SUBMITTER, tasks.look_up_batch),
     requests.BatchResume: Rule(Role.SUBMITTER, tasks.resume_batch, audits_itself=True),
     requests.AnsweredRequests: Rule(Role.SUBMITTER, tasks.answered_requests),
     requests.PutBlob: Rule(Role.SUBMITTER, tasks.put_blob),
-    requests.BatchProgressOf: Rule(Role.VIEWER, owned("batch")),
+    requests.BatchProgressOf: Rule(Role.VIEWER, _batch_progress),
     requests.HandlerOf: Rule(Role.SUBMITTER, tasks.describe_handler),
-    requests.BatchStatusOf: Rule(Role.VIEWER, lambda caller, request: caller.status("batch", request.batch)),
+    requests.BatchStatusOf: Rule(Role.VIEWER, _batch_status),
     requests.BatchDefine: Rule(Role.OPERATOR, owned("batch"), _defined),
     requests.BatchDelete: Rule(Role.OPERATOR, _delete_batch, lambda each: ("delete", encode(each.batch, "batch"))),
-    requests.BatchEnd: Rule(Role.VIEWER, owned("batch")),
+    requests.BatchEnd: Rule(Role.VIEWER, _batch_end),
     requests.BatchResults: Rule(Role.VIEWER, owned("batch")),
     requests.BatchRowsOf: Rule(Role.VIEWER, _batch_rows),
     requests.BatchResultType: Rule(Role.VIEWER, owned("batch")),
