@@ -58,6 +58,15 @@ export function fileBody(form) {
   return body;
 }
 
+/** Return a column that says how each trial has read the file, if any of them or the form sets a file option. */
+export function fileOptionsColumns(form, trials) {
+  const names = FILE_OPTIONS.filter((name) => form.elements[name].value || trials.some((each) => each.form?.[name]));
+  const unset = (name) => (name === "skip" ? t("No rows") : t("Detect"));
+  const line = (trial, name) =>
+    h("div", {}, `${form.elements[name].labels[0].textContent}: ${trial.form[name] ?? unset(name)}`);
+  return names.length ? [[t("File options"), (trial) => trial.form && names.map((name) => line(trial, name))]] : [];
+}
+
 /** Unfold the file options if an error asks for one of them. */
 export function revealFileOptions(form, { options = [] }) {
   if (options.some((name) => FILE_OPTIONS.includes(name))) form.querySelector("#file-options").open = true;

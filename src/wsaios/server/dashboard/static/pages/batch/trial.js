@@ -10,6 +10,7 @@ import { unsuccessful } from "../../lib/samples.js";
 import { cost } from "../../lib/usage.js";
 import { busy, card, facts, link, note, table } from "../../lib/widgets.js";
 import { statusCard } from "./cards.js";
+import { fileOptionsColumns } from "./file.js";
 import { accuracyText, gradeCards, intervalText, projectionText, readGrades } from "./grades.js";
 import { rowReader, rowTable } from "./rows.js";
 
@@ -81,7 +82,7 @@ async function followTrial(panel, id, signal) {
   });
 }
 
-function comparison(trials, shown, { show, runAll }) {
+function comparison(form, trials, shown, { show, runAll }) {
   const button = (label, trial, work, attributes) =>
     h("button", { type: "button", onclick: busy(() => work(trial)), ...attributes }, label);
   const accuracy = ({ summary }) => [
@@ -102,6 +103,7 @@ function comparison(trials, shown, { show, runAll }) {
     table(trials, [
       [t("Model"), modelOf],
       [t("Prompt template"), prompt, "value"],
+      ...fileOptionsColumns(form, trials),
       [t("Rows"), ({ summary }) => number(summary.rows), "number"],
       [t("Accuracy"), accuracy, "number"],
       [t("Cost"), ({ summary }) => (summary.usage ? cost(summary.usage) : "–"), "number"],
@@ -119,7 +121,8 @@ export function trialBoard(signal, { runAll, onRunning }) {
   const [list, panel] = [h("div", { id: "trials" }), h("div", { id: "trial" })];
   let [digest, trials, shown, following] = [null, [], null, new AbortController()];
   signal.addEventListener("abort", () => following.abort());
-  const draw = () => list.replaceChildren(trials.length ? comparison(trials, shown, { show, runAll }) : "");
+  const draw = () =>
+    list.replaceChildren(trials.length ? comparison(list.closest("form"), trials, shown, { show, runAll }) : "");
   async function reload() {
     const asked = digest;
     const found = asked ? await items("/trials", { digest: asked }) : [];
@@ -140,6 +143,7 @@ export function trialBoard(signal, { runAll, onRunning }) {
   }
   return {
     element: h("div", {}, list, panel),
+    draw,
     /** Show the trial that `submit` starts, until it has finished or paused. */
     async start(submit) {
       onRunning(true);
