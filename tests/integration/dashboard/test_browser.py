@@ -385,6 +385,8 @@ def test_a_workbook_goes_through_graded_trials_to_a_download(page, key, provider
     expect(page.locator(".figures table").last.locator("tbody tr")).to_have_count(3)
     expect(page.get_by_label(t("A row can have several of them, or none"))).not_to_be_checked()
     expect(page.locator(".wrong-rows tbody tr")).to_have_text([f"{n}<b>order</b> {n}oddeven" for n in wrong])
+    expect(page.locator("#tokens")).to_contain_text(t("Rows that already have an answer, and cost nothing: {0}.", 20))
+    expect(page.locator("#trials tbody tr").last).to_contain_text(f"{t('Sheet')}: Orders")
     page.screenshot(path=tmp_path / "trials.png", full_page=True)
 
     page.locator("#trials tbody tr").last.get_by_role("button", name=t("Run on all rows")).click()

@@ -126,6 +126,8 @@ export async function uploadPage({ root, query, signal }) {
     const upload = await uploadOf(form, options(data, t("{0} (trial)", nameOf(data))));
     upload.set("sample", sampleSize(form));
     await trials.start(() => postUpload(form, "/batches/upload", upload));
+    // The trial's rows now have answers, which the estimate leaves out.
+    preview.outdate();
   });
   const tryButton = h("button", { type: "button", onclick: tryRows });
   const start = h("button", { class: "primary" }, t("Start batch"));
@@ -154,6 +156,7 @@ export async function uploadPage({ root, query, signal }) {
     adapt();
     if (target.name === "file") resetFileOptions(form);
     if (target.name === "file" || FILE_OPTIONS.includes(target.name)) rows.load();
+    if (FILE_OPTIONS.includes(target.name)) trials.draw();
     // A cheap model that the server refuses must not block the estimate of the other ways.
     const dropsCheap =
       target.name === "way" && form.elements.cheap.disabled && form.elements.cheap_model.value && !preview.rows();
