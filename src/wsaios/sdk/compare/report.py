@@ -5,12 +5,11 @@ from html import escape
 from typing import Final
 
 from wsaios.kernel.message import Spelling, python_spelling, spell
-from wsaios.kernel.trial_views import Accuracy
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.sdk.compare.result import ComparisonResult
 from wsaios.sdk.trial.method import method_fields
-from wsaios.sdk.trial.report import label_table, overall_line
+from wsaios.sdk.trial.report import confusion_table, label_table, overall_line
 
 _LEFT, _RIGHT, _TOP, _BOTTOM = 60, 560, 20, 280
 _TICKS: Final = 4
@@ -49,22 +48,8 @@ def fragment(result: ComparisonResult, spelling: Spelling = python_spelling) -> 
         parts += [f"<h2>{escape(each.name)}</h2>", _table([("model", each.model), *method_fields(each.method)])]
         if (score := each.accuracy) is not None and score.labels:
             parts += [f"<p>On {amount(score.rows, 'random row')}, {escape(overall_line(score))}.</p>"]
-            parts += [_table(label_table(score)), "<h3>Confusion table</h3>", _table(_confusion_table(score))]
+            parts += [_table(label_table(score)), "<h3>Confusion table</h3>", _table(confusion_table(score))]
     return f"<div>{''.join(parts)}</div>"
-
-
-def _confusion_table(score: Accuracy) -> list[list[str]]:
-    """Return a line for each expected answer and a column for each given one, or if those are many, list the cells."""
-    cells = {
-        (each.expected or "(none)", "(failed)" if each.answer is None else each.answer or "(none)"): f"{each.rows:,}"
-        for each in score.table
-    }
-    expected = dict.fromkeys(right for right, _ in cells)
-    given = expected | dict.fromkeys(answer for _, answer in cells)
-    if len(given) > _CONFUSIONS:
-        return [["expected", "answer", "rows"], *([*pair, rows] for pair, rows in cells.items())]
-    lines = ([right, *(cells.get((right, answer), "0") for answer in given)] for right in expected)
-    return [["expected \u2193, answer \u2192", *given], *lines]
 
 
 def _table(lines: Iterable[Sequence[str]]) -> str:

@@ -31,7 +31,7 @@ from wsaios.sdk.map.inputs import frame_of
 from wsaios.sdk.map.options import parse
 from wsaios.sdk.map.results import Results, replaced_beside, result_column
 from wsaios.sdk.progress.displays import SilentProgress, progress_for
-from wsaios.sdk.progress.notebook import notebook_progress
+from wsaios.sdk.progress.notebook import NotebookProgress, notebook_progress
 from wsaios.sdk.trial.report import trial_lines
 from wsaios.tables.files.opening import named_in
 from wsaios.tables.formats.header import folded
@@ -195,8 +195,10 @@ class MapJob:
             raise BatchStopped(name, stop.reason, f"{stop}; {so_far}; {how}", rows)
         for line in self._summary(driver, name, done):
             self.listener.note(line)
-        for line in () if trial is None else trial_lines(tuple(trial.examples), trial.accuracy, self.projection):
-            self.listener.note(line)
+        if trial is not None:
+            in_notebook = isinstance(self.listener, NotebookProgress)
+            for line in trial_lines(tuple(trial.examples), trial.accuracy, self.projection, whole=in_notebook):
+                self.listener.note(line)
         for line in (*warning_lines(self._results.tally.warnings), *rare_label_warnings(driver.cascade.view)):
             self._warn(line)
         return rows

@@ -15,6 +15,7 @@ from wsaios.tables.output.table import is_message
 
 EXAMPLES: Final = 3
 SHOWN_LABELS: Final = 8
+_MATRIX_COLUMNS: Final = 15
 _SHOWN_CHARS: Final = 60
 
 
@@ -75,9 +76,9 @@ def input_text(values: Mapping[str, object], columns: Sequence[str]) -> str:
 
 
 def trial_lines(
-    examples: tuple[Example, ...], accuracy: Accuracy | None, projection: Projection | None
+    examples: tuple[Example, ...], accuracy: Accuracy | None, projection: Projection | None, *, whole: bool = False
 ) -> Iterator[str]:
-    """Yield the summary's lines on a trial."""
+    """Yield the summary's lines on a trial. With `whole`, they have all labels and the confusion table."""
     if examples:
         yield "some answers:"
         yield from (f"  row {each.row}: {each.input} -> {each.answer}" for each in examples)
@@ -89,8 +90,11 @@ def trial_lines(
             yield f"  {amount(each.rows, 'row')}: expected {_shortened(each.expected) or 'nothing'}, {outcome}"
         if accuracy.labels:
             yield overall_line(accuracy)
-            yield from (f"  {line}" for line in aligned(label_table(accuracy)[: SHOWN_LABELS + 1]))
-            if (more := len(accuracy.labels) - SHOWN_LABELS) > 0:
+            yield from (f"  {line}" for line in aligned(label_table(accuracy)[: None if whole else SHOWN_LABELS + 1]))
+            if whole:
+                yield "confusion table:"
+                yield from (f"  {line}" for line in aligned(confusion_table(accuracy)))
+            elif (more := len(accuracy.labels) - SHOWN_LABELS) > 0:
                 yield f"  and {amount(more, 'further label')}; the worst are shown"
         yield from _scope_lines(accuracy)
     if projection is not None:
@@ -131,6 +135,20 @@ def label_table(accuracy: Accuracy) -> list[list[str]]:
         precision = _interval(each.precision, each.precision_low, each.precision_high)
         lines.append([_shortened(each.label), f"{each.rows:,}", precision, recall_text(each), _score(each.f1)])
     return lines
+
+
+def confusion_table(score: Accuracy) -> list[list[str]]:
+    """Return a line for each expected answer and a column for each given one, or if those are many, list the cells."""
+    cells = {
+        (each.expected or "(none)", "(failed)" if each.answer is None else each.answer or "(none)"): f"{each.rows:,}"
+        for each in score.table
+    }
+    expected = dict.fromkeys(right for right, _ in cells)
+    given = expected | dict.fromkeys(answer for _, answer in cells)
+    if len(given) > _MATRIX_COLUMNS:
+        return [["expected", "answer", "rows"], *([*pair, rows] for pair, rows in cells.items())]
+    lines = ([right, *(cells.get((right, answer), "0") for answer in given)] for right in expected)
+    return [["expected \\ answer", *given], *lines]
 
 
 def recall_text(found: LabelRecall) -> str:

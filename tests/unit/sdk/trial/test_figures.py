@@ -80,3 +80,12 @@ def test_the_summary_shows_the_worst_labels_and_says_who_answered_the_graded_row
         "small answered none of the graded rows, so the accuracy says nothing about its 10 answers",
         "these figures say nothing about the 10 rows without an expected answer",
     ]
+
+
+def test_the_whole_summary_has_the_confusion_table():
+    score = score_of(["a", "a", "b"], ["a", "failed", "a"], ["a", "b"])
+    assert list(trial_lines((), score.accuracy(), None, whole=True))[-3:] == [
+        "  expected \\ answer  a  b  (failed)",
+        "  a                  1  0  1",
+        "  b                  1  0  0",
+    ]
