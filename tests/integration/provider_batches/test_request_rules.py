@@ -4,6 +4,7 @@ import pytest
 
 import wsaios
 from tests.integration.models.test_request_rules import GUIDE, LUNA, MOODS, SOL, label
+from tests.integration.provider_batches.helpers import outcome, rows_of
 from tests.servers.batch_apis import batch_service
 from tests.servers.gpt_service import GptService, refusal
 
@@ -52,3 +53,13 @@ async def test_line_that_is_refused_for_its_content_changes_no_rule(gpt, code, o
             batch = await scheduler.submit_many("model/m", [{"prompt": each} for each in prompts], provider_batch=True)
             await scheduler.wait(batch.id)
     assert (gpt.refusals, len(gpt.answered)) == ([None], len(others) + 1)
+
+
+async def test_deployment_whose_token_limit_was_learned_may_still_reason(gpt):
+    async with wsaios.Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("m", model="production", params={"max_tokens": 99})
+        await scheduler.result(await scheduler.submit("model/m", {"prompt": "Hello"}))
+        gpt.online.clear()
+        batch = await scheduler.submit_many("model/m", rows_of(100), provider_batch=True, keep=True)
+        await outcome(scheduler, batch.id)
+    assert (len(gpt.online), len(gpt.batched)) == (3, 97)

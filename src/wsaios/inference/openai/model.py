@@ -12,7 +12,7 @@ from wsaios.config.health import HealthConfig
 from wsaios.config.models import Api, ModelConfig
 from wsaios.inference.backend import BATCH_SIZE, Backend, Instance, KeyFunction, OnChunk, Revision
 from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
-from wsaios.inference.formats.model_rules import EFFORT, UNKNOWN, apply_rules, will_reason
+from wsaios.inference.formats.model_rules import EFFORT, apply_rules, will_reason
 from wsaios.inference.formats.requests import plain_request
 from wsaios.inference.openai.adapter import Adapters, Body
 from wsaios.inference.openai.answers import piece_of, rejected_answer, vectors_of
@@ -116,7 +116,9 @@ class OpenAiModel(Backend, Instance):
 
     def reasons(self, params: Mapping[str, Any]) -> bool | None:
         """Return whether the model reasons about a request with these parameters, on any of its servers."""
-        known = [each.rules for each in self.adapters.all if each.rules != UNKNOWN or params.get(EFFORT)]
+        # That a server has renamed the token limit, or bills cache writes, does not show whether its model reasons.
+        every = [each.rules for each in self.adapters.all]
+        known = [rules for rules in every if rules.provider or rules.reasons or params.get(EFFORT)]
         return any(will_reason(apply_rules(params, rules), rules) for rules in known) if known else None
 
     def stores_responses(self) -> bool:
