@@ -126,10 +126,11 @@ class Cascade(msgspec.Struct):
             self.labels[label] += 1
 
     def rare_labels(self, promised: Container[str]) -> list[RareLabel]:
-        """Return the labels that may have lost more rows than they have, rarest first, apart from those `promised`."""
+        """Return the labels that the allowed errors could take most rows from, rarest first, unless `promised`."""
         missing = min(self.most_wrong, self.kept)
         counts = sorted((self.labels or {}).items(), key=lambda each: each[1])
-        return [RareLabel(label, rows, missing) for label, rows in counts if rows < missing and label not in promised]
+        rare = (RareLabel(label, rows, missing) for label, rows in counts if missing > rows / 2)
+        return [each for each in rare if each.label not in promised]
 
     def tokens_of(self, row: CascadeRow) -> int:
         """Return a row's weight in the estimate of the savings. Not every embedding model counts tokens."""

@@ -169,7 +169,7 @@ def test_a_recall_that_cannot_be_promised_is_refused_before_any_call(service, op
 
 
 def test_the_warning_names_the_rarest_labels_that_have_no_target():
-    labels = {"common": 900, "promised": 1, "d": 40, "c": 30, "b": 20, "a": 0}
+    labels = {"common": 100, "promised": 1, "d": 99, "c": 30, "b": 20, "a": 0}
     cascade = Cascade(0, kept=800, most_wrong=50, labels=labels)
     promise = CascadeView("small", 0.95, 0.9, recall={"promised": 0.9})
     (warning,) = rare_label_warnings(view_of(promise, cascade, finished=True))
