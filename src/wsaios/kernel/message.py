@@ -17,7 +17,7 @@ class Option(NamedTuple):
     """An option by its name in Python. A message may suggest a `value` for it, or for one `key` of a mapping."""
 
     name: str
-    value: str | float | None = None
+    value: str | bool | float | None = None
     key: str | None = None
 
 
@@ -53,7 +53,7 @@ class Message(str):
         return Message(other, self)
 
 
-def option(name: str, value: str | float | None = None, *, key: str | None = None) -> str:
+def option(name: str, value: str | bool | float | None = None, *, key: str | None = None) -> str:
     """Return a message that consists of one option; see `Option`."""
     return Message(Option(name, value, key))
 
