@@ -13,11 +13,14 @@ ANY_VALUE: Final = "…"
 """The value of an option in a message that asks for the option, and leaves its value to the reader."""
 
 
+Value = str | bool | float | None
+
+
 class Option(NamedTuple):
     """An option by its name in Python. A message may suggest a `value` for it, or for one `key` of a mapping."""
 
     name: str
-    value: str | bool | float | None = None
+    value: Value = None
     key: str | None = None
 
 
@@ -53,7 +56,7 @@ class Message(str):
         return Message(other, self)
 
 
-def option(name: str, value: str | bool | float | None = None, *, key: str | None = None) -> str:
+def option(name: str, value: Value = None, *, key: str | None = None) -> str:
     """Return a message that consists of one option; see `Option`."""
     return Message(Option(name, value, key))
 
