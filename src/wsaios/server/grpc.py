@@ -79,7 +79,11 @@ def _credentials(tls: Tls) -> Any:
 
 
 def _configuration(tls: Tls) -> Any:
-    tls.load()  # checks the files, which grpcio takes as they are
+    tls.load(_refuse_encrypted_key)  # checks the files, which grpcio takes as they are
     key, chain = Path(tls.key or tls.cert).read_bytes(), Path(tls.cert).read_bytes()
     authority = None if tls.client_ca is None else Path(tls.client_ca).read_bytes()
     return grpc.ssl_server_certificate_configuration([(key, chain)], authority)
+
+
+def _refuse_encrypted_key() -> str:
+    raise OSError("gRPC cannot use an encrypted TLS key")

@@ -1,9 +1,10 @@
 """Listen for HTTP requests with uvicorn."""
 
 import asyncio
+import getpass
 import socket
 import ssl
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Any, Final, NamedTuple
 
@@ -34,15 +35,35 @@ class Tls(NamedTuple):
     key: str | None = None
     client_ca: str | None = None
 
-    def load(self) -> ssl.SSLContext:
-        """Read the files into a server's context. Raises `OSError` if one is incomplete, or the key does not match."""
+    def load(self, password: Callable[[], str]) -> ssl.SSLContext:
+        """Read the files into a server's context. Raises `OSError` if one is incomplete, or the key does not match.
+
+        `password` is called only if the key is encrypted.
+        """
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        # Without a password, OpenSSL would prompt for that of an encrypted key, and block the server.
-        context.load_cert_chain(self.cert, self.key, password="")
+        context.load_cert_chain(self.cert, self.key, password)
         if self.client_ca:
             context.load_verify_locations(self.client_ca)
             context.verify_mode = ssl.CERT_REQUIRED
         return context
+
+
+def _context_of(tls: Tls) -> ssl.SSLContext:
+    """Return a context that follows the files. It asks for a password only now: a later prompt would block requests."""
+    password, has_started = "", False
+
+    def key_password() -> str:
+        nonlocal password
+        if not has_started:
+            try:
+                password = getpass.getpass(f"Password of {tls.key or tls.cert}: ")
+            except EOFError:
+                raise OSError("the key is encrypted, and no password was entered") from None
+        return password
+
+    context = renewing_context(tls, lambda: tls.load(key_password))
+    has_started = True
+    return context
 
 
 class _Uvicorn(uvicorn.Server):
@@ -88,7 +109,7 @@ class HttpListener:
             backlog=_BACKLOG,
             timeout_keep_alive=_KEEP_ALIVE_S,
             timeout_graceful_shutdown=drain_s,
-            ssl_context_factory=None if tls is None else lambda *_: renewing_context(tls, tls.load),
+            ssl_context_factory=None if tls is None else lambda *_: _context_of(tls),
         )
         try:
             self._config.load()
