@@ -70,6 +70,29 @@ def test_after_a_start_a_year_ahead_only_reading_works_until_the_repair(wsaios, 
     wsaios("ledger", "check", "--ledger", ledger)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("stops_within_a_cycle", [False, True])
+def test_a_goal_goes_on_after_the_repair(wsaios, stops_within_a_cycle):
+    async def start(cycles, *, fails=False):
+        calls, scheduler = asyncio.Queue(), Scheduler("wsaios.db")
+
+        async def work():
+            calls.put_nowait(None)
+            if fails:
+                raise ConnectionError
+
+        scheduler.add_handler("work", work, max_attempts=100)
+        scheduler.goals.add("work", strategies=[{"actions": ["work"]}], cadence_s=0.2)
+        async with scheduler, asyncio.timeout(30):
+            for _ in range(cycles):
+                await calls.get()
+
+    with clock_ahead(YEAR):
+        asyncio.run(start(1, fails=stops_within_a_cycle))
+    wsaios("ledger", "repair-clock")
+    asyncio.run(start(2))
+
+
 def test_a_prune_does_not_delete_by_a_wrong_time(wsaios):
     with clock_ahead(YEAR):
         run("wsaios.db")

@@ -204,7 +204,8 @@ class GoalLoop:
         else:
             tracked.update(goal, metric)
             tracked.estimate(self._optimizer)
-        tracked.due_us = tracked.progress.begun_us + tracked.interval_us if tracked.progress.cycles else 0
+        begun_us = min(tracked.progress.begun_us, self._table.now_us)  # the ledger's time may have been set back
+        tracked.due_us = begun_us + tracked.interval_us if tracked.progress.cycles else 0
         return tracked
 
     def _cycles_loaded(self, tracked: TrackedGoal, answer: Answer) -> None:

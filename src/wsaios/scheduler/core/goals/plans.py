@@ -112,6 +112,10 @@ class Plans:
         for component, goal, value in facts:
             if component == _PLAN:
                 plan = self.of[goal] = msgspec.convert(value, GoalPlan)
+                # The ledger's time may have been set back.
+                plan.begun_us, plan.ended_us = (
+                    min(at_us, self._table.now_us) for at_us in (plan.begun_us, plan.ended_us)
+                )
                 plan.cycle.actions, plan.cycle.begun_us = plan.actions, plan.begun_us
                 if plan.task or plan.run:
                     self._by_work[plan.task or plan.run] = plan
