@@ -29,6 +29,7 @@ _CREDENTIAL: Final = re.compile(
 )
 _VAGUE_NAMES: Final = frozenset({"key", "token", "auth"})
 _OPAQUE: Final = re.compile(r"(\w+ )?\S{16,}")
+_KEY_VALUE: Final = re.compile(r"(Bearer |sk-)[\w.~+/=-]{16,}")
 _PASSWORD_IN_URL: Final = re.compile(r"\w+://[^\s/:]*:[^\s/]+@\S+")
 _CONTENT: Final = frozenset({"messages", "input", "prompt", "tools", "functions", "response_format", "logit_bias"})
 """The fields that a model reads or writes, in which any name may occur."""
@@ -89,4 +90,5 @@ def _is_credential(name: str, value: object) -> bool:
     if not (isinstance(value, str) and value):
         return False
     is_vague = name.lower() in _VAGUE_NAMES and _OPAQUE.fullmatch(value)
-    return bool(is_vague or is_credential_name(name) or _PASSWORD_IN_URL.fullmatch(value[:2000]))
+    has_key_form = name != "prompt_cache_key" and _KEY_VALUE.fullmatch(value)
+    return bool(is_vague or has_key_form or is_credential_name(name) or _PASSWORD_IN_URL.fullmatch(value[:2000]))

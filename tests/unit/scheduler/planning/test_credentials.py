@@ -17,6 +17,8 @@ KEY = "sk-0123456789abcdefghij"
         {"aws_secret_access_key": KEY},
         {"azure_ad_token": KEY},
         {"token": KEY},
+        {"openai_key": KEY},
+        {"metadata": {"Gateway-Auth": f"Bearer {KEY}"}},
         {"extra_headers": {"Authorization": f"Bearer {KEY}"}},
         {"data_sources": [{"authentication": {"key": KEY}}]},
         {"proxy": f"http://ann:{KEY}@127.0.0.1:3128"},
