@@ -58,7 +58,7 @@ async def test_a_running_scheduler_erases_a_batch_before_the_call_returns():
         await run(scheduler, "LATER", 1)
 
 
-async def test_a_log_that_a_reader_needed_is_emptied_by_the_next_pruning(monkeypatch, capfd):
+async def test_a_log_that_a_reader_needed_is_emptied_by_the_next_pruning(wsaios, monkeypatch):
     monkeypatch.setattr(prune, "_FIRST_S", 0.0)
     monkeypatch.setattr(prune, "_EVERY_S", 0.01)
     monkeypatch.setattr("wsaios.ledger.sqlite.ledger._READER_WAIT_MS", 1)
@@ -66,11 +66,28 @@ async def test_a_log_that_a_reader_needed_is_emptied_by_the_next_pruning(monkeyp
         batch = await run(scheduler, "PRIVATE")
         with closing(apsw.Connection(LEDGER)) as reader, reader:
             reader.execute("SELECT count(*) FROM outcome").fetchall()
-            await scheduler.delete_batch(batch)
-            assert "a reader keeps a deleted batch" in capfd.readouterr().err
+            said = await asyncio.to_thread(wsaios, "batch", "delete", batch)
+            assert "may remain in the ledger's files: another program is reading the ledger" in said
         async with asyncio.timeout(60):
             while holding("PRIVATE"):  # noqa: ASYNC110  # nothing announces a round of pruning
                 await asyncio.sleep(0.01)
+
+
+async def test_a_rewrite_that_fails_is_reported_and_tried_again(wsaios, monkeypatch):
+    def without_space(_):
+        raise apsw.FullError("database or disk is full")
+
+    monkeypatch.setattr(prune, "_FIRST_S", 0.0)
+    monkeypatch.setattr(prune, "_EVERY_S", 0.01)
+    monkeypatch.setattr("wsaios.ledger.sqlite.ledger.rewrite", without_space)
+    async with scheduler_with_echo() as scheduler:
+        said = await asyncio.to_thread(wsaios, "batch", "delete", await run(scheduler, "PRIVATE"))
+        assert "the disk is full" in said.splitlines()[-1]
+        assert "the scheduler tries again" in said
+        assert holding("PRIVATE 19") == []
+        loop, rewritten = asyncio.get_running_loop(), asyncio.Event()
+        monkeypatch.setattr("wsaios.ledger.sqlite.ledger.rewrite", lambda _: loop.call_soon_threadsafe(rewritten.set))
+        await asyncio.wait_for(rewritten.wait(), 60)
 
 
 def test_the_command_deletes_several_batches_and_gives_the_space_back(wsaios):

@@ -11,7 +11,7 @@ from wsaios.cli.options import BatchArgument, JsonOption, LedgerOption, LimitOpt
 from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import print_json, print_lines
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.kernel.views import amount
+from wsaios.kernel.views import NOT_ERASED, amount
 
 batch = typer.Typer(name="batch", help="Run a file through a model or a handler.", no_args_is_help=True)
 
@@ -90,13 +90,15 @@ def delete(
     with open_client(ledger, as_json=as_json) as client:
         # So that a mistyped id or an unfinished batch stops the command before anything is deleted.
         views = [client.batch_status(batch_id) for batch_id in dict.fromkeys(batch_ids)]
+        not_erased = ""
         for view in sorted(views, key=lambda view: view.finished):
-            rows = client.delete_batch(view.id).rows
+            deleted = client.delete_batch(view.id)
+            rows, not_erased = deleted.rows, deleted.meta.get(NOT_ERASED, "")
             if as_json:
                 print_json({"id": view.id, "deleted": rows})
             else:
                 print_lines([f"{view.id}: deleted with {amount(rows, 'row')}"])
-        if advice := compact(ledger):
+        if advice := compact(ledger, not_erased):
             print_stderr(advice)
 
 

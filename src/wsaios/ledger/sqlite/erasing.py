@@ -5,6 +5,7 @@ earlier versions of pages until it is truncated. And a row that once moved to an
 unused part of the first, which only VACUUM removes. VACUUM also removes what releases without ``secure_delete`` left.
 """
 
+from contextlib import suppress
 from typing import Final
 
 import apsw
@@ -26,6 +27,10 @@ def rewrite(connection: apsw.Connection) -> None:
     connection.pragma("temp_store", "MEMORY" if used_bytes(connection) <= SMALL_BYTES else "FILE")
     try:
         connection.execute("VACUUM")
+    except apsw.Error:
+        with suppress(apsw.Error):
+            empty_log(connection, 0)  # the unfinished copy in the log may have filled the disk
+        raise
     finally:
         connection.pragma("temp_store", "MEMORY")
 

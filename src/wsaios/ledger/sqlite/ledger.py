@@ -168,6 +168,9 @@ class SqliteLedger:
         with self._mutex, translated(self.name):
             connection = self._require_session().connection
             if compact:
+                # While a reader keeps the log in use, each rewrite would add a copy of the ledger to it.
+                if not empty_log(connection, _READER_WAIT_MS):
+                    return False
                 self._rewrite_if_small(connection)
             return empty_log(connection, _READER_WAIT_MS)
 

@@ -43,6 +43,8 @@ class Pruning:
         self._retention_us: int | None = None
         self._task: asyncio.Task[None] | None = None
         self._done_once = False
+        self.not_erased = ""
+        """Why the ledger's files may still hold a deleted batch, or an empty string. Each round tries again."""
 
     def keep_for(self, wanted_s: float | None, facts: Iterable[Fact]) -> list[Fact]:
         """Set the retention to `wanted_s`, or to the stored value if it is None, and return the facts to store.
@@ -87,14 +89,17 @@ class Pruning:
             return False
         try:
             await self._round(0, 0, 0.0)
-            if not await self._erase_deleted(compact=True):
-                self._log.warning("a reader keeps a deleted batch in the ledger's files until the next pruning")
+            await self._erase_deleted(compact=True)
         except WsaiosError as error:
-            self._log.warning("the rows of a deleted batch will be removed later", reason=str(error))
+            self.not_erased = str(error)
+        if self.not_erased:
+            self._log.warning("a deleted batch stays in the ledger's files until a later round", reason=self.not_erased)
         return True
 
-    async def _erase_deleted(self, *, compact: bool) -> bool:
-        return await self._loop.run_between_steps(partial(self._ledger.erase_deleted, compact=compact))
+    async def _erase_deleted(self, *, compact: bool) -> None:
+        is_erased = await self._loop.run_between_steps(partial(self._ledger.erase_deleted, compact=compact))
+        if compact:
+            self.not_erased = "" if is_erased else "another program is reading the ledger"
 
     async def _round(self, before_us: int, blobs_before_us: int, pause_s: float) -> int:
         total, deleted = 0, _ROWS
@@ -129,7 +134,7 @@ class Pruning:
             try:
                 await self.round()
                 self._done_once = True
-                await self._erase_deleted(compact=False)
+                await self._erase_deleted(compact=bool(self.not_erased))
             except WsaiosError as error:
                 self._log.warning("pruning failed and will be retried later", reason=str(error))
             await asyncio.sleep(_EVERY_S)

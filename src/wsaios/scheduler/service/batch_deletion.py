@@ -2,12 +2,14 @@
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.durable import KEPT, prefix_of
 from wsaios.kernel.errors import NotPossible, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.record import CACHED_BY_BATCH, MODEL_CACHE, RecordChange
-from wsaios.kernel.views import BatchView
+from wsaios.kernel.views import NOT_ERASED, BatchView
 from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.service.inspect import Inspector
 from wsaios.scheduler.service.records import RecordService
@@ -25,7 +27,7 @@ class BatchDeletion:
         self._records = records
 
     async def delete(self, number: int) -> BatchView:
-        """Delete a batch, and return its last status.
+        """Delete a batch, and return its last status, with `NOT_ERASED` if its text may remain.
 
         Raises:
             UnknownBatch: no batch has this id.
@@ -48,7 +50,8 @@ class BatchDeletion:
             # First, because after a crash nothing would come back to the entries of a batch that is gone.
             await self._delete_cached_answers(number)
         if await self._pruning.delete_batch(number):
-            return view
+            reason = self._pruning.not_erased
+            return replace(view, meta={**view.meta, NOT_ERASED: reason}) if reason else view
         view = await self._inspector.batch(number)
         if view.state != "sealed":
             raise NotPossible("delete", view.id, "not completely uploaded", "try again later")

@@ -90,15 +90,19 @@ def repair_clock(ledger: str | None) -> tuple[int, int]:
         return (latest_us - now_us, store.set_time_back(now_us)) if latest_us > now_us else (0, 0)
 
 
-def compact(ledger: str | None) -> str:
-    """After a deletion, rewrite a SQLite ledger of any size. Return what the user must still do, or an empty string."""
+def compact(ledger: str | None, not_erased: str = "") -> str:
+    """After a deletion, rewrite a SQLite ledger of any size. Return what the user must still do, or an empty string.
+
+    `not_erased` is the reason why a scheduler could not rewrite it, if it has tried.
+    """
+    remains = "deleted text may remain in the ledger's files"
+    retried = not_erased and f"{remains}: {not_erased}; the scheduler tries again every ten minutes"
     url = ledger_url(ledger)
     if is_service(url):
-        return ""
+        return retried
     location = locate(url)
     if location.remote:
         return "PostgreSQL keeps deleted text in its files until its operator runs VACUUM FULL, and in its log"
-    remains = "deleted text may remain in the ledger's files"
     try:
         with closing(SqliteLedger(url, lock_wait_s=_HOLD_S)) as store:
             store.open_as_client(SystemClock().now_us(), "ledger compaction")
@@ -108,7 +112,7 @@ def compact(ledger: str | None) -> str:
     except LedgerOwned:
         # The scheduler has rewritten a small ledger itself.
         is_small = location.path is None or location.path.stat().st_size <= SMALL_BYTES
-        return "" if is_small else f"parts of {remains}; stop the scheduler and run `wsaios ledger prune`"
+        return retried if is_small else f"parts of {remains}; stop the scheduler and run `wsaios ledger prune`"
     except LedgerUnavailable as error:
         return f"{remains}, because it cannot be rewritten: {error.reason}; then run `wsaios ledger prune`"
 
