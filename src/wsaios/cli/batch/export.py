@@ -1,9 +1,11 @@
 """``wsaios batch export``: write the rows of any batch to a file, atomically."""
 
 import asyncio
+import os
 from collections import Counter
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.flags import flag_spelling
@@ -19,6 +21,8 @@ from wsaios.sdk.batch.run.backups import back_up
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.trial.trial import EXPECT
 from wsaios.system import files
+
+_RECENT_BATCHES: Final = 1000
 
 
 def export_batch(  # the options of the command
@@ -48,7 +52,7 @@ def export_batch(  # the options of the command
                 readable=readable,
                 original=original,
             )
-            await _write(rows, path, is_of_run=batch.meta.get("out") == str(path))
+            await _write(rows, path, is_of_run=overwrite and await _is_of_run(path, client, batch))
             return rows.states
 
     with reporting_errors(as_json=as_json):
@@ -87,6 +91,14 @@ def _original_input(batch: BatchView, *, keep_columns: bool) -> OriginalInput | 
         effect = f", so {' and '.join(effects)}" if effects else ""
         print_stderr(printable(f"wsaios: the batch's input cannot be used{effect}: {error.spelled(flag_spelling)}"))
         return None
+
+
+async def _is_of_run(path: Path, client: AsyncClient, batch: BatchView) -> bool:
+    """Return whether a file is the results or errors file of this or a recent ``batch run``, in any format."""
+    outs = (each.meta.get("out") for each in (batch, *await client.batches(limit=_RECENT_BATCHES)))
+    stems = {os.path.splitext(out)[0] for out in outs if isinstance(out, str)}  # noqa: PTH122  # it may have no name
+    stem = str(path.with_suffix(""))
+    return stem in stems or stem.removesuffix(".errors") in stems
 
 
 async def _write(rows: BatchExport, path: Path, *, is_of_run: bool) -> None:
