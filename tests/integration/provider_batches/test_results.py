@@ -222,3 +222,9 @@ async def test_options_that_cannot_take_effect_are_refused(openai, handler, opti
         scheduler.add_model("local", Local())
         with pytest.raises(InvalidInput, match=message):
             await scheduler.submit_many(handler, rows_of(1), **options)
+
+
+async def test_error_does_not_show_a_credential_among_the_parameters(openai):
+    openai.script = lambda asked: error(400, f"no such account: {asked.body['api_key']}")
+    _, _, (row,) = await run(1, params={"api_key": "sk-given-4f9a1c7e2b6d8035"})
+    assert ("no such account" in str(row.error), "sk-given" in str(row.error)) == (True, False)

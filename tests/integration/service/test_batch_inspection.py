@@ -112,3 +112,10 @@ def test_an_attachment_is_never_read_from_the_disk_of_the_server(served, http):
     (own := served.folder / "own.png").write_bytes(PNG)
     for cell in (own.name, str(own), own.as_uri()):
         assert "is not among the uploaded" in problem(attached(http, "/batches/upload", [cell], None), 422)["detail"]
+
+
+@pytest.mark.parametrize("path", ["/batches/estimate/upload", "/batches/upload"])
+def test_an_upload_with_a_credential_among_its_parameters_gets_a_warning(http, path):
+    form = FORM | {"options": '{"params": {"api_key": "sk-given"}}'}
+    (note,) = http.post(path, data=form, files=FILE).raise_for_status().json()["notes"]
+    assert ("api_key_env" in note, "sk-given" in note) == (True, False)

@@ -11,7 +11,6 @@ import msgspec
 
 from wsaios.inference.openai.errors import ApiError
 from wsaios.kernel.errors import ModelUnavailable
-from wsaios.kernel.ports.model import ModelInput
 from wsaios.scheduler.planning.credentials import credentials_in
 
 _REDACTED: Final = "[redacted]"
@@ -107,9 +106,9 @@ def credentials_of(
     return sent | dict(headers), [key, *secrets], [*private, *_PATH_TOKEN.findall(url.path)]
 
 
-def hide_credentials(error: ApiError, inputs: Iterable[ModelInput]) -> None:
+def hide_credentials(error: ApiError, params: Iterable[object]) -> None:
     """Remove from a server's error the credentials among the parameters of its request, which it may quote."""
-    if secrets := [value for given in inputs for _, value in credentials_in(given.params)]:
+    if secrets := [value for each in params for _, value in credentials_in(each)]:
         message, error.body = ApiKey({}, secrets).redact_error([str(error), error.body])
         error.args = (message, error.status_code, error.headers, error.body)
 

@@ -81,7 +81,7 @@ class Failover:
                 return await send(self._servers[0])
             return await self._call_several(send, inputs, at_most_once=at_most_once)
         except ApiError as error:
-            hide_credentials(error, inputs)
+            hide_credentials(error, [each.params for each in inputs])
             raise
 
     async def _call_several(

@@ -11,6 +11,7 @@ from wsaios.engines.invoke.outcomes import failed, raised
 from wsaios.engines.invoke.usage import add_charges
 from wsaios.engines.invoke.verdicts import RetryAfter
 from wsaios.engines.provider.classify import cause_of
+from wsaios.inference.openai.api_key import hide_credentials
 from wsaios.inference.provider_batches.api import BatchApi, Status, row_of
 from wsaios.inference.provider_batches.host import Host, adapter_of
 from wsaios.inference.provider_batches.queue_quota import is_queue_full, stated_limit
@@ -41,9 +42,12 @@ class JobResults:
         self._status = status
         self._invalid = {row: error for row, error in status.errors if row is not None and 0 <= row < job.rows}
         self._stop: Stop | None = None
-        model, holds = host.model(job.handler), host.definition(job.batch).holds(job.handler)
+        model, definition = host.model(job.handler), host.definition(job.batch)
         self._adapter = None if model is None else adapter_of(model)
-        self._reader = AnswerReader(api, job, host.writer, self._adapter, holds=holds)
+        params = [definition.params, None if model is None else model.config.params]
+        for _, error in status.errors:
+            hide_credentials(error, params)
+        self._reader = AnswerReader(api, job, host.writer, self._adapter, params, holds=definition.holds(job.handler))
 
     async def commit(self, commit: Commit) -> None:
         """Download the results, and commit those that are not committed yet."""

@@ -18,6 +18,7 @@ from wsaios.inference.formats.requests import INPUT_FIELDS, RESPONSES, plain_req
 from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.openai.adapter import Adapter, explained, outline_of
 from wsaios.inference.openai.answers import piece_of, rejected_answer, vectors_of, whole_response
+from wsaios.inference.openai.api_key import hide_credentials
 from wsaios.inference.openai.errors import ApiError, UnsupportedAttachment
 from wsaios.inference.openai.failover import answered_by
 from wsaios.inference.openai.model import delivered
@@ -165,9 +166,22 @@ class Outcome(msgspec.Struct):
 
 
 class AnswerReader:
-    """Reads the result lines of one job. Those with an answer must come first."""
+    """Reads the result lines of one job. Those with an answer must come first.
 
-    def __init__(self, api: BatchApi, job: Job, writer: JsonWriter, adapter: Adapter | None, *, holds: bool) -> None:
+    `params` are those of the batch and of its model, whose credentials an error must not show.
+    """
+
+    def __init__(
+        self,
+        api: BatchApi,
+        job: Job,
+        writer: JsonWriter,
+        adapter: Adapter | None,
+        params: Sequence[object],
+        *,
+        holds: bool,
+    ) -> None:
+        self._params = params
         self._adapter = adapter
         self._api = api
         self._handler, self._origin = job.handler, job.origin
@@ -182,6 +196,7 @@ class AnswerReader:
             response = self._api.response(line)
         except ApiError as error:
             if (response := rejected_answer(error, reading.schema)) is None:
+                hide_credentials(error, self._params)
                 return self._failed(row, reading, error)
         if response is None:
             return Outcome([Returned(*row.ref)])

@@ -21,6 +21,7 @@ from wsaios.server.rest.routes.batch_uploads import (
     in_thread,
     upload_form,
     uploaded,
+    warnings_about,
 )
 from wsaios.server.rest.routing import Call, Routes
 from wsaios.server.rest.row_work import bounded_calls
@@ -75,9 +76,10 @@ async def estimate_batch(call: Call, body: NewBatch) -> BatchEstimate:
 @routes.add("POST", "/batches/estimate/upload", Role.SUBMITTER, consumes={"multipart/form-data": UPLOAD_FORM})
 async def estimate_upload(call: Call) -> BatchEstimate:
     """Estimate the cost of a file's rows, from the same form as for an upload. Nothing is submitted."""
-    async with uploaded(call) as (form, _, options, rows):
+    async with uploaded(call) as (form, given, options, rows):
         estimate = await _estimate(call, form.handler, rows.stored, options)
-        return msgspec.structs.replace(estimate, notes=rows.notes, preview=await in_thread(call, rows.preview))
+        notes = [*rows.notes, *warnings_about(given)]
+        return msgspec.structs.replace(estimate, notes=notes, preview=await in_thread(call, rows.preview))
 
 
 async def _estimate(

@@ -19,6 +19,7 @@ from wsaios.kernel.task import Batch, BatchState, HandlerSpec
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.blob_upload import upload_blob
 from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS, check_options, identity_of
+from wsaios.scheduler.planning.credentials import misplaced
 from wsaios.scheduler.planning.row_checks import first_calls
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
@@ -149,7 +150,7 @@ async def upload_batch(call: Call) -> AcceptedBatch:
         while (blob := await in_thread(call, next, blobs, None)) is not None:
             await upload_blob(call.guard.ask, given.tenant or "", blob)
         accepted = await _submit(call, form.handler, given, options, rows.stored(), digest, rows.meta)
-        return msgspec.structs.replace(accepted, notes=tuple(rows.notes))
+        return msgspec.structs.replace(accepted, notes=(*rows.notes, *accepted.notes))
 
 
 @asynccontextmanager
@@ -287,7 +288,12 @@ async def _submit(
         raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
     if key:
         _check_same_options(batch, options)
-    return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows)
+    return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows, warnings_about(given))
+
+
+def warnings_about(given: BatchOptions) -> tuple[str, ...]:
+    """Return a warning for each parameter that holds a credential, or is a setting of the connection."""
+    return tuple(misplaced(given.given().get("params") or {}))
 
 
 def _check_same_options(batch: Batch, options: Mapping[str, Any]) -> None:
