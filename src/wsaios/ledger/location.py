@@ -10,6 +10,7 @@ from wsaios.ledger.postgres.driver.address import address_of, is_postgres
 
 _SCHEME: Final = "sqlite:///"
 _MEMORY: Final = ":memory:"
+STARTS_OVER: Final = "a ledger in memory keeps nothing, so another run starts over and pays again"
 _ENDINGS: Final = ("", "-wal", "-shm", "-journal", ".lock", ".sock", ".port")
 _KEYWORDS: Final = re.compile(r"(^|\s)(host|hostaddr|dbname|password|service)\s*=|^postgres(ql)?:")
 _FORMS: Final = "use a path, sqlite:///relative.db, sqlite:////absolute/path.db, sqlite:///:memory: or postgresql://user@host/database"
@@ -51,6 +52,11 @@ class Location(NamedTuple):
 def is_service(url: str) -> bool:
     """Return whether this leads to `wsaios serve`, directly or through etcd, which only a client can use."""
     return url.lower().startswith(("http://", "https://", "etcd://", "etcds://"))
+
+
+def is_in_memory(url: str) -> bool:
+    """Return whether this names a ledger that stores nothing."""
+    return url.removeprefix(_SCHEME) == _MEMORY
 
 
 def locate(path_or_url: str | os.PathLike[str]) -> Location:

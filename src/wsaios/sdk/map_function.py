@@ -14,7 +14,7 @@ from wsaios.inference.serving.cost_estimates import Preview
 from wsaios.kernel.errors import InvalidInput, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
-from wsaios.ledger.location import is_service
+from wsaios.ledger.location import STARTS_OVER, is_in_memory, is_service
 from wsaios.ledger.ownership import Holder
 from wsaios.sdk.batch.costs.estimate import estimate_alone
 from wsaios.sdk.batch.hosts.driver import CommandHost
@@ -80,7 +80,7 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
     url = ledger_from(Path.cwd(), run.ledger)
     with open_host(url, run.grace_s, dry_run=dry_run) as host:
         if not isinstance(host, RunningScheduler):
-            return _in_this_process(MapJob(data, given), host)
+            return _in_this_process(MapJob(data, given), host, can_resume=not is_in_memory(url))
         if (advice := None if is_service(url) else _why_unusable(host.holder, given)) is None:
             with Client(url) as client:
                 if not is_service(url) and _is_in_task_of(client):
@@ -111,7 +111,7 @@ def _as_subtask(data: Any, options: dict[str, Any]) -> Any:
     return results[0]
 
 
-def _in_this_process(job: MapJob, host: CommandHost) -> Any:
+def _in_this_process(job: MapJob, host: CommandHost, *, can_resume: bool) -> Any:
     with job.reporting():
         plan = job.prepare(Supplied(plugins=plugin_handlers))
         if plan.remote and plan.request.callee in job.call.functions:
@@ -119,8 +119,8 @@ def _in_this_process(job: MapJob, host: CommandHost) -> Any:
         if job.call.run.dry_run:
             return estimate_alone(plan, job.call.run.ledger)
         if plan.checked.rows:
-            in_background(_run(job, host), lambda: job.note(_stopping(job)))
-        return job.rows()
+            in_background(_run(job, host), lambda: job.note(_stopping(job, can_resume=can_resume)))
+        return job.rows(can_resume=can_resume)
 
 
 def _why_unusable(holder: Holder, options: dict[str, Any]) -> str | None:
@@ -144,8 +144,9 @@ async def _run(job: MapJob, host: CommandHost) -> None:
         await host.stop()
 
 
-def _stopping(job: MapJob) -> str:
-    return f"stopping; running rows have {job.call.run.grace_s:g} s to finish, and the same call resumes"
+def _stopping(job: MapJob, *, can_resume: bool) -> str:
+    afterwards = "the same call resumes" if can_resume else STARTS_OVER
+    return f"stopping; running rows have {job.call.run.grace_s:g} s to finish, and {afterwards}"
 
 
 def in_background(work: Coroutine[Any, Any, None], on_interrupt: Callable[[], None]) -> None:

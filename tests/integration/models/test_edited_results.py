@@ -6,8 +6,10 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+import wsaios
 from tests.acceptance.model_service import error
 from wsaios.cli.application import build_app
+from wsaios.kernel.errors import BatchStopped
 
 
 @pytest.fixture(autouse=True)
@@ -84,8 +86,10 @@ def test_a_file_stays_as_it_is_if_no_copy_can_be_made(monkeypatch):
     assert (Path("out.csv").read_bytes(), backups()) == (edited, {})
 
 
-def test_an_export_over_the_results_keeps_them():
-    batch = next(word for word in run().split() if word.startswith("batch_")).rstrip(":")
+@pytest.mark.parametrize("out", ["out.csv", "out.jsonl", "other.csv"])
+def test_an_export_over_the_results_keeps_them(out):
+    batch = next(word for word in run(f"--out={out}").split() if word.startswith("batch_")).rstrip(":")
+    run(*["--system=brief"] * (out == "other.csv"))
     edited = edit()
     assert "out.backup.csv" in command("export", batch, "--out=out.csv", "--overwrite")
     assert backups() == {"out.backup.csv": edited}
@@ -111,3 +115,10 @@ def test_a_refusal_names_the_flags_of_the_command_line():
     refused = run("--param", "seed=1", status=2)
     assert "name another --out" in refused
     assert "add --overwrite" in refused
+
+
+def test_a_run_on_a_ledger_in_memory_does_not_promise_to_resume():
+    output = run("--ledger=sqlite:///:memory:", "--token-budget=1", "--running=1", status=75)
+    assert ("to resume" in output, "batch export" in output, "starts over" in output) == (False, False, True)
+    with pytest.raises(BatchStopped, match="starts over"):
+        wsaios.map("in.csv", model="small", prompt="{word}", ledger="sqlite:///:memory:", token_budget=1, running=1)

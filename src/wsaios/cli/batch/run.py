@@ -24,6 +24,7 @@ from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
 from wsaios.kernel.message import Spelling, option, spell
 from wsaios.kernel.views import amount
+from wsaios.ledger.location import STARTS_OVER, is_in_memory
 from wsaios.sdk.batch.costs.changes import describe_no_work, describe_usage, how_to_ask_again
 from wsaios.sdk.batch.hosts.provider_progress import WAITING
 from wsaios.sdk.batch.plan.planner import prepare
@@ -54,11 +55,14 @@ _CLEAR_LINE: Final = b"\r\x1b[2K"
 class Interrupts:
     """Handles signals during a batch run: the first stops it gracefully, and a further SIGINT exits immediately."""
 
-    def __init__(self, run: BatchRun, loop: asyncio.AbstractEventLoop, grace_s: float, *, quiet: bool) -> None:
+    def __init__(
+        self, run: BatchRun, loop: asyncio.AbstractEventLoop, grace_s: float, *, quiet: bool, can_resume: bool = True
+    ) -> None:
         self._run = run
         self._loop = loop
         self._grace_s = grace_s
         self._quiet = quiet
+        self._can_resume = can_resume
         self.first: signals.Signal | None = None
 
     def handle(self, number: int, _frame: FrameType | None) -> None:
@@ -70,7 +74,8 @@ class Interrupts:
             self._loop.call_soon_threadsafe(self._run.stop)
         elif number == signals.INTERRUPT:
             suffix = spell(self._run.rerun_suffix, flag_spelling)
-            self._print_notice(f"exited immediately; nothing is lost, run the same command again{suffix} to resume")
+            hint = f"nothing is lost, run the same command again{suffix} to resume"
+            self._print_notice(f"exited immediately; {hint if self._can_resume else STARTS_OVER}")
             with suppress(OSError):
                 if sys.stderr.isatty():
                     os.write(2, _SHOW_CURSOR)
@@ -152,12 +157,13 @@ def _run(
     with ExitStack() as stack:
         stack.callback(progress.close)
         folder = Path.cwd()
-        host = stack.enter_context(open_host(ledger_from(folder, ledger), grace_s))
+        url = ledger_from(folder, ledger)
+        host = stack.enter_context(open_host(url, grace_s))
         stack.callback(lambda: runner.run(host.stop()))
         request, supplied = runner.run(host.planning(request))
         plan = prepare(request, folder, lambda size: progress.phase("check", size), progress.advance, note, supplied)
         run = BatchRun(plan, progress, ledger=ledger, grace_s=grace_s, host=host)
-        interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet)
+        interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet, can_resume=not is_in_memory(url))
         with signals.handling(interrupts.handle, signals.INTERRUPT, signals.TERMINATE):
             summary = runner.run(run.go())
     return summary, None if summary.finished else interrupts.first
@@ -190,6 +196,9 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield f"{name} {verb}: {parts}, {summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
         yield from _error_lines(summary)
         yield from _usage_lines(summary, request)
+        if is_in_memory(summary.ledger):
+            yield STARTS_OVER
+            return
         yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{suffix} to resume"
         if reason in {"account", "outage", "refused", "unusable", "attachment"}:
             yield "if the error concerns only some rows, add --keep-going to let them fail"
@@ -215,7 +224,8 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     # Rows dropped by `drop_oldest` are not replayed.
     if summary.failed or summary.lost or (summary.cancelled and request.overflow != "drop_oldest"):
         where = " from the stage that failed" if request.then else ""
-        yield f"to run them again{where}: repeat the command with --retry-failed{suffix}"
+        hint = f"to run them again{where}: repeat the command with --retry-failed{suffix}"
+        yield STARTS_OVER if is_in_memory(summary.ledger) else hint
 
 
 def _usage_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:

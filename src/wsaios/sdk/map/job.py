@@ -16,6 +16,7 @@ from wsaios.kernel.message import option
 from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.views import BatchView, amount
+from wsaios.ledger.location import STARTS_OVER
 from wsaios.scheduler.api.requests import ListBatches
 from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.batch.costs.changes import describe_no_work, describe_usage, how_to_ask_again, is_related
@@ -176,8 +177,8 @@ class MapJob:
         """The batch's id, once it has been found or accepted."""
         return None if self._driver is None or self._driver.batch is None else self._driver.batch.id
 
-    def rows(self) -> Any:
-        """Return the input with the results.
+    def rows(self, *, can_resume: bool = True) -> Any:
+        """Return the input with the results. `can_resume` says whether the ledger outlives the call.
 
         Raises:
             BatchStopped: the batch has stopped by itself.
@@ -192,7 +193,7 @@ class MapJob:
             without = self.plan.request.rerun_suffix(accepted=True)
             how = f"{_BEFORE_RESUMING.get(stop.reason, '')}call map again{without} to resume"
             so_far = f"{done:,} of {amount(self.plan.checked.rows, 'row')} have a result"
-            raise BatchStopped(name, stop.reason, f"{stop}; {so_far}; {how}", rows)
+            raise BatchStopped(name, stop.reason, f"{stop}; {so_far}; {how if can_resume else STARTS_OVER}", rows)
         for line in self._summary(driver, name, done):
             self.listener.note(line)
         if trial is not None:
