@@ -50,7 +50,8 @@ MAX_SENT_ROWS: Final = 200_000
 _MAX_LINGER_S: Final = 10.0
 _PATIENT_TRIES: Final = 8
 _STEP_ROWS: Final = 1000
-_STEP_BYTES: Final = 16 << 20
+_STEP_BYTES: Final = 2 << 20
+"""The payloads that are decoded at a time. Each has its own copy of a schema, which then takes several times more."""
 _ID_BYTES: Final = 64
 _RECORD_BYTES: Final = 6 << 20
 _JOB_BYTES: Final = 32 << 20
