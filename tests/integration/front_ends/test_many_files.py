@@ -55,7 +55,8 @@ def test_a_changed_folder_pays_only_for_new_text(command, provider):
     assert "1 document cannot be sent" in command(*run, status=1)
     assert read("talks/out.csv", "id", "result") == [("a.txt", "ONE"), ("b.pdf", "TWO")]
     [(name, message)] = read("talks/out.errors.csv", "id", "message")
-    assert (name, "like a scan" in message) == ("scan.pdf", True)
+    assert name == "scan.pdf"
+    assert message.startswith("the PDF has no text, like a scan; to send the file itself, add --attach path")
     assert command(*run, "--json", status=1)["ran"] == 0
     Path("talks/b.pdf").rename("talks/0.pdf")
     write({"talks/a.txt": "edited", "talks/c.md": "new", "talks/scan.pdf": pdf("text")})
@@ -79,6 +80,25 @@ def test_attached_documents_need_no_text(command, provider):
     assert read("out.csv", "id") == [("b.pdf",), ("scan.pdf",)]
     assert "is not a JPEG" in read("out.errors.csv", "message")[0][0]
     assert ["data:application/pdf" in str(each.body) for each in provider.requests] == [True, True]
+    Path("talks/scan.pdf").rename("talks/renamed.pdf")
+    command("batch", "run", "talks", *words, status=1)
+    assert (read("out.csv", "id"), len(provider.requests)) == ([("b.pdf",), ("renamed.pdf",)], 2)
+
+
+def test_exports_and_comparisons_in_the_folder_are_not_read_as_input(command):
+    batch = command("batch", "run", "in", *ASK, "--out", "out.csv", "--json")["id"]
+    for name in ("export.csv", "export.jsonl"):
+        command("batch", "export", batch, "--keep-columns", "--out", f"in/{name}")
+        command("batch", "export", batch, "--keep-columns", "--readable", "--out", f"in/readable-{name}")
+    command("compare", "in", *ASK, "--prompt", "Not {text}", "--out", "in/both.csv")
+    assert sorted(read("in/both.csv", "source_file")) == [("1.csv",), *[("2.csv",)] * 3]
+    assert command("batch", "run", "in", *ASK, "--out", "out.csv", "--json")["id"] == batch
+
+
+def test_an_id_that_two_files_have_is_reported_with_their_names(command):
+    write({"in/3.csv": "text,kind\nd,A\n"})
+    said = command("batch", "run", "in", *ASK, "--id", "kind", "--out", "out.csv", status=2)
+    assert "3.csv, line 2: id 'A' in column 'kind' already appears in 1.csv, line 2" in said
 
 
 def test_tables_say_which_file_a_row_came_from_and_skipped_rows_renumber_no_others(command, provider):

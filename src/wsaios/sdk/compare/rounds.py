@@ -70,7 +70,7 @@ class Rounds:
 
     Attributes:
         schedule: Chooses the rows and decides, once `check` has returned.
-        inputs: By row number, the columns that the prompts use.
+        inputs: By row number, the columns that the prompts use, and the file if there are several.
         expected: By row number, the right answers.
         spent: What the batches have used, including their earlier runs.
         reached_cap: Whether `max_cost` ended the comparison.
@@ -123,8 +123,9 @@ class Rounds:
             warn(note)
 
     def _keep_inputs(self, plan: BatchPlan) -> None:
+        names = (*plan.table.always_kept, *plan.table.wanted)
         for row in plan.table.rows():
-            used = {name: row.values[name] for name in plan.table.wanted if name in row.values}
+            used = {name: row.values[name] for name in names if name in row.values}
             self.inputs.setdefault(row.number, {}).update(used)
 
     async def run(self, listener: SilentProgress) -> None:

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.kernel.message import option, spell
+from wsaios.kernel.message import Option, option, python_spelling
 from wsaios.kernel.views import amount
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.files.document_text import document_text
@@ -59,7 +59,7 @@ class Texts:
         try:
             return document_text(Content(self._root / name, name), self._encoding, findings), ""
         except InputError as error:
-            return "", spell(error.reason)
+            return "", error.spelled(_both_spellings).removeprefix(f"{name}: ")
         finally:
             for topic, note in findings.notes.items():
                 self.notes.setdefault(topic, f"{name}: " + note)
@@ -106,6 +106,12 @@ class DocumentTable(InputTable):
             if on_bytes is not None:
                 on_bytes(read_bytes := read_bytes + texts.sizes[number - 1])
             yield Row(number, 0, values, failure=failure, file=values[PATH_COLUMN])
+
+
+def _both_spellings(named: Option) -> str:
+    """Return an option for a failure, which is stored and then shown by every front end."""
+    flag = f"--{named.name}"
+    return flag if named.value is None else f"{flag} {named.value} ({python_spelling(named)} in Python)"
 
 
 def _printable(name: str) -> str:

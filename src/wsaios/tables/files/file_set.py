@@ -22,6 +22,8 @@ from wsaios.tables.source import InputTable, Source
 from wsaios.tables.table import SUFFIXES, Table
 
 _TABLE_SUFFIXES: Final = (SUFFIXES.keys() | {".xls"}) - {".txt", ".text"}
+_OUTPUT_COLUMNS: Final = ({"row", "state", "result", "failure"}, {"row", "result", "error"}, {"row", "agree"})
+"""Columns that an export, a readable export and a comparison always have."""
 
 
 class FileSet(Source):
@@ -111,12 +113,13 @@ class FileSet(Source):
         self._names = tables
 
     def _holds_results(self, name: str) -> bool:
-        """Return whether a table starts with the columns of a results file or of an errors file."""
+        """Return whether a table has the columns of a results file, an errors file, an export or a comparison."""
         with suppress(InputError):
             row = next(Table(self._content(name), name).rows(), None)
-            return row is not None and list(row.values)[:2] == (
-                ["id", "row"] if ".errors." in name else ["id", "result"]
-            )
+            columns = [] if row is None else list(row.values)
+            if columns[:2] == (["id", "row"] if ".errors." in name else ["id", "result"]):
+                return True
+            return any(each.issubset(columns) for each in _OUTPUT_COLUMNS)
         return False
 
     def _is_table(self, wanted: Sequence[str]) -> bool:

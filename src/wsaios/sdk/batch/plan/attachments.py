@@ -28,6 +28,7 @@ from wsaios.tables.formats.rows import Findings, Row
 RUNNING_WITH_ATTACHMENTS: Final = 16
 """The default number of calls at once, since each holds its files in memory."""
 _PDF: Final = "application/pdf"
+_UNNAMED_PDF: Final = "document.pdf"
 _SIGNATURES: Final = {
     "image/jpeg": re.compile(rb"\xff\xd8\xff"),
     "image/png": re.compile(rb"\x89PNG\r\n\x1a\n"),
@@ -75,8 +76,12 @@ class Attachments:
         names = "".join(each.name for each in self._files.values())
         return [*self.columns, hashlib.sha256(names.encode()).hexdigest()]
 
-    def attach(self, row: Row, arguments: dict[str, Any], findings: Findings | None) -> dict[str, Any]:
+    def attach(
+        self, row: Row, arguments: dict[str, Any], findings: Findings | None, *, with_names: bool
+    ) -> dict[str, Any]:
         """Return a model's arguments with the row's attachments at the end of the last message of the user.
+
+        Without `with_names`, a request does not have the name of a PDF, so its answer is reused after a rename.
 
         Raises:
             InputError: a cell names no readable image or PDF, or one that is too large.
@@ -84,7 +89,7 @@ class Attachments:
         parts: list[dict[str, Any]] = []
         for column in self.columns:
             try:
-                parts += map(self._part, self._sources(row, column))
+                parts += (self._part(each, with_name=with_names) for each in self._sources(row, column))
             except InvalidInput as error:
                 raise self._error(row, column, error) from None
         if not parts:
@@ -185,7 +190,7 @@ class Attachments:
             raise InvalidInput(repr(text), f"could be {found[0]} or {found[-1]}; give its full path")
         return found[0]
 
-    def _part(self, source: Source) -> dict[str, Any]:
+    def _part(self, source: Source, *, with_name: bool) -> dict[str, Any]:
         if isinstance(source, str):
             try:
                 name = urlsplit(source).path.rpartition("/")[2]
@@ -193,11 +198,12 @@ class Attachments:
                 raise InvalidInput("the URL", f"is malformed: {error}") from None
             return _content_part(source, unquote(name) if name.lower().endswith(".pdf") else None)
         if isinstance(source, bytes):
-            content, name = self._checked("the content", source), "document.pdf"
+            content, name = self._checked("the content", source), _UNNAMED_PDF
         else:
             if source not in self._files:
                 self._files[source] = self._checked(str(source), self.read(source))
-            content, name = self._files[source], source.name.encode(errors="replace").decode()
+            content = self._files[source]
+            name = source.name.encode(errors="replace").decode() if with_name else _UNNAMED_PDF
         return _content_part(reference(*content), name if content.kind == _PDF else None)
 
     def read(self, path: Path) -> bytes:

@@ -151,7 +151,7 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
             _check_placeholders(placeholders, row, source)
             try:
                 if attachments is not None:
-                    arguments = attachments.attach(row, arguments, findings)
+                    arguments = attachments.attach(row, arguments, findings, with_names=selection.kind != "documents")
                     columns = attachments.without_content(columns)
                 encode(arguments, payload)
                 _check_size(payload, row, selection)
@@ -197,7 +197,7 @@ def _arguments(
 def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findings: Findings | None = None) -> int:
     """Check in one pass that every row up to the limit can become a task, and return their number.
 
-    Each call of `open_rows` must start at the first row. A second pass is made only to identify a duplicate id.
+    Each call of `open_rows` must start at the first row. Further passes only identify a duplicate id.
 
     Raises:
         InputError: for the first invalid row, for an id that appears in two rows, or if there are no rows.
@@ -213,7 +213,7 @@ def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findi
             count += 1
         suspects = hashes.suspects()
         if suspects:
-            _refuse_repeat(open_rows(), selection, suspects)
+            _refuse_repeat(open_rows, selection, suspects)
     if not count:
         raise InputError(selection.source, "", "the file has no data rows")
     return count
@@ -269,11 +269,13 @@ def _prompt_arguments(row: Row, prompts: Prompts, selection: RowSelection, findi
     return prompts.arguments(mapped, selection.source, findings, decimal_comma=selection.decimal_comma)
 
 
-def _refuse_repeat(rows: Iterable[Row], selection: RowSelection, suspects: set[int]) -> None:
-    repeat = repeat_among(((entry.number, entry.id) for entry in entries(rows, selection)), suspects)
+def _refuse_repeat(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, suspects: set[int]) -> None:
+    repeat = repeat_among(((entry.number, entry.id) for entry in entries(open_rows(), selection)), suspects)
     if repeat is not None:
-        reason = f"id {repeat.id!r} in column {selection.id_column!r} already appears in row {repeat.first}"
-        raise InputError(selection.source, f"row {repeat.second}", reason)
+        rows = (row for row in open_rows() if row.number in {repeat.first, repeat.second})
+        first, second = (row.place if row.file else f"row {row.number}" for row in islice(rows, 2))
+        reason = f"id {repeat.id!r} in column {selection.id_column!r} already appears in {first}"
+        raise InputError(selection.source, second, reason)
 
 
 def _check_arguments(mapping: ColumnMapping, selection: RowSelection) -> None:
