@@ -25,6 +25,8 @@ from wsaios.sdk.registry import Registry
 if TYPE_CHECKING:
     from wsaios.engines.remote.messages import Offer
 
+DESCRIBED: Final = "definition:"
+"""Precedes the revision from `describe` among a plan's revisions."""
 _LIMIT: Final = "max_completion_tokens"
 
 

@@ -26,7 +26,7 @@ from wsaios.sdk.batch.hosts.driver import TICK_S, BatchListener, Host, Rows
 from wsaios.sdk.batch.plan.planner import BatchPlan
 from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.plan.supplied import Supplied
-from wsaios.sdk.handler_info import function_stand_in, model_stand_in
+from wsaios.sdk.handler_info import DESCRIBED, function_stand_in, model_stand_in
 from wsaios.sdk.map.job import HANDLER_WAIT_S, MapJob
 from wsaios.sdk.map.options import MapCall
 from wsaios.sdk.operations import Operations
@@ -137,7 +137,7 @@ class SharedScheduler(Host):
         return replace(request, lane=None), Supplied(
             config=replace(self._config(), models=models, lanes={}, limits={}),
             functions={name: function_stand_in(each) for name, each in offered.items() if not each.model},
-            revisions={name: f"definition:{each.revision}" for name, each in offered.items()}
+            revisions={name: DESCRIBED + each.revision for name, each in offered.items()}
             | {name: revision for each in offered.values() for name, revision in each.revisions.items()},
         )
 

@@ -11,9 +11,10 @@ from wsaios.kernel.reuse import CACHED
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.kernel.usage import Usage, format_usage
 from wsaios.kernel.views import BatchView, amount
-from wsaios.sdk.batch.plan.identity import SCHEMA_FIELDS
+from wsaios.sdk.batch.plan.identity import SCHEMA_FIELDS, SHARED_KEY
 from wsaios.sdk.batch.plan.planner import BatchPlan
 from wsaios.sdk.batch.plan.request import BatchRequest
+from wsaios.sdk.handler_info import DESCRIBED
 from wsaios.sdk.trial.trial import SAMPLE
 
 
@@ -116,6 +117,24 @@ def functions_of(meta: Mapping[str, Any]) -> set[str]:
     return {name for name in names if not name.startswith(MODEL)}
 
 
+def is_same_request(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:
+    """Return whether a batch has the plan's rows, options and handlers, with or without a running scheduler."""
+    return plan.shared_key is not None and meta.get(SHARED_KEY) == plan.shared_key
+
+
+def earlier_revisions(plan: BatchPlan, meta: Mapping[str, Any]) -> dict[str, str]:
+    """Return a batch's revisions, without those that differ from the plan's only because of where it was planned."""
+    before, is_same = meta.get("revisions", {}), is_same_request(plan, meta)
+    return {
+        name: each for name, each in before.items() if not (is_same and has_moved(each, plan.revisions.get(name, "")))
+    }
+
+
+def is_moved(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:
+    """Return whether a batch has the same request as the plan, and only one of the two is a running scheduler's."""
+    return bool(meta.get("revisions", {}).keys() - earlier_revisions(plan, meta).keys())
+
+
 def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool, str | None]:
     """Return whether the batch with the plan's key is continued, and a note if something has changed since it started.
 
@@ -123,7 +142,7 @@ def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool
     allows fixing a bug and resuming, while a new file never gets old results. The same holds for a batch that an
     earlier release started without columns that are sent now.
     """
-    name, before = encode(found.id, "batch"), found.meta.get("revisions", {})
+    name, before = encode(found.id, "batch"), earlier_revisions(plan, found.meta)
     if unsent := [each for each in plan.sent_columns if each not in found.meta.get("sent_columns", ())]:
         what = f"an earlier release started {name} without sending {listed(unsent)}"
         if not own_file:
@@ -138,7 +157,7 @@ def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool
     is_code = not changed.keys().isdisjoint(functions_of(found.meta))
     # The revision of a running scheduler's model also covers its settings, which are otherwise part of the key.
     of_models = (revision for each in changed if each.startswith(MODEL) for revision in (before[each], changed[each]))
-    is_other_model = any(revision.startswith("definition:") for revision in of_models)
+    is_other_model = any(revision.startswith(DESCRIBED) for revision in of_models)
     is_other_model |= any(chooses_other_models(before[each], now) for each, now in changed.items())
     if not own_file or is_other_model or (is_code and plan.request.overwrite):
         return False, f"{what}, so it is not continued"

@@ -30,14 +30,16 @@ from wsaios.scheduler.api.requests import (
     BatchLookUp,
     BatchProgressOf,
     BatchResume,
+    BatchStatusOf,
     GetRecords,
+    ListBatches,
     PutRecords,
     Request,
     Responder,
     WhyOf,
 )
 from wsaios.scheduler.core.dispatch.caps import UNCOUNTED
-from wsaios.sdk.batch.costs.changes import describe_change, describe_cost, may_continue
+from wsaios.sdk.batch.costs.changes import describe_change, describe_cost, is_moved, is_same_request, may_continue
 from wsaios.sdk.batch.costs.repricing import describe_repricing
 from wsaios.sdk.batch.costs.reusable_rows import answered_rows_on
 from wsaios.sdk.batch.hosts.cascade_progress import CascadeProgress
@@ -55,6 +57,7 @@ _STOP_CHARS: Final = 1500
 """Enough for a provider's error and the advice that follows it."""
 STALL_S: Final = 10.0
 CHUNK_ROWS: Final = 1000
+_RECENT_BATCHES: Final = 100
 _TRANSIENT: Final = frozenset({"slot", "order", "nothing"})
 
 
@@ -163,6 +166,7 @@ class BatchDriver:
         self, plan: BatchPlan, host: Host, listener: BatchListener, *, handler_wait_s: float | None = None
     ) -> None:
         self._plan = plan
+        self._key = plan.key
         self._host = host
         self._listener = listener
         self._handler_wait_s = handler_wait_s
@@ -177,13 +181,28 @@ class BatchDriver:
 
     async def find(self, is_own_file: Callable[[Batch], bool] = lambda _: False) -> FoundBatch | None:
         """Return the earlier batch of the same plan, unless there is none or its results must not be used."""
-        found = await self._host.ask(BatchLookUp(self._plan.key))
-        if found is None or self._plan.request.fresh:
-            return None
-        continues, note = may_continue(self._plan, found.batch, own_file=is_own_file(found.batch))
-        if note is not None:
-            self._listener.note(note)
-        return found if continues else None
+        plan = self._plan
+        # The plan's own key comes last, because a host submits under the key that it was last asked for.
+        for key in dict.fromkeys((await self._newest_key(), plan.key)):
+            found = await self._host.ask(BatchLookUp(key))
+            if found is None or plan.request.fresh:
+                continue
+            continues, note = may_continue(plan, found.batch, own_file=is_own_file(found.batch))
+            if note is not None:
+                self._listener.note(note)
+            if continues:
+                self._key = key
+                return found
+        return None
+
+    async def _newest_key(self) -> str:
+        """Return the key of the plan's newest batch, which differs if only one of the two is a running scheduler's."""
+        plan = self._plan
+        if plan.shared_key is None or plan.request.fresh:
+            return plan.key
+        recent = await self._host.ask(ListBatches(_RECENT_BATCHES, handler=plan.request.callee, states=["sealed"]))
+        alike = (each.meta for each in recent if each.meta.get("key") == plan.key or is_same_request(plan, each.meta))
+        return str(next(alike, {}).get("key", plan.key))
 
     async def announce(self, found: FoundBatch | None, earlier: BatchView | None) -> None:
         """Say how the plan differs from the `earlier` batch that was run in its place, and what it will pay for."""
@@ -215,10 +234,18 @@ class BatchDriver:
             self._listener.note(f"resuming {encode(found.batch.id, 'batch')}")
         options = None if accepted else plan.request.changeable()
         out = plan.meta().get("out", "")
-        self.batch = await self._host.ask(BatchResume(plan.key, options, out, bool(out) and not plan.request.fresh))
+        self.batch = await self._host.ask(BatchResume(self._key, options, out, bool(out) and not plan.request.fresh))
+        if is_moved(plan, self.batch.meta):
+            await self._end_pause(self.batch)
         self._keep_operator_caps(self.batch)
         self.before = 0 if accepted else sum(self.batch.ended.values())
         return self.batch
+
+    async def _end_pause(self, batch: Batch) -> None:
+        """Undo the pause with which a running scheduler keeps the batch of an interrupted run for its next one."""
+        view = await self._host.ask(BatchStatusOf(batch.id))
+        if view.paused and view.stopped is None:
+            await self._host.ask(ActOn("resume", Scope("batch", batch.id), ""))
 
     def _keep_operator_caps(self, batch: Batch) -> None:
         """Note the caps that are in effect in place of the request's, because an operator has set them."""

@@ -22,9 +22,13 @@ from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection
+from wsaios.sdk.handler_info import DESCRIBED, describe
+from wsaios.sdk.registry import Registry
 from wsaios.tables.formats.mapping import ColumnMapping
 
 SCHEMA_FIELDS: Final = "the schema's fields"
+SHARED_KEY: Final = "shared_key"
+"""Where a batch's metadata has `BatchPlan.shared_key`."""
 
 
 def revisions_of(handlers: Handlers) -> dict[str, str]:
@@ -37,6 +41,17 @@ def revisions_of(handlers: Handlers) -> dict[str, str]:
         elif not handler.name.startswith(MODEL):
             found[handler.name] = source_revision(handler.name, handler.function)
     return {name: revision for name, revision in found.items() if revision is not None}
+
+
+def described_revisions(registry: Registry, given: Mapping[str, str]) -> dict[str, str] | None:
+    """Return the revision that a running scheduler would tell of each handler, unless it is `given`.
+
+    Return None if no handler is a model, or if a revision is not known.
+    """
+    if not any(name.startswith(MODEL) for name in registry.specs):
+        return None
+    found = {name: given.get(name) or DESCRIBED + describe(registry, name).revision for name in registry.specs}
+    return None if DESCRIBED in found.values() else found
 
 
 def schema_order(prompts: Prompts | None, models: Models) -> dict[str, str]:

@@ -36,7 +36,14 @@ from wsaios.sdk.batch.plan.handlers import (
     limit_options,
     registry_with_models,
 )
-from wsaios.sdk.batch.plan.identity import key_of, model_fingerprints, revisions_of, schema_order
+from wsaios.sdk.batch.plan.identity import (
+    SHARED_KEY,
+    described_revisions,
+    key_of,
+    model_fingerprints,
+    revisions_of,
+    schema_order,
+)
 from wsaios.sdk.batch.plan.on_workers import (
     with_own_actors,
 )
@@ -53,6 +60,7 @@ from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
+from wsaios.sdk.handler_info import DESCRIBED
 from wsaios.sdk.registry import Registry
 from wsaios.sdk.trial.report import EXAMPLES, TrialResults, input_text
 from wsaios.sdk.trial.trial import INPUT_ROWS, SAMPLE, Trial
@@ -79,6 +87,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
         layout: the columns of the results.
         warn: shows a note on how the input is used, also in a quiet run.
         trial: the sample, to which `table` is restricted, and the expected answers; None without either.
+        shared_key: like `key`, but equal with and without a running scheduler, which does not tell a model's
+            settings. None if the batch has no model.
     """
 
     request: BatchRequest
@@ -96,6 +106,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     layout: ResultLayout = ResultLayout.of()
     warn: Callable[[str], None] = lambda _: None
     trial: Trial | None = None
+    shared_key: str | None = None
 
     @property
     def numbers(self) -> Sequence[int]:
@@ -163,7 +174,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
     def is_described(self, handler: str) -> bool:
         """Return whether a handler is a running scheduler's, and the plan has only a stand-in for it."""
-        return self.revisions.get(handler, "").startswith("definition:")
+        return self.revisions.get(handler, "").startswith(DESCRIBED)
 
     def reader(self, ask: Ask, batch: int) -> ResultReader:
         """Return a reader for the results of the plan's batch."""
@@ -187,6 +198,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         return {
             "name": self.file.path.name,
             "key": self.key,
+            **({} if self.shared_key is None else {SHARED_KEY: self.shared_key}),
             **({} if files is None else {"input": str(self.file.path), "out": str(files.results)}),
             "digest": self.checked.digest,
             "reading": self.table.reading(),
@@ -351,7 +363,10 @@ def prepare(
     if paths is not None:
         paths.check_format(checked.rows, layout)
     of_rows = {"reading": table.reading(), "returned": paths is None or None, SAMPLE: table.only}
-    key = key_of(request, columns, checked, {**of_rows, **model_fingerprints(intake, models)})
+    fingerprints = {**of_rows, **model_fingerprints(intake, models)}
+    key = key_of(request, columns, checked, fingerprints)
+    described = described_revisions(registry, given.revisions) if given.registry is None else None
+    shared_key = None if described is None else key_of(request, columns, checked, fingerprints | {"models": described})
     revisions = revisions_of(handlers) | schema_order(prompts, models) | dict(given.revisions)
     return BatchPlan(
         request,
@@ -369,6 +384,7 @@ def prepare(
         layout,
         on_note,
         trial,
+        shared_key,
     )
 
 

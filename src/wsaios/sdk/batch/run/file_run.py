@@ -24,6 +24,7 @@ from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.ledger.location import is_service, locate
 from wsaios.scheduler.api.requests import BatchProgressOf, BatchStatusOf, ListBatches, Responder
 from wsaios.scheduler.service.batch_runs import MAX_BATCHES
+from wsaios.sdk.batch.costs.changes import earlier_revisions
 from wsaios.sdk.batch.costs.projection import project
 from wsaios.sdk.batch.costs.reusable_rows import answered_rows_on
 from wsaios.sdk.batch.hosts.driver import BatchDriver, BatchListener, CommandHost, is_finished
@@ -167,7 +168,7 @@ class BatchRun:
             self._listener.note(f"{name} was resumed with another address or other code, so it is not continued")
             return None
         runs_rows = found.has_work or self._plan.request.retry_failed
-        if runs_rows and changes(batch.meta.get("revisions", {}), self._plan.revisions):
+        if runs_rows and changes(earlier_revisions(self._plan, batch.meta), self._plan.revisions):
             await self._records.mark_mixed(batch.id)
         return found
 
