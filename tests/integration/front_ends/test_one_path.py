@@ -245,7 +245,8 @@ def test_the_trials_of_a_file_are_listed_and_one_runs_on_all_rows_without_paying
     before = len(provider.requests)
     path, _ = upload.finished(chosen["form"])
     summary = upload.http.get(f"{path}/summary").json()
-    assert (summary["rows"], summary["reused"], summary["accuracy"]) == (6, 4, chosen["summary"]["accuracy"])
+    accuracy = chosen["summary"]["accuracy"] | {"ungraded": 1}  # the row that the sample left out
+    assert (summary["rows"], summary["reused"], summary["accuracy"]) == (6, 4, accuracy)
     assert len(provider.requests) == before + 2
 
 
