@@ -78,6 +78,15 @@ def test_tsv_with_quoting_is_read_without_a_note(quoted, text):
     assert (column(table), table.notes, table.findings.adjusted) == ([text], [], set())
 
 
+def test_a_quoted_tab_does_not_move_text_into_an_empty_last_column():
+    table = opened('id\ttext\tremark\n1\t"a\tb"\t\n2\tc\t\n', "in.tsv")
+    assert (column(table), column(table, "remark"), table.findings.adjusted) == (["a\tb", "c"], ["", ""], set())
+
+
+def test_a_quoted_header_shows_that_the_file_has_quoting():
+    assert column(opened('"id"\t"text"\n1\ta 5" disk\n2\t"b"\n', "in.tsv")) == ['a 5" disk', "b"]
+
+
 def test_an_option_settles_the_quoting_where_the_file_cannot():
     data = 'id\ttext\n1\t"Yes"\n'
     assert column(table := opened(data, "in.tsv")) == ["Yes"]

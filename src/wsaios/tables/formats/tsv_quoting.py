@@ -18,10 +18,17 @@ _DOUBLED: Final = re.compile(r'(?:^|\t)"[^\t"]*""[^\t\r\n]')
 
 
 class _Reading(NamedTuple):
-    """The first line that does not fit the header, and the first value of several lines. Infinite if there is none."""
+    """How well one way of reading fits a file.
 
-    fault: float = math.inf
-    joined: float = math.inf
+    Attributes:
+        fault: the first line that does not fit the header, or infinity.
+        joined: the line of the first value that has several, or infinity.
+        widths: the numbers of fields that the records have.
+    """
+
+    fault: float
+    joined: float
+    widths: set[int]
 
 
 def is_quoted(open_lines: Callable[[], Iterable[str]], width: int, findings: Findings) -> bool:
@@ -41,6 +48,9 @@ def is_quoted(open_lines: Callable[[], Iterable[str]], width: int, findings: Fin
     quoted, literal = _read(open_lines(), quotes=True), _read(open_lines(), quotes=False)
     if quoted.fault != literal.fault:
         verdict = quoted.fault > literal.fault
+    elif quoted.widths < literal.widths or next(iter(open_lines())).startswith('"'):
+        # Only quoting gives the rows one width, or explains the quotes around a column's name.
+        verdict = True
     elif quoted.joined < quoted.fault:
         # Every line has the header's fields, which the lines of one value would hardly have.
         verdict = width == 1
@@ -59,15 +69,17 @@ def is_quoted(open_lines: Callable[[], Iterable[str]], width: int, findings: Fin
 def _read(lines: Iterable[str], *, quotes: bool) -> _Reading:
     reader = csv.reader(lines, delimiter="\t", quoting=csv.QUOTE_MINIMAL if quotes else csv.QUOTE_NONE, strict=True)
     records: Iterator[list[str]] = (cells for cells in reader if used_width(cells))
-    joined = math.inf
+    joined, widths = math.inf, set[int]()
     try:
         header = next(records, [])
         named = used_width(header)
+        widths.add(len(header))
         for cells in records:
             if len(cells) < named or used_width(cells) > len(header):
-                return _Reading(reader.line_num, joined)
+                return _Reading(reader.line_num, joined, widths)
+            widths.add(len(cells))
             if joined == math.inf and any("\n" in cell or "\r" in cell for cell in cells):
                 joined = reader.line_num
     except (csv.Error, InputError):
-        return _Reading(reader.line_num, joined)
-    return _Reading(math.inf, joined)
+        return _Reading(reader.line_num, joined, widths)
+    return _Reading(math.inf, joined, widths)
