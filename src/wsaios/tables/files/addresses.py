@@ -10,9 +10,9 @@ from wsaios.kernel.errors import InputError, MissingExtra
 from wsaios.tables.files.listing import WILDCARD
 
 _ADDRESS: Final = re.compile(r"([a-z][a-z0-9]+)://", re.IGNORECASE)
-_USER: Final = re.compile(r"(?<=://)(?:[^/\s]*|[^/:@\s]*:(?!\d+/)\S*)@")
-_WEB_QUERY: Final = re.compile(r"(https?://[^?#\s]*)[?#]\S*", re.IGNORECASE)
-_STORE_QUERY: Final = re.compile(r"\?[\w.-]+=\S*")
+_USER: Final = re.compile(r"(?<=://)(?:[^/?]*|[^/?:@]*:(?!\d+[/?]).*)@", re.DOTALL)
+_WEB_QUERY: Final = re.compile(r"(https?://[^?#]*)[?#].*", re.IGNORECASE | re.DOTALL)
+_STORE_QUERY: Final = re.compile(r"\?[\w.-]+=.*", re.DOTALL)
 _WEB: Final = frozenset({"http", "https"})
 _PACKAGES: Final = {"s3": "s3fs", "gs": "gcsfs", "gcs": "gcsfs", "hf": "huggingface_hub"}
 _NOT_IN_NAMES: Final = re.compile(r'[\\:*?"<>|\0-\x1f]')
@@ -26,7 +26,7 @@ def is_address(name: str) -> bool:
 
 
 def without_credentials(text: str) -> str:
-    """Return a text without the user, the password and the query of any address in it."""
+    """Return a text without the user and the password of an address in it, and cut off where its query starts."""
     return _STORE_QUERY.sub("", _WEB_QUERY.sub(r"\1", _USER.sub("", text))) if "://" in text else text
 
 
