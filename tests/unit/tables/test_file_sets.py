@@ -49,6 +49,20 @@ def word():
     return stream.getvalue()
 
 
+def word_with_note(kind):
+    document = docx.Document()
+    reference = docx.oxml.OxmlElement(f"w:{kind}Reference", {docx.oxml.ns.qn("w:id"): "2"})
+    document.add_paragraph().add_run("Paid").element.append(reference)
+    notes = (
+        f'<w:{kind} w:id="0"><w:p/></w:{kind}><w:{kind} w:id="2"><w:p><w:r><w:t>In part.</w:t></w:r></w:p></w:{kind}>'
+    )
+    xml = f"<w:{kind}s {docx.oxml.ns.nsdecls('w')}>{notes}</w:{kind}s>".encode()
+    part = docx.opc.part.Part(docx.opc.packuri.PackURI(f"/word/{kind}s.xml"), "application/xml", xml)
+    document.part.relate_to(part, getattr(docx.opc.constants.RELATIONSHIP_TYPE, f"{kind.upper()}S"))
+    document.save(stream := io.BytesIO())
+    return stream.getvalue()
+
+
 @pytest.mark.parametrize(
     "named, paths",
     [
@@ -83,6 +97,13 @@ def test_our_own_outputs_are_skipped_with_a_note():
             "# One\n\na_b & c\n\nd",
         ),
         ("a.htm", '<meta charset="koi8-r"><p>Да'.encode("koi8-r"), "Да"),
+        ("b.htm", '<meta charset="gb2312"><p>朱镕基'.encode("gbk"), "朱镕基"),
+        ("c.htm", '<meta charset="iso-8859-1"><p>“5€”'.encode("cp1252"), "“5€”"),
+        ("d.htm", '<?xml version="1.0" encoding="latin1"?><meta charset="latin1"><p>café', "café"),
+        ("e.htm", '<meta charset="utf-8"><p>café'.encode("cp1252"), "café"),
+        ("f.htm", '<meta charset="iso-2022-jp"><p>日本'.encode("iso-2022-jp"), "日本"),
+        ("b.docx", word_with_note("footnote"), "Paid[^2]\n[^2]: In part."),
+        ("c.docx", word_with_note("endnote"), "Paid[^e2]\n[^e2]: In part."),
         ("a.docx", word(), "Before\nTea | 5\nAfter"),
         ("a.PDF", pdf("One", "Two"), "One\n\nTwo"),
         ("b.pdf", pdf("One", in_forms=True), "One"),
@@ -130,6 +151,12 @@ def test_a_single_text_file_has_a_row_for_each_line_unless_it_is_called_a_docume
     assert column(opened("a.txt", format="documents"), "text") == column(opened("*.txt"), "text") == ["one\ntwo\n"]
 
 
+@pytest.mark.parametrize("options", [{"delimiter": "|"}, {"header_line": 1}])
+def test_a_single_file_is_a_table_if_an_option_says_how_it_is_laid_out(options):
+    write({"a.md": "id|text\n1|one\n2|two\n"})
+    assert column(opened("a.md", **options), "text") == ["one", "two"]
+
+
 def test_tables_are_matched_by_name_whatever_their_format():
     write(
         {"in/1.csv": "id,text\n1,a\n", "in/2.csv": "Text;id\nb;2\n", "in/3.jsonl": '{"text": "c"}', "in/_SUCCESS": ""}
@@ -173,6 +200,10 @@ def test_the_digest_follows_names_and_content_but_not_the_folder():
     "address, shown",
     [
         ("https://ann:p@ss@host:8443/a.csv?token=1#x", "https://host:8443/a.csv"),
+        ("https://ann:two words@host/my file.csv?secret", "https://host/my file.csv"),
+        ("https://host/a.csv?as=attachment; filename=a.csv&signature=1", "https://host/a.csv"),
+        ("https://host:80?user=ann@example.org&token=1", "https://host:80"),
+        ("https://ann:pa?ss@host/a.csv", "https://host/a.csv"),
         ("s3://key:se/cret@bucket/a?.csv", "s3://bucket/a?.csv"),
         ("hf://datasets/a/b@main/*.csv", "hf://datasets/a/b@main/*.csv"),
         ("http://host:80/a@b.csv", "http://host:80/a@b.csv"),

@@ -1,11 +1,13 @@
 """Extract the text of one document."""
 
+import codecs
 import io
 import logging
 import re
 import warnings
 import zipfile
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from itertools import accumulate
 from pathlib import PurePosixPath
 from typing import Any, Final
@@ -26,7 +28,19 @@ _IMAGES: Final = frozenset({".jpg", ".jpeg", ".png", ".gif", ".webp"})
 _TO_CONVERT: Final = frozenset({".doc", ".rtf", ".odt", ".ppt", ".pptx", ".epub", ".msg", ".tif", ".tiff", ".heic"})
 _HTML: Final = frozenset({".html", ".htm", ".xhtml"})
 DOCUMENT_SUFFIXES: Final = frozenset({".txt", ".md", ".markdown", ".pdf", ".docx", *_HTML, *_IMAGES, *_TO_CONVERT})
-_CHARSET: Final = re.compile(rb"<(?:meta|\?xml)[^>]{0,200}(?:charset|encoding)\s*=", re.IGNORECASE)
+_CHARSET: Final = re.compile(rb"<(?:meta|\?xml)[^>]{0,200}(?:charset|encoding)\s*=[\s\"']*([\w-]+)", re.IGNORECASE)
+# Browsers read the first as the second, and pages rely on that.
+_SUPERSETS: Final = {
+    "ascii": "cp1252",
+    "iso8859-1": "cp1252",
+    "iso8859-9": "cp1254",
+    "gb2312": "gb18030",
+    "gbk": "gb18030",
+    "shift_jis": "cp932",
+    "euc_kr": "cp949",
+}
+_NOTE_MARKS: Final = {"footnote": "^", "endnote": "^e"}
+_INSTRUCTION: Final = re.compile(r"<\?[^<>]*>")
 _BLANK_LINES: Final = re.compile(r"\n\s*\n")
 
 
@@ -58,14 +72,27 @@ def document_text(content: Content, encoding: str | None, findings: Findings) ->
     elif suffix == ".docx":
         text = _parsed(_word_text, bytes(data), name, "Word")
     elif suffix in _HTML:
-        is_declared = encoding is None and _CHARSET.search(data[:4096])
-        markup = bytes(data) if is_declared else _decoded(bytes(data), name, encoding, findings)
+        markup = _decoded(bytes(data), name, encoding or _declared_encoding(data), findings)
         text = _parsed(_html_text, markup, name, "HTML")
     else:
         text = _decoded(bytes(data), name, encoding, findings)
     if not text.strip():
         raise InputError(name, "", "the PDF has no text, like a scan; " + _ATTACH if is_pdf else "the file has no text")
     return text
+
+
+def _declared_encoding(page: bytearray) -> str | None:
+    """Return the encoding that a page declares, unless the page is invalid in it or has since been saved as Unicode."""
+    with suppress(UnicodeError):
+        page.decode()
+        if b"\x1b" not in page:  # ISO-2022-JP is ASCII with escapes
+            return None
+    if found := _CHARSET.search(page[:4096]):
+        with suppress(LookupError, UnicodeError):
+            name = codecs.lookup(found[1].decode().lower().replace("windows-", "cp")).name
+            page.decode(name := _SUPERSETS.get(name, name))
+            return None if name.startswith("utf") else name
+    return None
 
 
 def _decoded(data: bytes, name: str, encoding: str | None, findings: Findings) -> str:
@@ -133,7 +160,25 @@ def _word_text(data: bytes, name: str) -> str:
     with zipfile.ZipFile(io.BytesIO(data)) as archive:
         if sum(each.file_size for each in archive.infolist()) > MAX_DOCUMENT_BYTES:
             raise InputError(name, "", TOO_LARGE)
-    return "\n".join(_word_lines(Document(io.BytesIO(data)).element.body))
+    document = Document(io.BytesIO(data))
+    return "\n".join([*_word_lines(document.element.body), *_word_notes(document)])
+
+
+def _word_notes(document: Any) -> Iterator[str]:
+    """Yield a line for each footnote and endnote, for which python-docx has no interface."""
+    from docx.oxml import parse_xml  # noqa: PLC0415 - an extra
+
+    for link in document.part.rels.values():
+        if link.reltype.endswith(("/footnotes", "/endnotes")):
+            for note in parse_xml(link.target_part.blob):
+                if text := " ".join(_word_lines(note)).strip():
+                    yield f"{_note_mark(note)}: {text}"
+
+
+def _note_mark(element: Any) -> str:
+    """Return the mark of a note or of a reference to it, as in Markdown."""
+    number = next((value for name, value in element.items() if name.endswith("}id")), "")
+    return f"[{_NOTE_MARKS[_tag(element).removesuffix('Reference')]}{number}]"
 
 
 def _word_lines(element: Any) -> Iterator[str]:
@@ -158,6 +203,8 @@ def _word_runs(element: Any) -> Iterator[str]:
             yield "\n".join(["", *_word_lines(child), ""])
         elif tag == "t":
             yield child.text or ""
+        elif tag in {"footnoteReference", "endnoteReference"}:
+            yield _note_mark(child)
         elif tag in {"tab", "br", "cr", "noBreakHyphen"}:
             yield {"tab": "\t", "noBreakHyphen": "-"}.get(tag, "\n")
         elif tag not in {"pPr", "del", "moveFrom", "Fallback"}:  # formatting, deletions, and copies for old programs
@@ -168,7 +215,7 @@ def _tag(element: Any) -> str:
     return str(element.tag).rpartition("}")[2]
 
 
-def _html_text(markup: bytes | str, _name: str) -> str:
+def _html_text(markup: str, _name: str) -> str:
     """Return a page as Markdown, which keeps its headings, lists and tables, but without addresses and images."""
     import lxml  # noqa: F401, PLC0415 - without it, Beautiful Soup raises no import error
     from bs4 import BeautifulSoup  # noqa: PLC0415 - an extra
@@ -177,4 +224,5 @@ def _html_text(markup: bytes | str, _name: str) -> str:
     converter = MarkdownConverter(
         heading_style="ATX", strip=["a", "img"], escape_asterisks=False, escape_underscores=False
     )
-    return _BLANK_LINES.sub("\n\n", converter.convert_soup(BeautifulSoup(markup, "lxml")))
+    page = BeautifulSoup(_INSTRUCTION.sub("", markup), "lxml")  # with lxml 5, `<?xml ...?>` would become text
+    return _BLANK_LINES.sub("\n\n", converter.convert_soup(page))

@@ -76,7 +76,7 @@ def open_source(named: Named, options: TableOptions = DETECT, outputs: Collectio
 def _is_one_table(name: str, options: TableOptions) -> bool:
     if os.path.isdir(name) or (WILDCARD.search(name) and not os.path.lexists(name)):  # noqa: PTH112 - for any name
         return False
-    if options.format is None:
+    if options.format is None and options.delimiter is None and options.header_line is None:
         return suffix_of(name) not in DOCUMENT_SUFFIXES - {".txt"}
     return options.format != "documents"
 
