@@ -1,4 +1,7 @@
-"""A standby of this release takes over from a leader of 0.3.0, which then refuses the ledger. It needs Git."""
+"""A standby of this release takes over from a leader of an earlier one, which then refuses the ledger.
+
+It needs Git.
+"""
 
 import asyncio
 import io
@@ -15,18 +18,18 @@ from tests.servers.wsaios_serve import ROOT, Served
 from wsaios import Scheduler
 
 pytestmark = pytest.mark.slow
-PREVIOUS = "80aa3af3"
+RELEASES = {"0.3.0": "80aa3af3", "0.4.0": "18315c6d"}
 ROWS = [{"prompt": f"row {number}"} for number in range(12)]
 
 
-@pytest.fixture(scope="module")
-def previous(tmp_path_factory):
-    """The variables with which a process runs the previous release."""
-    folder = tmp_path_factory.mktemp("previous")
-    command = ["git", "archive", "--format=zip", PREVIOUS, "src"]
+@pytest.fixture(scope="module", params=RELEASES)
+def previous(request, tmp_path_factory):
+    """The variables with which a process runs an earlier release."""
+    folder, commit = tmp_path_factory.mktemp("previous"), RELEASES[request.param]
+    command = ["git", "archive", "--format=zip", commit, "src"]
     archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
-        pytest.skip(f"this checkout lacks the commit {PREVIOUS}")
+        pytest.skip(f"this checkout lacks the commit {commit}")
     with zipfile.ZipFile(io.BytesIO(archive.stdout)) as files:
         files.extractall(folder)
     return {"PYTHONPATH": str(folder / "src")}
