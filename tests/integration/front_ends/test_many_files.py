@@ -59,7 +59,9 @@ def test_a_changed_folder_pays_only_for_new_text(command, provider):
     assert message.startswith("the PDF has no text, like a scan; to send the file itself, add --attach path")
     assert command(*run, "--json", status=1)["ran"] == 0
     Path("talks/b.pdf").rename("talks/0.pdf")
-    write({"talks/a.txt": "edited", "talks/c.md": "new", "talks/scan.pdf": pdf("text")})
+    write({"talks/a.txt": "edited", "talks/c.md": "new"})
+    assert "reusing 1 row, paying for 2 rows" in command(*run, status=1)
+    write({"talks/scan.pdf": pdf("text")})
     command(*run)
     assert read("talks/out.csv", "id") == [("0.pdf",), ("a.txt",), ("c.md",), ("scan.pdf",)]
     assert sorted(provider.prompts) == ["edited", "new", "one", "text", "two"]

@@ -213,6 +213,7 @@ class BatchDriver:
             self._listener.note(change)
         reused = ended.get(State.SUCCEEDED, 0)
         failed = 0 if plan.request.retry_failed else ended.get(State.FAILED, 0) + ended.get(State.LOST, 0)
+        failed = max(failed, len(plan.table.findings.failed_rows))  # rows that cannot be read make no call
         if plan.reuses and reused + failed < plan.checked.rows:
             try:
                 reused = max(reused, len(await answered_rows_on(plan, self._host.ask)))
