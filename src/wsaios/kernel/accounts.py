@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.record import Record, RecordChange
-from wsaios.kernel.usage import NOTHING, Spend
+from wsaios.kernel.usage import NOTHING, Cap, Spend
 
 ACCOUNTS: Final = "accounts"
 """The record collection with each account's `Terms` and the subtotals of its usage. Keys begin with `prefix_of`."""
@@ -58,9 +58,10 @@ NO_LINEAGE: Final = Lineage()
 
 
 class Terms(msgspec.Struct, omit_defaults=True):
-    """The stored part of a task's or run's account that is not usage. All but `max_cost` is only for runs.
+    """The stored part of an account that is not usage. All but the caps is only for runs.
 
     Attributes:
+        max_cost, token_budget: The caps. Those of a batch are a copy, for the work that outlasts the batch's record.
         stopped_by: The account at whose cap the run has paused.
         stop: The same in a sentence.
         started_work: One of its steps has started other work.
@@ -71,6 +72,12 @@ class Terms(msgspec.Struct, omit_defaults=True):
     stopped_by: str = ""
     stop: str = ""
     started_work: bool = False
+    token_budget: int | None = None
+
+    @property
+    def cap(self) -> Cap | None:
+        """Both caps as one, or None if there is neither."""
+        return Cap.of(self.token_budget, self.max_cost)
 
 
 class Statement(msgspec.Struct):

@@ -226,3 +226,26 @@ async def test_pruning_deletes_the_accounts_of_pruned_work_and_keeps_caps_for_a_
         await (await scheduler.run_workflow(flow)).result(LIMIT_S)
         await (capped := await scheduler.run_workflow(flow, max_cost=5)).result(LIMIT_S)
         await until(only_the_cap_is_left)
+
+
+@pytest.mark.parametrize("later_cap", [None, 2])
+async def test_the_cap_of_a_deleted_batch_still_binds_the_work_that_its_rows_started(url, service, later_cap):
+    first = Scheduler(url, grace_s=0)
+
+    @first.handler()
+    async def row(context: Context):
+        context.used(cost=1)
+        return [(await first.submit("model/chat", each)).id for each in questions(8)]
+
+    async with first:
+        batch = await first.submit_many("row", [{}], max_cost=4)
+        (tasks,) = [await each.result(LIMIT_S) for each in batch]
+        if later_cap:
+            await first.update_batch(batch.id, max_cost=later_cap)
+        await first.delete_batch(batch.id)
+    second = Scheduler(url, grace_s=0)
+    second.add_model("chat", base_url=service.url, price=PRICE, running=1)
+    async with second:
+        with pytest.raises(errors.TaskFailed, match="MaxCostReached"):
+            await second.result(tasks[-1], timeout_s=LIMIT_S)
+    assert len(service.bill) == (later_cap or 4) - 1

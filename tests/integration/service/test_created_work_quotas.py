@@ -6,8 +6,9 @@ import json
 import pytest
 
 from tests.integration.access.service import until
+from tests.integration.accounts.conftest import service  # noqa: F401
 from tests.integration.service.helpers import ok
-from tests.integration.service.test_bounds import ADMIN, declare, run, serving, trigger, waiting
+from tests.integration.service.test_bounds import ADMIN, declare, ended, run, serving, trigger, waiting
 from wsaios import Context
 from wsaios.kernel.errors import QuotaExceeded
 from wsaios.scheduler.api.requests import BatchAbort, BatchOpen, BatchRows
@@ -113,3 +114,12 @@ async def test_a_handlers_upload_counts_against_stored_bytes_until_it_is_given_u
         assert await refused
         await until(fits)
         finish.set()
+
+
+async def test_a_steps_batch_that_can_never_fit_fails_although_other_tasks_wait(tmp_path, service):  # noqa: F811
+    async with serving(tmp_path, "waiting = 10") as (server, http):
+        server.scheduler.add_model("chat", base_url=service.url)
+        ok(await http.post("/tasks", json={"handler": "echo", "delay_s": 3600}), 201)
+        step = {"id": "s", "model": "chat", "foreach": "input.all", "prompt": "{item}"}
+        found = await ended(http, await run(http, [step], all=[0] * 11))
+        assert "quota waiting" in found["failure"]["message"]

@@ -13,6 +13,7 @@ from tests.integration.accounts.conftest import PRICE, scheduler, service, url  
 from tests.integration.durable.conftest import LIMIT_S, until
 from wsaios import Scheduler, errors
 from wsaios.scheduler.planning.batch_options import OPTIONS
+from wsaios.scheduler.planning.workflow import batches
 from wsaios.sdk.workflows import plan_in
 
 # ruff: noqa: F811
@@ -124,6 +125,13 @@ async def test_cancelling_the_run_cancels_its_batch(scheduler, rows):
     assert (await run.wait(LIMIT_S)).state == "cancelled"
     (batch,) = await scheduler.batches()
     assert batch.ended == {"succeeded": 2, "cancelled": rows - 2}
+
+
+async def test_rows_that_are_too_large_together_fail_the_step_before_any_call(scheduler, service, monkeypatch):
+    monkeypatch.setattr(batches, "MAX_BYTES", 1000)
+    with pytest.raises(errors.RunFailed, match="item 3, rows: together they exceed"):
+        await result(scheduler, flow(prompt="{item}"), ["x" * 300] * 5)
+    assert not service.requests
 
 
 async def test_a_retry_asks_only_for_the_failed_rows(scheduler, service):

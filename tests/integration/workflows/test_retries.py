@@ -112,6 +112,17 @@ async def test_a_new_child_repeats_the_steps_whose_definition_or_input_has_chang
     assert calls == ["a", "old", "bad", "new", "good"]
 
 
+async def test_only_an_expression_makes_a_step_depend_on_a_changed_input(scheduler, calls):
+    steps = step("a", "the input"), step("b", "${'' +\ninput.text}", "a"), step("c", "bad", "b")
+    await scheduler.publish(flow(*steps, name="child", input={"text": {}}))
+    await scheduler.publish(flow({"id": "c", "workflow": "child", "args": {"text": "old"}}))
+    run = await failed_run(scheduler)
+    await scheduler.publish(flow({"id": "c", "workflow": "child", "args": {"text": "new"}}))
+    await run.retry(latest=True)
+    await run.wait(60)
+    assert calls == ["the input", "old", "bad", "new", "bad"]
+
+
 @pytest.mark.slow
 def test_the_command_says_which_steps_it_keeps(tmp_path):
     def wsaios(*words):

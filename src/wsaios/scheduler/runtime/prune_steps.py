@@ -79,9 +79,7 @@ class StepSweep:
         if not gone:
             return
         terms = self._ask(RecordsByKey(accounts.ACCOUNTS, tuple(map(accounts.terms_key, sorted(gone))), 0)).records
-        capped = {
-            each.key for each in terms if msgspec.json.decode(each.value, type=accounts.Terms).max_cost is not None
-        }
+        capped = {each.key for each in terms if msgspec.json.decode(each.value, type=accounts.Terms).cap is not None}
         changes = [
             RecordChange(accounts.ACCOUNTS, record.key, record.value, self._now_us + _CAP_KEPT_US)
             if accounts.terms_key(name) in capped

@@ -143,7 +143,9 @@ class WorkflowService:
                 await self.ended(number)
                 run, rows = await self._run(number), [row async for row in self._rows(number)]
                 before = NewRun(await self.plan(run.version), run.input)
-                return rows_to_keep(before, rows, new, tolerated=False, start=None) if run.name == new.plan.name else []
+                if run.name != new.plan.name:
+                    return []
+                return rows_to_keep(before, rows, new, self._language, tolerated=False, start=None)
         return []
 
     def _check_steps(self, plan: WorkflowPlan, *, capped: bool) -> None:

@@ -120,8 +120,9 @@ class Book:
         statement = statement_of(answer.records)
         account.spent = statement.below + statement.own
         if of_batch:
-            self._caps[name] = next((definition_of(batch.meta).cap for batch in of_batch[0].batches), None)
+            copied = None if statement.terms is None else statement.terms.cap
+            self._caps[name] = next((definition_of(batch.meta).cap for batch in of_batch[0].batches), copied)
             account.spent += total_of(of_batch[1])
         else:
             # The terms are pruned long after their work. What is left of the cap is then unknown, so nothing is.
-            self._caps[name] = _CLOSED if statement.terms is None else Cap.of(None, statement.terms.max_cost)
+            self._caps[name] = _CLOSED if statement.terms is None else statement.terms.cap

@@ -4,8 +4,9 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from wsaios.kernel.accounts import LINEAGE, NO_LINEAGE, STARTED_WORK, Lineage, Terms, kind_of, lineage_in, storing_terms
+from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.task import Body, Flag, Shard, Task
+from wsaios.kernel.task import Batch, Body, Flag, Shard, Task
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.working_set import WorkingSet
 
@@ -64,6 +65,13 @@ class Lineages:
         task.body.flags |= Flag.CAPPED
         self._table.commit.records.append(storing_terms(encode(task.id), Terms(max_cost)))
 
+    def copy_caps(self, batch: Batch) -> None:
+        """Store the caps of a batch that has started other work. They still bind that work once the batch is gone."""
+        if STARTED_WORK in batch.meta:
+            definition = definition_of(batch.meta)
+            terms = Terms(definition.max_cost, token_budget=definition.token_budget)
+            self._table.commit.records.append(storing_terms(encode(batch.id, "batch"), terms))
+
     def note_child(self, lineage: Lineage) -> None:
         """Note on the parent in `lineage` that it has started other work, and on its batch or run if it has one."""
         table = self._table
@@ -79,6 +87,7 @@ class Lineages:
                 if STARTED_WORK not in batch.meta:
                     batch.meta[STARTED_WORK] = True
                     table.touch_batch(batch)
+                    self.copy_caps(batch)
             elif kind == "run":
                 self.run_started_work(decode(name, "run"))
 

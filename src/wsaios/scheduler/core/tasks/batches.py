@@ -147,6 +147,7 @@ class Batches:
                     raise NotPossible("resume", encode(batch.id, "batch"), state, "give that value, or none")
             before = replace(fixed_part(before), **kept) if event.anew else before
             put_definition(meta, changed(before, event.options | kept, handlers_of(batch), table.executor.handlers.get))
+            table.lineages.copy_caps(batch)
             if event.lineage is not None:
                 put_lineage(meta, event.lineage)
                 table.lineages.note_child(event.lineage)

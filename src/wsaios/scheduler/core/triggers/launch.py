@@ -68,7 +68,7 @@ class Launcher:
             if isinstance(start, StartBatch):
                 draft = batch_of(ready, moment, name, self._table.executor.handlers.get, now_us, budget)
                 self._check_lane(draft.template)
-                self._count(budget, draft.batch.tenant, len(draft.rows), sum(map(len, draft.rows)))
+                self._count(budget, draft.batch.tenant, len(draft.rows), draft.size_bytes)
                 self._batches.accept(draft)
                 return encode(draft.batch.id, "batch"), ""
             new = call_of(ready, moment, name, spec, now_us, budget)

@@ -1,12 +1,12 @@
 """Choosing what a retry keeps: of its own run, also on another definition, and of an earlier child run."""
 
-import re
 from collections.abc import Iterable
 from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.kernel.expression import Expressions
 from wsaios.kernel.run import EARLIER_CHILDREN, EARLY, WHOLE, NewRun, StepRow, StepState
 from wsaios.kernel.task import CallOptions
 from wsaios.scheduler.core.workflows.live_run import child_key
@@ -15,18 +15,18 @@ from wsaios.scheduler.planning.batch_options import IDENTITY, OPTIONS
 from wsaios.scheduler.planning.workflow.definition import Step
 from wsaios.scheduler.planning.workflow.order import Links
 from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
+from wsaios.scheduler.planning.workflow.prepared import PreparedStep
 
 _HOW_IT_RUNS: Final = frozenset(
     {"max_parallel", "on_failure", "lane", "priority", "deadline_s", "concurrency_key", "resources", "costs", "risky"}
     | {*CallOptions.__struct_fields__, *OPTIONS.keys() - IDENTITY}
 )
 """The fields of a step that do not affect its result."""
-_INPUT: Final = re.compile(r"\binput\b(?:\.(\w+))?")
 _sorted: Final = msgspec.json.Encoder(order="sorted").encode
 
 
 def rows_to_keep(
-    before: NewRun, rows: list[StepRow], after: NewRun, *, tolerated: bool, start: int | None
+    before: NewRun, rows: list[StepRow], after: NewRun, language: Expressions, *, tolerated: bool, start: int | None
 ) -> list[StepRow]:
     """Return the rows with which a run continues when it is retried with the plan and the input of `after`.
 
@@ -38,7 +38,7 @@ def rows_to_keep(
     earlier = _earlier_children(before.plan, rows)
     rows = [row for row in rows if row.number != EARLIER_CHILDREN]
     if (before.plan.version, before.input) != (plan.version, after.input):
-        numbers = {EARLY: EARLY, **_unchanged(before, after)}
+        numbers = {EARLY: EARLY, **_unchanged(before, after, language)}
         rows = [replace(row, number=numbers[row.number]) for row in rows if row.number in numbers]
     failed = {row.number for row in rows if state_of(row) in UNSUCCESSFUL}
     if not tolerated:
@@ -72,7 +72,7 @@ def _earlier_children(plan: WorkflowPlan, rows: list[StepRow]) -> list[StepRow]:
     return [StepRow(rows[0].run, EARLIER_CHILDREN, 0, 0, StepState.SKIPPED, rows[0].at_us, _sorted(found).decode())]
 
 
-def _unchanged(before: NewRun, after: NewRun) -> dict[int, int]:
+def _unchanged(before: NewRun, after: NewRun, language: Expressions) -> dict[int, int]:
     """Map old step numbers to new ones, for the steps whose definitions, inputs and dependencies are all unchanged."""
     old, new = before.plan, after.plan
     was, now = msgspec.json.decode(before.input), msgspec.json.decode(after.input)
@@ -82,9 +82,8 @@ def _unchanged(before: NewRun, after: NewRun) -> dict[int, int]:
         step, earlier = new.steps[number], old.index.get(new.steps[number].id)
         if earlier is None or not all(parent in same for parent in new.parents[number]):
             continue
-        work = _work(step)
-        reads_changed = inputs and any(not name or name in inputs for name in _INPUT.findall(work))
-        if work == _work(old.steps[earlier]) and not reads_changed:
+        reads_changed = inputs and PreparedStep(step, language).reads_input(inputs)
+        if _work(step) == _work(old.steps[earlier]) and not reads_changed:
             same[number] = earlier
     return {earlier: number for number, earlier in same.items()}
 

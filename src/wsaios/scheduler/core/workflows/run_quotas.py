@@ -47,7 +47,7 @@ class RunQuotas:
         """
         quotas = self._table.quotas
         if quotas is not None and self.applies_to(run):
-            if tasks and not quotas.has_room(run.tenant, tasks):
+            if tasks and not quotas.has_room(run.tenant):
                 raise NoRoom
             try:
                 quotas.take(run.tenant, tasks, size_bytes)

@@ -558,7 +558,9 @@ class Runs:
         before, succeeded = NewRun(compiled.plan, run.input), run.state == RunState.SUCCEEDED
         after = event.latest or before
         start = self._start_of(event, run, after.plan)
-        kept = rows_to_keep(before, rows, after, tolerated=start is None and succeeded, start=start)
+        kept = rows_to_keep(
+            before, rows, after, self._steps.language, tolerated=start is None and succeeded, start=start
+        )
         ran = {row.key for row in rows if row.number != EARLIER_CHILDREN}
         if succeeded and after.plan.version == run.version and ran <= {row.key for row in kept if row.state != _TOLD}:
             raise NotPossible("retry", name, word, "name a step to begin from")

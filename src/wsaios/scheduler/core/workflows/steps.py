@@ -474,7 +474,7 @@ class Steps:
 
     def _start_batch(self, live_run: LiveRun, number: int, fan_out: FanOut, draft: Draft) -> None:
         """Accept the batch of a step. Its rows are the tasks of the step's items. Raises as `RunQuotas.take`."""
-        self.quotas.take(live_run.run, len(draft.rows), sum(map(len, draft.rows)))
+        self.quotas.take(live_run.run, len(draft.rows), draft.size_bytes)
         items, fan_out.draft, fan_out.drafted = fan_out.drafted, None, []
         for item, row in zip(items, self._batches.accept(draft), strict=True):
             row.body = replace(row.body, step=(live_run.run.id, number, item), history=list(row.body.history))

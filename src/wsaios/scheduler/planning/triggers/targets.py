@@ -33,7 +33,6 @@ from wsaios.scheduler.planning.workflow.template import expressions_in, filled, 
 
 MAX_ROWS: Final = 10_000
 """A firing is a single commit, so its size is limited to avoid delaying other commits."""
-_MAX_BYTES: Final = 64 << 20
 _AFTER: Final = ("deadline_after_s", "expires_after_s")
 _UNSUPPORTED_OPTIONS: Final = ("run_at", "deadline", "expires_at", "idempotency_key", "depends_on", "traceparent")
 _RUN_OPTIONS: Final = ("priority", "tenant", "callback", "max_cost")
@@ -170,15 +169,11 @@ def batch_of(
     template = _template(start.handler, with_defaults(start.options, spec), now_us)
     draft = batch.draft(template, move_callback_to_batch(template, {"name": name}), context, specs, budget)
     draft.batch.key, columns = f"trigger {moment.key}", batch.columns(context, budget)
-    size_bytes = 0
     for number, row in enumerate(rows, start=1):
         try:
             draft.add(_BUILDER.encode(row | columns, None if draft.definition.renders else spec))
         except InvalidInput as error:
             raise error.in_row(number) from error
-        size_bytes += len(draft.rows[-1])
-        if columns and size_bytes > _MAX_BYTES:
-            raise InvalidInput("prompt", f"with the values of its expressions, the rows exceed {_MAX_BYTES >> 20} MiB")
     return draft
 
 

@@ -22,6 +22,8 @@ from wsaios.scheduler.planning.workflow.template import Compile, expressions_in,
 
 ROW_TEMPLATES: Final = ("prompt", "then_prompt")
 """The options that are themselves templates, with ``{column}`` placeholders."""
+MAX_BYTES: Final = 128 << 20
+"""The size of all rows of a draft together. The core holds them in memory."""
 _ANY_SIZE: Final = 1 << 62
 Context = Mapping[str, JsonValue]
 
@@ -98,6 +100,7 @@ class Draft:
         self.batch = Batch(0, 0, template.handler, template.tenant, 0, meta=meta)
         self.definition: BatchDefinition = definition_of(meta)
         self.rows: list[bytes] = []
+        self.size_bytes = 0
         self._check = None
         if self.definition.renders or self.definition.provider_batch:
             handlers = [template.handler, *(stage.handler for stage in template.then)]
@@ -106,7 +109,11 @@ class Draft:
             template.codec = Codec.RAW.value
 
     def add(self, payload: bytes) -> None:
-        """Add an encoded row. Raises `InvalidInput` if it does not fit the batch's options."""
+        """Add an encoded row. Raises `InvalidInput` if it does not fit the batch's options or its size."""
+        if self.size_bytes + len(payload) > MAX_BYTES:
+            advice = "put text that all rows share into " + option("system")
+            raise InvalidInput("rows", f"together they exceed {MAX_BYTES >> 20} MiB; {advice}")
         if self._check is not None:
             self._check(msgspec.json.decode(payload))
         self.rows.append(payload)
+        self.size_bytes += len(payload)

@@ -53,9 +53,15 @@ class PreparedStep:
         if self.batch is not None:
             self._of_each += self.batch.row_expressions()
             filled_in += self.batch.expressions()
+        self._expressions = [*alone, *filled_in]
         self.argument_reads = reads(filled_in)
         self.filter_reads = reads([] if self._filter is None else [self._filter])
-        self.reads = reads([*alone, *filled_in]) if alone else self.argument_reads
+        self.reads = reads(self._expressions) if alone else self.argument_reads
+
+    def reads_input(self, names: set[str]) -> bool:
+        """Return whether an expression may read one of these inputs of the run."""
+        paths = (reference.path for each in self._expressions for reference in each.references)
+        return any(path[0] == "input" and (len(path) == 1 or path[1] in names) for path in paths)
 
     def runs(self, context: Context) -> bool:
         """Return True if the step should run, or False if it is skipped.
