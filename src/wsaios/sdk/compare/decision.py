@@ -89,6 +89,11 @@ class Decision:
         return [at for at in self.remaining if self._passes(self._pairs(at), self._tolerance)]
 
     @property
+    def accurate(self) -> list[int]:
+        """The leader, and the candidates that have passed."""
+        return sorted({self.leader, *self.passed})
+
+    @property
     def recommended(self) -> int | None:
         """The cheapest candidate that has passed and is not excluded, or None."""
         passed = (at for at in self.passed if at not in self.excluded)

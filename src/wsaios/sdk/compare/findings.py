@@ -54,10 +54,11 @@ def result_of(rounds: Rounds) -> Comparison:
 
 
 def _missed_labels(rounds: Rounds, chosen: int | None) -> list[MissedLabel]:
-    names = [each.name for each in rounds.candidates]
+    names, schedule = [each.name for each in rounds.candidates], rounds.schedule
+    others = [at for at in range(len(names)) if at != chosen]
     return [
         MissedLabel(names[each.candidate], each.label, each.rows, each.found, names[each.better], each.found_by_better)
-        for each in rounds.schedule.labels.misses([at for at in range(len(names)) if at != chosen])
+        for each in schedule.labels.misses(others, schedule.decision.accurate)
     ]
 
 

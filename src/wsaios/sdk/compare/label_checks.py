@@ -56,9 +56,11 @@ class LabelChecks:
                 self.rows.setdefault(label, []).append(row)
         self._level = (1 - confidence) / max(1, len(self.rows))
         self.found: list[dict[str, dict[int, bool]]] = [{label: {} for label in self.rows} for _ in range(candidates)]
+        self._given: list[dict[int, Labels]] = [{} for _ in range(candidates)]
 
     def add(self, at: int, row: int, given: Labels) -> None:
         """Add a candidate's answer."""
+        self._given[at][row] = given
         for label in self._expected.get(row, ()):
             self.found[at][label][row] = label in given
 
@@ -68,7 +70,7 @@ class LabelChecks:
 
     def wanted(self, remaining: Sequence[int]) -> Iterator[tuple[int, int]]:
         """Yield the candidates with the rows that they should answer, first those of the labels that have fewest."""
-        doubtful = {each.label for each in self._gaps(remaining) if self._level < each.p_value < _DOUBT}
+        doubtful = {each.label for each in self._gaps(remaining, remaining) if self._level < each.p_value < _DOUBT}
         own = [(label, self.found[at][label]) for at in remaining for label in self.rows]
         enough = {label: min(ENOUGH_ROWS, len(rows)) for label, rows in self.rows.items()}
         poor = {label for label, found in own if sum(found.values()) < _POOR_RECALL * len(found)}
@@ -77,20 +79,31 @@ class LabelChecks:
                 if rank < (len(rows) if label in doubtful else enough[label]):
                     yield from ((at, rows[rank]) for at in (range(len(self.found)) if label in poor else remaining))
 
-    def misses(self, candidates: Sequence[int]) -> list[Miss]:
+    def misses(self, candidates: Sequence[int], accurate: Sequence[int]) -> list[Miss]:
         """Return each label on which one of these candidates is shown to be worse than another, the clearest first."""
         clearest: dict[tuple[int, str], Miss] = {}
-        for each in sorted(self._gaps(candidates), key=lambda each: each.p_value):
+        for each in sorted(self._gaps(candidates, accurate), key=lambda each: each.p_value):
             if each.p_value <= self._level:
                 clearest.setdefault((each.candidate, each.label), each)
         return list(clearest.values())
 
-    def _gaps(self, candidates: Sequence[int]) -> Iterator[Miss]:
-        """Yield the differences in recall that exceed the tolerance, whether or not they are significant."""
+    def _gaps(self, candidates: Sequence[int], accurate: Sequence[int]) -> Iterator[Miss]:
+        """Yield the differences in recall that exceed the tolerance, whether or not they are significant.
+
+        Giving a label to every row also finds all of its rows. So unless a candidate is among the `accurate` ones, its
+        lead counts only if it is at least as large as its lead in false positives: its Youden's J must be no lower.
+        """
         for at in candidates:
             for other, theirs in enumerate(self.found):
                 for label, own in self.found[at].items() if other != at else ():
                     pairs = Counter((own[row], theirs[label][row]) for row in own.keys() & theirs[label].keys())
                     losses, both, wins = pairs[False, True], pairs[True, True], pairs[True, False]
-                    if losses - wins > self._tolerance * pairs.total():
+                    lead = (losses - wins) / max(1, pairs.total())
+                    if lead > self._tolerance and (other in accurate or lead >= self._false_lead(other, at, label)):
                         yield Miss(at, label, other, pairs.total(), both + wins, both + losses, sign_test(losses, wins))
+
+    def _false_lead(self, first: int, second: int, label: str) -> float:
+        """Return by how much the first candidate's false positive rate exceeds the second's, on their common rows."""
+        one, other = self._given[first], self._given[second]
+        rows = [row for row in one.keys() & other.keys() if label not in self._expected.get(row, ())]
+        return sum((label in one[row]) - (label in other[row]) for row in rows) / max(1, len(rows))

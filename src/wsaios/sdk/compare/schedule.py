@@ -73,7 +73,8 @@ class Schedule:
                 while further := self._label_rows():
                     yield Round(further, None)
                 self.has_checked_labels = True
-                decision.excluded = {each.candidate for each in self.labels.misses(decision.remaining)}
+                misses = self.labels.misses(decision.remaining, decision.accurate)
+                decision.excluded = {each.candidate for each in misses}
                 if decision.is_final:
                     return
 

@@ -78,13 +78,21 @@ def test_the_sample_keeps_room_for_a_label_that_its_random_rows_would_lack():
     chosen, schedule = recommend(TRUTH, [BLIND, TRUTH], sample=400)
     assert (chosen, len(schedule.labels.found[0]["rare"])) == (1, 30)
     assert len(schedule.asked) <= 400
-    assert [(each.candidate, each.label, each.found) for each in schedule.labels.misses([0, 1])] == [(0, "rare", 0)]
+    misses = schedule.labels.misses([0, 1], schedule.decision.accurate)
+    assert [(each.candidate, each.label, each.found) for each in misses] == [(0, "rare", 0)]
 
 
 def test_a_dropped_candidate_can_show_that_the_most_accurate_one_misses_a_label():
     eager = ["rare" if row % 4 == 3 else "other" for row in range(len(TRUTH))]
     chosen, schedule = recommend(TRUTH, [BLIND, eager])
     assert (chosen, schedule.decision.remaining, schedule.decision.is_final) == (None, [0], True)
+
+
+@pytest.mark.parametrize("one_in", [2, 50])
+def test_a_candidate_that_gives_a_label_to_every_row_rules_nobody_out(one_in):
+    truth = ["no" if row % one_in else "yes" for row in range(2000)]
+    good = ["no" if row % 3 == 0 else label for row, label in enumerate(truth)]
+    assert recommend(truth, [["yes"] * len(truth), good])[0] == 1
 
 
 def test_a_recall_that_is_within_the_tolerance_rules_nobody_out():
