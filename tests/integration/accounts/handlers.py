@@ -7,7 +7,7 @@ from tests.integration.accounts.conftest import asking, questions
 
 # In a handler outside the owner's process, a scheduler that is not started sends its requests to the owner.
 scheduler = wsaios.Scheduler("sqlite:///:memory:")
-WAYS = ("submit", "submit_many", "map", "wsaios.map", "run_workflow", "child workflow")
+WAYS = ("submit", "submit_many", "map", "wsaios.map", "run_workflow", "published workflow", "child workflow")
 
 
 async def start(scheduler, way, count, ledger):
@@ -24,6 +24,8 @@ async def start(scheduler, way, count, ledger):
         await asyncio.to_thread(wsaios.map, questions(count), model="chat", quiet=True, reuse=False, ledger=ledger)
     elif way == "run_workflow":
         await (await scheduler.run_workflow(asking(count))).result()
+    elif way == "published workflow":
+        await (await scheduler.run_workflow("asking")).result()
     else:
         await (await scheduler.run_workflow({"name": "outer", "steps": [{"id": "in", "workflow": "asking"}]})).result()
 

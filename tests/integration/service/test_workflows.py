@@ -85,6 +85,10 @@ def test_a_failed_run_can_be_retried(http):
     assert "no luck" in finished(http, path)["failure"]["message"]
     ok(http.post(f"{path}/retry"))
     assert finished(http, path)["tries"] == 1
+    corrected = {"name": name, "steps": [{"id": "a", "handler": "add", "args": {"a": 6}}]}
+    ok(http.post("/workflows", json=corrected), 201)
+    ok(http.post(f"{path}/retry", json={"latest": True}))
+    assert finished(http, path)["result"] == {"a": 7}
 
 
 def test_an_event_fires_a_trigger_once_for_each_idempotency_key(http):

@@ -173,6 +173,7 @@ class WorkflowService:
 
         Raises the same errors as `start`, and UnknownWorkflow.
         """
+        options = await self._accounts.resolved(options)
 
         async def start() -> int:
             plan = await self.versions.chosen(workflow_name, options, sent.token if sent.again else "")
