@@ -90,3 +90,14 @@ async def test_subtasks_outlast_a_task_that_ends_but_not_the_run_that_is_cancell
     await run.cancel()
     with pytest.raises(errors.TaskFailed, match=f"the work that started it was cancelled: {run.id}"):
         await subtask.result(LIMIT_S)
+
+
+async def test_a_run_ends_when_the_budget_of_the_goal_above_it_stops_its_batch(scheduler):
+    @scheduler.handler()
+    async def action():
+        step = {"id": "ask", "model": "chat", "foreach": "[1, 2, 3]", "prompt": "on {item}"}
+        await (await scheduler.run_workflow({"name": "job", "steps": [step]})).result()
+
+    scheduler.goals.add("ask", budget={"cost": 1}, strategies=[{"actions": ["action"]}])
+    (run,) = await until(scheduler.runs)
+    assert (await scheduler.run_end(run.id, timeout_s=LIMIT_S)).state == "cancelled"

@@ -228,8 +228,18 @@ class Core:
         if self._serves:
             self._run_accounts()
         self.cycle.emptied, self.cycle.stalled = self._control.cancel_ahead()
-        self._run_features()
-        self._start()
+        self._advance()
+
+    def _advance(self) -> None:
+        """Run the features and start tasks, until the runs have seen all their tasks that have ended."""
+        table = self.table
+        while True:
+            self._run_features()
+            seen = len(table.effects.closed)
+            self._start()
+            # Dispatch may end the rows of a step's batch, for example if it has stopped. Their run must see that.
+            if not (table.active.workflows and any(each.outcome.body.step for each in table.effects.closed[seen:])):
+                return
 
     def finish(self) -> ev.Effects:
         """Return the commit and the effects of everything decided since the last `finish`."""
