@@ -35,6 +35,7 @@ class ModelSpecs:
         name, offer = spec.name.removeprefix(MODEL), self.offers.get(spec.name)
         if (model := self._models.served.get(name)) is not None:
             price = model.price if model.config.price is not None or self._in_dollars() else None
+            spec = replace(spec, free=not (model.backend.remote or model.backend.user_code))
         elif offer is not None:
             config = self._models.config.models.get(name, ModelConfig())
             price = self._price_on_workers(name, config, offer.price)

@@ -107,6 +107,27 @@ async def test_a_run_with_a_cap_calls_no_model_without_a_price(scheduler, servic
     assert not service.requests
 
 
+@pytest.mark.parametrize("kind", ["task", "batch", "goal", "tokens"])
+async def test_no_model_without_a_price_is_called_below_a_cap_on_cost(scheduler, service, kind):
+    outcomes = asyncio.Queue()
+
+    @scheduler.handler()
+    async def asks(context: Context):
+        task = await scheduler.submit("model/unpriced", {"prompt": "hello"})
+        outcomes.put_nowait(await asyncio.gather(task.result(), return_exceptions=True))
+
+    scheduler.add_model("unpriced", base_url=service.url)
+    if kind == "task":
+        await scheduler.submit("asks", max_cost=5)
+    elif kind == "goal":
+        scheduler.goals.add("ask", budget={"cost": 5}, strategies=[{"actions": ["asks"]}])
+    else:
+        await scheduler.submit_many("asks", [{}], **{"max_cost" if kind == "batch" else "token_budget": 50})
+    (outcome,) = await asyncio.wait_for(outcomes.get(), LIMIT_S)
+    assert ("HELLO" if kind == "tokens" else "model/unpriced has no price") in str(outcome)
+    assert len(service.requests) == (kind == "tokens")
+
+
 async def test_a_run_without_a_cap_shows_its_usage_and_cannot_be_given_one(scheduler):
     run = await scheduler.run_workflow(asking(3))
     assert (await run.wait(LIMIT_S)).usage.cost == (await scheduler.runs())[0].usage.cost == 3

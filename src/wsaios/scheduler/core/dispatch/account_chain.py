@@ -10,7 +10,7 @@ from wsaios.kernel.durable import MAX_COST_REACHED
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.states import State
-from wsaios.kernel.task import COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
+from wsaios.kernel.task import COMMAND_HANDLER, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
 from wsaios.kernel.usage import NOTHING, Cap, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.account_book import Book
@@ -21,7 +21,6 @@ from wsaios.scheduler.core.state.working_set import over
 
 _KEPT: Final = 64
 """Unused accounts leave memory when there are more than this many, and twice as many as after the last time."""
-_UNPRICED: Final = "a model has no price, so its calls do not count towards the cap of the work that started them"
 
 
 class PausableRuns(Protocol):
@@ -41,11 +40,15 @@ class PausableRuns(Protocol):
 
 
 class Reached(NamedTuple):
-    """An account whose cap lets no call start. It is `final` unless its work can pause until the cap is raised."""
+    """An account whose cap lets no call start. It is `final` unless its work can pause until the cap is raised.
+
+    If it is `unpriced`, the cap has room, but could not count the calls of this model.
+    """
 
     account: str
     reason: str
     final: bool
+    unpriced: bool = False
 
 
 class Chain:
@@ -67,7 +70,6 @@ class Chain:
         self._stops = stops
         self.waiting: set[int] = set()
         self._most_loaded = _KEPT
-        self._warned: set[str] = set()
         self.book = Book(table)
         self.reserved: Callable[[str], Spend | None] = lambda _: None
         self.goal_stopped: Callable[[str, str], None] = lambda _goal, _reason: None
@@ -100,11 +102,6 @@ class Chain:
         """Add a call's usage to those of these accounts that are in memory."""
         for name in filter(self.book.loaded.__contains__, names):
             self.book.loaded[name].add(handler, spend, whole=whole)
-            if spend.unpriced and handler.startswith(MODEL) and handler not in self._warned:
-                _, cap = self.book.look_up(name)
-                if cap is not None and cap.nanocost is not None:
-                    self._warned.add(handler)
-                    self._table.warn(_UNPRICED, model=handler.removeprefix(MODEL), capped=name)
 
     def run(self) -> None:
         """Fail the tasks that no cap will let start, and let the others and the paused runs try again.
@@ -175,11 +172,13 @@ class Chain:
             and (handler is None or kind_of(name) == "task" or self._may_spend(handler))
         ]
         spec = self._table.executor.handlers.get(handler or "")
-        for name, _, _ in found if spec is not None and spec.unpriced else ():
-            if kind_of(name) == "run":
-                stops.append(
-                    Reached(name, f"{handler} has no price, so the max_cost of {name} cannot work", final=True)
-                )
+        if spec is not None and spec.unpriced and not spec.free:
+            why = f"{handler} has no price (give it one, or 0 if it is free), so it cannot run under the cap of "
+            stops += [
+                Reached(name, why + name, final=True, unpriced=True)
+                for name, _, cap in found
+                if cap.nanocost is not None
+            ]
         return max(stops, key=lambda stop: stop.final, default=None)
 
     def _can_pause(self, name: str) -> bool:
@@ -227,7 +226,7 @@ class Chain:
     def _fail(self, window: ShardWindow, stop: Reached) -> None:
         table = self._table
         while (head := window.head()) is not None and not _continues(head):
-            if kind_of(stop.account) == "goal":
+            if kind_of(stop.account) == "goal" and not stop.unpriced:
                 self.goal_stopped(stop.account, stop.reason)
             if window.shard.batch:
                 self._stops.stop(table.batches[window.shard.batch], Stop(CAP_ABOVE, stop.reason))
