@@ -32,3 +32,14 @@ async def start(scheduler, way, count, ledger):
 
 def elsewhere(way: str, count: int, ledger: str):
     asyncio.run(start(scheduler, way, count, ledger))
+
+
+async def with_keys(scheduler):
+    """Submit a task and a batch with idempotency keys, and return their results."""
+    task = await scheduler.submit("model/chat", {"prompt": "a"}, idempotency_key="task")
+    batch = await scheduler.submit_many("model/chat", questions(3), idempotency_key="batch")
+    return [await each.result() for each in (task, *batch)]
+
+
+def with_keys_elsewhere():
+    return asyncio.run(with_keys(scheduler))

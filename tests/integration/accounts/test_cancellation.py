@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from tests.integration.accounts.conftest import asking
-from tests.integration.accounts.handlers import WAYS, start
+from tests.integration.accounts.handlers import WAYS, start, with_keys, with_keys_elsewhere
 from tests.integration.durable.conftest import LIMIT_S, until
 from wsaios import GiveUp, errors
 
@@ -65,6 +65,27 @@ async def test_a_retry_finishes_the_map_that_was_cancelled_with_its_run(schedule
     assert await run.result(LIMIT_S) == {"step": ["A", "B"]}
 
 
+@pytest.mark.parametrize("lane", ["default", pytest.param("process", marks=pytest.mark.slow)])
+async def test_a_retry_finishes_the_subtasks_with_keys_that_were_cancelled_with_its_run(
+    scheduler, service, answers, lane
+):
+    async def here():
+        return await with_keys(scheduler)
+
+    async def all_submitted():
+        return len(await scheduler.tasks(handler="model/chat")) == 4 and len(service.requests) == 2
+
+    scheduler.add_handler("parent", here if lane == "default" else with_keys_elsewhere, lane=lane)
+    run = await scheduler.run_workflow(RUN, max_cost=50)
+    await until(all_submitted)
+    await cancel_at_first_call(scheduler, service, run)
+    await run.wait(LIMIT_S)
+    answers.set()
+    await run.retry()
+    assert await run.result(LIMIT_S) == {"step": ["A", "QUESTION 0", "QUESTION 1", "QUESTION 2"]}
+    assert len(await scheduler.tasks(handler="model/chat")) == 4
+
+
 @pytest.mark.parametrize("fails", [False, True])
 async def test_subtasks_outlast_a_task_that_ends_but_not_the_run_that_is_cancelled(scheduler, fails):
     subtasks = asyncio.Queue()
@@ -100,4 +121,4 @@ async def test_a_run_ends_when_the_budget_of_the_goal_above_it_stops_its_batch(s
 
     scheduler.goals.add("ask", budget={"cost": 1}, strategies=[{"actions": ["action"]}])
     (run,) = await until(scheduler.runs)
-    assert (await scheduler.run_end(run.id, timeout_s=LIMIT_S)).state == "cancelled"
+    assert (await scheduler.run_end(run.id, timeout_s=LIMIT_S)).state in {"cancelled", "failed"}

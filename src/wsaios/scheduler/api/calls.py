@@ -109,13 +109,18 @@ class CallDispatcher:
 
     async def _keep_subtask(self, key: Key, request: Request[Any], answer: Any) -> None:
         """Protect work that a call submitted with an idempotency key from pruning, while the call's task exists."""
-        durable = self._service.durable
-        if isinstance(request, SubmitOne | RunStart):
-            await durable.keep(key[0], "task" if isinstance(request, SubmitOne) else "run", request.options)
+        durable, replay = self._service.durable, self._service.subtask_replay
+        if isinstance(request, SubmitOne):
+            await durable.keep(key[0], "task", request.options)
+            await replay.after_submit(answer, request.options)
+        elif isinstance(request, RunStart):
+            await durable.keep(key[0], "run", request.options)
         elif isinstance(request, BatchOpen):
             self._uploads.setdefault(key, {})[answer] = _Upload(request.options)
         elif isinstance(request, BatchSeal):
-            await durable.keep(key[0], "batch", self._end_upload(key, request.handle))
+            options = self._end_upload(key, request.handle)
+            await durable.keep(key[0], "batch", options)
+            await replay.after_submit(answer, options)
         elif isinstance(request, BatchAbort):
             self._end_upload(key, request.handle)
 

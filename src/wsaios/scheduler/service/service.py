@@ -33,6 +33,7 @@ from wsaios.scheduler.service.releases.rollouts import RolloutService
 from wsaios.scheduler.service.reuse.service import ReuseService
 from wsaios.scheduler.service.settings import SettingsService
 from wsaios.scheduler.service.submit import Limits, SubmitService
+from wsaios.scheduler.service.subtask_replay import SubtaskReplay
 from wsaios.scheduler.service.triggers import TriggerService
 from wsaios.scheduler.service.wait import WaitService
 from wsaios.scheduler.service.workers import WorkerService
@@ -107,6 +108,7 @@ class Service:
             prepare=importers.for_workflow,
         )
         self.control = ControlService(loop, self.workflows, accounts)
+        self.subtask_replay = SubtaskReplay(accounts, self.waits, self.control)
         self.durable = DurableService(loop, self.submissions, self.records, self.inspector)
         self.settings = SettingsService(loop)
         self.component_calls = ComponentCallService(loop, reads, read)

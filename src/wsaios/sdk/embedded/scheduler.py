@@ -462,6 +462,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         number = await self._service.submissions.submit(handler, arguments, continued(options))
         if "idempotency_key" in options:
             await self._keep_with_caller("task", options)
+            await self._service.subtask_replay.after_submit(number, options)
         return Task(self, number)
 
     async def _keep_with_caller(self, kind: Subtask, options: Mapping[str, Any]) -> None:
@@ -526,6 +527,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         meta, traced, rows = {"name": name} if name else {}, continued(options), self._subtasks.rows(options, rows)
         batch = await self._service.submissions.submit_many(handler, rows, traced, keep=keep, meta=meta)
         await self._keep_with_caller("batch", options)
+        await self._service.subtask_replay.after_submit(batch, options)
         return Batch(self, batch)
 
     @overload

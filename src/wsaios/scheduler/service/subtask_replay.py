@@ -1,0 +1,52 @@
+"""Replays the subtasks with an idempotency key that were cancelled with work that now runs again."""
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from wsaios.kernel.accounts import LINEAGE, Lineage, lineage_in
+from wsaios.kernel.errors import NotPossible, UnknownTask
+from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, Outcome
+from wsaios.scheduler.core.accounts.cancellation import CANCELLED_ABOVE
+from wsaios.scheduler.service.accounts import AccountReader
+from wsaios.scheduler.service.control import ControlService
+from wsaios.scheduler.service.wait import WaitService
+
+_CHUNK_ROWS: Final = 1000
+
+
+class SubtaskReplay:
+    """Lets a retried handler have the subtasks that it submits again, although its cancellation ended them."""
+
+    def __init__(self, accounts: AccountReader, waits: WaitService, control: ControlService) -> None:
+        self._accounts = accounts
+        self._waits = waits
+        self._control = control
+
+    async def after_submit(self, work: int | Batch, options: Mapping[str, Any]) -> None:
+        """Replay the task, or the rows of the batch, that a submission with these options has returned.
+
+        They must have been cancelled with work above the submitting handler, and be bound by all of its caps.
+        """
+        if not (options.get("idempotency_key") and LINEAGE in options):
+            return
+        if isinstance(work, Batch) and not work.ended.get(State.CANCELLED):
+            return
+        caller: Lineage = (await self._accounts.resolved(options))[LINEAGE]
+        reasons = {CANCELLED_ABOVE + name for name in caller.above}
+
+        def is_due(outcome: Outcome) -> bool:
+            lineage = lineage_in(work.meta) if isinstance(work, Batch) else outcome.body.lineage or Lineage()
+            return outcome.body.reason in reasons and set(caller.accounts) <= set(lineage.accounts)
+
+        ranges = work.ranges if isinstance(work, Batch) else [(work, 1)]
+        tasks = [outcome.id async for outcome, _ in self._waits.outcomes(ranges) if is_due(outcome)]
+        for first in range(0, len(tasks), _CHUNK_ROWS):
+            await asyncio.gather(*map(self._replay, tasks[first : first + _CHUNK_ROWS]))
+
+    async def _replay(self, task: int) -> None:
+        with suppress(NotPossible, UnknownTask):
+            await self._control.act("replay", Scope("task", task))
