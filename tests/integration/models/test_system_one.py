@@ -76,6 +76,16 @@ def test_the_official_client_accepts_the_imitation_and_sends_what_we_send(servic
     assert service.decisions[-1] == service.decisions[0]
 
 
+def test_a_dry_run_shows_the_question_that_is_sent(service, capfd):
+    Path("in.csv").write_text("text\nrow 1\n")
+    words = ["batch", "run", "in.csv", "--model", JEV, "--prompt", "{text}", "--labels", "even,odd", "--dry-run"]
+    with pytest.raises(SystemExit):
+        build_app(["batch"])([*words, "--system", "Be strict.", "--out", "out.csv"])
+    shown = 'row 1\n  instructions: Be strict.\n  state: row 1\n  criteria: {"even": null, "odd": null}\ndry run'
+    assert shown in capfd.readouterr().out
+    assert not service.requests
+
+
 def test_the_command_counts_the_cost_and_reuses_answers(service, capfd):
     def run(text):
         Path("in.csv").write_text(text)

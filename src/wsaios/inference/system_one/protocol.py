@@ -3,6 +3,7 @@
 Source: the OpenAPI description in typesafe-sdk.
 """
 
+import json
 from math import log
 from typing import Annotated, Any, Final
 
@@ -41,6 +42,18 @@ def request_of(given: ModelInput) -> dict[str, Any]:
     criteria = {label: description or None for label, description in labels.items()}
     question = {"type": "choice", "instructions": instructions or _INSTRUCTIONS, "criteria": criteria}
     return {"state": turns[0]["content"] if len(turns) == 1 else turns, "questions": {LABEL_KEY: question}}
+
+
+def shown_request(given: ModelInput) -> dict[str, Any]:
+    """Return the parts of the request as the `messages` of a dry run, each under its name in the protocol."""
+    body = request_of(given)
+    question = body["questions"][LABEL_KEY]
+    parts = {"instructions": question["instructions"], "state": body["state"], "criteria": question["criteria"]}
+    texts = (each if isinstance(each, str) else json.dumps(each, ensure_ascii=False) for each in parts.values())
+    return {
+        "messages": [{"role": name, "content": text} for name, text in zip(parts, texts, strict=True)],
+        "params": {},
+    }
 
 
 def output_of(document: dict[str, Any], given: ModelInput) -> ModelOutput:

@@ -5,10 +5,12 @@ import time
 from collections.abc import Container, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
+from wsaios.inference.backend import Backend
 from wsaios.inference.formats.requests import is_request, request_input
 from wsaios.inference.serving.cost_estimates import Candidate, CostEstimator, Preview
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.sent_requests import SentRequests
+from wsaios.inference.system_one.protocol import shown_request
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import ModelInput
@@ -64,7 +66,8 @@ def estimate(
     count = skipped = attached = 0
     now_us = time.time_ns() // 1000
     estimator = CostEstimator(_candidate(model), None if cheap is None else _candidate(cheap), now_us)
-    requests = SentRequests(_candidate(model).chat_model)
+    facts = _facts(model)
+    as_sent = shown_request if facts.max_labels else SentRequests(facts.chat_model).as_sent
     for each in (model, cheap):
         if isinstance(each, ServedModel):
             each.backend.warn_of_shutdowns()
@@ -75,7 +78,7 @@ def estimate(
             raise error.in_row(count) from error
         if count <= _SHOWN_ROWS:
             shown = model.input_of(row, shown=True) if isinstance(model, DescribedModel) else given
-            first.append(abbreviated(requests.as_sent(shown)))
+            first.append(abbreviated(as_sent(shown)))
         if count - 1 in reused:
             skipped += 1
             continue
@@ -120,6 +123,10 @@ def _planned_model(plan: BatchPlan, handler: str) -> Model:
     return plan.models.served.get(name) or DescribedModel(name)
 
 
+def _facts(model: Model) -> ModelSpec | Backend:
+    return model.spec if isinstance(model, DescribedModel) else model.backend
+
+
 def _candidate(model: Model) -> Candidate:
-    facts = model.spec if isinstance(model, DescribedModel) else model.backend
+    facts = _facts(model)
     return Candidate(model.name, model.price, facts.batch_api, facts.chat_model)
