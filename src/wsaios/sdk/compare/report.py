@@ -47,7 +47,8 @@ def fragment(result: ComparisonResult, spelling: Spelling = python_spelling) -> 
     for each in result.candidates:
         parts += [f"<h2>{escape(each.name)}</h2>", _table([("model", each.model), *method_fields(each.method)])]
         if (score := each.accuracy) is not None and score.labels:
-            parts += [f"<p>On {amount(score.rows, 'random row')}, {escape(overall_line(score))}.</p>"]
+            rows = f"{amount(score.rows, 'row')} drawn at random from those with an expected answer"
+            parts += [f"<p>On {rows}, {escape(overall_line(score))}.</p>"]
             parts += [_table(label_table(score)), "<h3>Confusion table</h3>", _table(confusion_table(score))]
     return f"<div>{''.join(parts)}</div>"
 
