@@ -54,7 +54,7 @@ def batch_lines(views: Iterable[BatchView]) -> Iterator[str]:
 
 def batch_fields(view: BatchView) -> Iterator[str]:
     """Format one batch, one field per line."""
-    meta, method = view.meta, replace(method_of(view.definition), model_versions=view.model_versions)
+    meta, method = view.meta, replace(method_of(view.definition, view.meta), model_versions=view.model_versions)
     later = ((f"prompt of {handler}", text) for handler, text in view.definition.then_prompts.items())
     asked = [*method_fields(method), *later]
     yield from fields(

@@ -21,6 +21,8 @@ DIGEST: Final = "idempotency_digest"
 PROMPT_START: Final = "prompt_start"
 """The start of the template, for a batch whose rows are stored with their prompts, such as one with attachments."""
 PROMPT_START_LENGTH: Final = 80
+METHOD: Final = "method"
+"""What rows ask beyond the definition: the `prompt` of attachments, and the model's own `system` and `params`."""
 OUTAGE_TIMEOUT_S: Final = 600.0
 RESULT_SEPARATOR: Final = b"\x1e"
 """Precedes each result that a stage appends to a stored row. JSON text never contains it."""

@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.file import Config
+from wsaios.kernel.batch_definition import METHOD
 from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option, spell
@@ -73,7 +74,8 @@ class UploadPlan:
         """What the batch records. Of the notes, it has those on how the file was read."""
         plan, meta = self._plan, dict[str, Any]()
         if plan.trial is not None:
-            meta = plan.meta() | {"file": plan.file.path.name, "name": None, "key": None}
+            # A submitter may not read the settings of the operator's models.
+            meta = plan.meta() | {"file": plan.file.path.name, "name": None, "key": None, METHOD: None}
         meta["notes"] = _spelled(plan.table.notes) or None
         return {name: value for name, value in meta.items() if value is not None}
 

@@ -15,6 +15,7 @@ import pytest
 import wsaios
 from tests.acceptance.model_service import Reply, chat, error
 from tests.integration.front_ends.ways import CONFIG, RUNNING
+from tests.servers.wsaios_serve import Served
 from wsaios.cli.application import build_app
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.sdk.trial.order import random_order
@@ -265,6 +266,33 @@ def test_a_label_that_is_a_signed_number_reaches_a_csv_file_unchanged(batch, pro
     provider.script = lambda request: chat("-1" if "row 1\\n" in str(request.body) else "+1")
     batch("run", "in.csv", *ASKED[:4], "--labels=-1,0,+1", "--limit", "2", "--out", "out.csv")
     assert [row["result"] for row in read("out.csv")] == ["-1", "+1"]
+
+
+def test_the_status_has_the_settings_that_the_model_had_without_credentials(run, batch):
+    params = "{ seed = 1, top_p = 0.5, api_key = 'hidden-value' }"
+    Path("wsaios.toml").write_text(f"[models.chat]\nsystem = 'Be brief.'\nparams = {params}\n", encoding="utf-8")
+    name = run("--param", "seed=7", "--sample", "2", "--json")["id"]
+    Path("wsaios.toml").unlink()
+    status = " ".join(batch("status", name).split())
+    assert 'system text Be brief. labels odd even parameters {"seed":7,"top_p":0.5,' in status
+    assert "hidden-value" not in str(batch("status", name, "--json"))
+
+
+@pytest.mark.slow
+def test_a_trial_on_a_service_does_not_record_the_operators_settings(run, provider, tmp_path):
+    Path("wsaios.toml").write_text("[models.chat]\nsystem = 'Private rules.'\n", encoding="utf-8")
+    with Served(tmp_path, env=provider.environment) as served:
+        form = {"handler": "model/chat", "prompt": "{text}", "sample": 2}
+        served.http.post("/batches/upload", files={"file": ("in.csv", Path("in.csv").read_bytes())}, data=form)
+        run("--sample", "3")
+        listed = served.http.get("/batches").text
+    assert (listed.count("input_rows"), "Private" in listed) == (2, False)
+
+
+def test_the_status_has_the_prompt_of_a_batch_with_attachments(run, batch):
+    Path("a.png").write_bytes(b"\x89PNG\r\n\x1a\n" + bytes(20))
+    write([{"text": "row 1", "image": "a.png"}])
+    assert "prompt Say {text} labels" in " ".join(batch("status", run("--attach", "image", "--json")["id"]).split())
 
 
 def test_the_status_has_what_a_methods_section_needs_also_for_reused_answers(run, batch, provider):

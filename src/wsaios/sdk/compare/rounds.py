@@ -220,10 +220,7 @@ class Rounds:
 
 def _method_of(plan: BatchPlan) -> Method:
     """Return what a plan asks, including the settings of its model as far as they are known."""
-    method = method_of(BatchDefinition(**plan.request.given(("multi_label", *PROMPT_OPTIONS))))
-    if (model := plan.models.served.get(plan.request.model or "")) is not None:
-        system = model.config.system if method.system is None else method.system
-        method = replace(method, system=system, params=model.config.params | (method.params or {}))
+    method = method_of(BatchDefinition(**plan.request.given(("multi_label", *PROMPT_OPTIONS))), plan.meta())
     return replace(method, params=without_credentials(method.params))
 
 

@@ -1,15 +1,16 @@
 """What the methods section of a paper needs to say about a batch."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any
 
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.batch_definition import METHOD, BatchDefinition
 from wsaios.kernel.model_versions import ModelVersion, merged
 from wsaios.kernel.views import BatchView
+from wsaios.scheduler.planning.model_inputs import merge_params
 from wsaios.tables.output.table import json_text
 
 
@@ -26,9 +27,12 @@ class Method(msgspec.Struct, frozen=True):
     model_versions: tuple[ModelVersion, ...] = ()
 
 
-def method_of(asked: BatchDefinition) -> Method:
-    """Return what a batch with this definition asks."""
-    return Method(asked.prompt, asked.system, asked.labels, asked.multi_label, asked.schema, asked.params)
+def method_of(asked: BatchDefinition, meta: Mapping[str, Any]) -> Method:
+    """Return what a batch with this definition asks, including what its `meta` adds."""
+    more = meta.get(METHOD, {})
+    system = more.get("system") if asked.system is None else asked.system
+    params = merge_params(more.get("params", {}), asked.params or {}) or None
+    return Method(asked.prompt or more.get("prompt"), system, asked.labels, asked.multi_label, asked.schema, params)
 
 
 def with_batch(method: Method, batch: BatchView) -> Method:

@@ -13,7 +13,7 @@ from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.formats.batch_lines import ID_FIELD
 from wsaios.inference.serving.registry import Models
-from wsaios.kernel.batch_definition import PROMPT_START, PROMPT_START_LENGTH
+from wsaios.kernel.batch_definition import METHOD, PROMPT_START, PROMPT_START_LENGTH
 from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.kernel.message import option
@@ -22,6 +22,7 @@ from wsaios.scheduler.planning.batch_definitions import no_effect, stage_prompts
 from wsaios.scheduler.planning.batch_options import BatchOptions
 from wsaios.scheduler.planning.calls import stages_of
 from wsaios.scheduler.planning.chains import Chain
+from wsaios.scheduler.planning.credentials import without_credentials
 from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.scheduler.service.batch_results import FIELDS, RESULT_TYPE
@@ -219,10 +220,19 @@ class BatchPlan(msgspec.Struct, frozen=True):
             **({RESULT_TYPE: msgspec.to_builtins(self.layout.answer)} if self._type_is_in_settings else {}),
             **({"attach": list(request.attach)} if request.attach else {}),
             **({PROMPT_START: request.prompt[: 2 * PROMPT_START_LENGTH]} if request.attach and request.prompt else {}),
+            **({METHOD: method} if (method := self._method()) else {}),
             **({"cheap": request.identity(BatchOptions)} if request.cheap_model else {}),
             "sent_columns": self.sent_columns,
             **model_fingerprints(self.intake, self.models),
         }
+
+    def _method(self) -> dict[str, Any]:
+        """Return what the rows ask that `definition` does not say. A running scheduler's settings are left out."""
+        request = self.request
+        found: dict[str, Any] = {"prompt": request.prompt if request.attach else None}
+        if (model := self.models.served.get(request.model or "")) and not self.is_described(request.callee):
+            found |= {"system": model.config.system, "params": without_credentials(model.config.params)}
+        return {name: value for name, value in found.items() if value}
 
     def arguments(self) -> Iterator[Mapping[str, object]]:
         """Yield the arguments of every row that makes a call, in order.
