@@ -270,3 +270,14 @@ async def test_the_cap_of_a_deleted_batch_still_binds_the_work_that_its_rows_sta
         with pytest.raises(errors.TaskFailed, match="MaxCostReached"):
             await second.result(tasks[-1], timeout_s=LIMIT_S)
     assert len(service.bill) == (later_cap or 4) - 1
+
+
+async def test_a_goal_counts_the_rows_of_its_workflows_batch_once(scheduler, service):
+    async def expired():
+        return scheduler.goals.get(goal)["state"] == "expired"
+
+    step = {"id": "ask", "model": "chat", "foreach": "[1, 2, 3]", "prompt": "on {item}"}
+    await scheduler.publish({"name": "rows", "steps": [step]})
+    goal = scheduler.goals.add("ask", budget={"cost": 3}, strategies=[{"workflow": "rows"}])
+    await until(expired)
+    assert len(service.bill) == scheduler.goals.get(goal)["spent"]["cost"] == 3

@@ -178,8 +178,8 @@ class Plans:
         body = outcome.body
         spans_us = (end[1] - start[1] for start, end in pairwise(body.history) if start[0] == State.RUNNING)
         plan.cycle.seconds += sum(spans_us) / 1e6
-        if body.lineage is None and body.spend is not None:
-            # Release 0.4.0 or earlier began this cycle.
+        if body.lineage is None and body.spend is not None and not self._table.shards[outcome.shard].batch:
+            # Release 0.4.0 or earlier began this cycle. The rows of a step have the lineage of their batch.
             for account in plan.lineage.charged:
                 self.charge(account, body.spend)
 
