@@ -69,7 +69,7 @@ def build_app(names: Iterable[str]) -> typer.Typer:
         cls=_Root,
         help=_HELP,
         rich_markup_mode=None,
-        context_settings={"max_content_width": 120},
+        context_settings={"max_content_width": 120, "help_option_names": ["-h", "--help"]},
         no_args_is_help=True,
         add_completion=False,
         pretty_exceptions_enable=False,

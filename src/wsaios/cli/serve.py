@@ -4,7 +4,7 @@ import os
 import re
 import socket
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -25,8 +25,12 @@ if TYPE_CHECKING:
     from wsaios.sdk.cluster.membership import Membership
     from wsaios.sdk.embedded.scheduler import Scheduler
 
+_NO_CHAT_MODEL: Final = """no chat model is configured; to run prompts, add one to wsaios.toml and start again:
+  [models.chat]
+  model = "gpt-6-luna"  # its key is read from OPENAI_API_KEY; for another server, add base_url"""
 
-def serve(  # noqa: C901  # one argument for each option
+
+def serve(  # noqa: C901, PLR0915  # one argument for each option
     *,
     handler: Annotated[
         list[str] | None,
@@ -101,6 +105,7 @@ def serve(  # noqa: C901  # one argument for each option
         from wsaios.server import run
         from wsaios.server.app import Server
         from wsaios.server.http import HttpListener, Tls
+        from wsaios.server.models import has_chat_model
         from wsaios.server.root_path import serve_under
 
         if grpc_port is not None:
@@ -143,6 +148,8 @@ def serve(  # noqa: C901  # one argument for each option
                     await scheduler.watch_workflows(origin / watch)
                 if metrics_port is not None:
                     print_stderr(f"metrics at {await scheduler.serve_metrics(metrics_port, host=metrics_host)}")
+                if not (app or scheduler.on_standby or has_chat_model(view.registry)):
+                    print_stderr(_NO_CHAT_MODEL)
                 role = " as a standby" if scheduler.on_standby else ""
                 addresses = " and ".join(listener.address for listener in listeners)
                 print_stderr(

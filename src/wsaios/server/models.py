@@ -31,6 +31,12 @@ def model_api(registry: Registry, name: str) -> str:
     return "embeddings" if spec is not None and spec.model is not None and spec.model.embeds else "chat"
 
 
+def has_chat_model(registry: Registry) -> bool:
+    """Return whether any model answers prompts."""
+    names = (handler.removeprefix(MODEL) for handler in registry.specs if handler.startswith(MODEL))
+    return any(name != MINILM and model_api(registry, name) != "embeddings" for name in names)
+
+
 def online_wait_s(models: Models, handler: str) -> float:
     """Return how long an online call of a model's handler may wait to start."""
     name = handler.removeprefix(MODEL)

@@ -3,8 +3,8 @@
 import sys
 
 if sys.platform == "win32":
-    from wsaios.system.windows import files, processes, shell, signals, sockets
+    from wsaios.system.windows import files, processes, shell, signals, sockets, trust
 else:
-    from wsaios.system.posix import files, processes, shell, signals, sockets
+    from wsaios.system.posix import files, processes, shell, signals, sockets, trust
 
-__all__ = ["files", "processes", "shell", "signals", "sockets"]
+__all__ = ["files", "processes", "shell", "signals", "sockets", "trust"]

@@ -81,6 +81,18 @@ def test_a_file_runs_without_a_template_and_its_notes_are_shown(page, key, tmp_p
     expect(page.locator("main")).to_contain_text("the column 'tools' is not sent")
 
 
+def test_the_form_says_how_to_add_a_chat_model_and_what_an_embedding_model_does(page, key):
+    sign_in(page, key, "#/upload")
+    page.get_by_label("Model", exact=True).select_option("model/echo")
+    expect(page.get_by_text("This is an embedding model")).to_be_hidden()
+    expect(page.get_by_text("No chat model")).to_have_count(0)
+    only = {"name": "vectors", "handler": "model/vectors", "embeds": True}
+    page.route(re.compile(r"/api/v1/models(\?|$)"), lambda route: route.fulfill(json={"items": [only]}))
+    page.reload()
+    expect(page.get_by_text("This is an embedding model")).to_be_visible()
+    expect(card(page, "No chat model")).to_contain_text("[models.chat]")
+
+
 def test_a_file_without_a_prompt_column_asks_for_a_template(page, key, tmp_path):
     (tmp_path / "in.csv").write_text("review,stars\nfine,5\n")
     sign_in(page, key, "#/upload")

@@ -22,7 +22,7 @@ def test_every_command_is_in_a_group_and_batch_comes_first_after_an_example():
 
 def test_the_options_of_batch_run_are_grouped_and_a_switch_takes_no_value():
     text = help_of("batch", "run")
-    assert re.findall(r"^  (--[\w-]+)", text.partition("Other options:")[2], re.MULTILINE) == [
+    assert re.findall(r"^  (?:-\w, )?(--[\w-]+)", text.partition("Other options:")[2], re.MULTILINE) == [
         "--config",
         "--ledger",
         "--help",

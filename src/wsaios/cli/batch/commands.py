@@ -19,6 +19,8 @@ batch = typer.Typer(name="batch", help="Run a file through a model or a handler.
 def _run(flags: RunFlags) -> None:
     """Run each row of a file once through a handler or a model, and write the results in input order.
 
+    For example: wsaios batch run reviews.csv -m gpt-6-luna --prompt "Sentiment of: {review}" -o answers.csv
+
     If the command is stopped or killed, run it again to resume, but without --fresh, which pays again.
     If you change the command, it pays only for requests that have no answer yet.
 
@@ -195,7 +197,7 @@ def errors(
 def export(
     batch_id: BatchArgument,
     *,
-    out: Annotated[str, typer.Option("--out", help="File to write: .jsonl, .csv, .xlsx or .parquet.")],
+    out: Annotated[str, typer.Option("--out", "-o", help="File to write: .jsonl, .csv, .xlsx or .parquet.")],
     keep_columns: Annotated[bool, typer.Option("--keep-columns", help="Add the input's columns.")] = False,
     keep_failed: Annotated[
         bool, typer.Option("--keep-failed", help="Add an error column. Failed rows always keep their place.")

@@ -34,9 +34,10 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         str | None,
         typer.Option(
             "--out",
+            "-o",
             metavar="FILE",
             help="Results file: .jsonl, .csv, .xlsx or .parquet. Failed rows go to NAME.errors.EXT. "
-            "Required, except with --dry-run.",
+            "Required, except with --dry-run or --sample.",
         ),
     ] = None
     keep_columns: Annotated[
@@ -52,6 +53,7 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         str | None,
         typer.Option(
             "--model",
+            "-m",
             metavar="NAME",
             help="Model to run instead of a handler: one in wsaios.toml, a built-in one, openai:NAME, "
             "anthropic:NAME, system-one:NAME, hf:NAME_OR_FOLDER, or any name on the server at --base-url.",
@@ -346,12 +348,12 @@ class RunCommand(GroupedOptions):
     """``wsaios batch run``, with the options that most runs need first."""
 
     groups: ClassVar[Groups] = {
-        "Common": (
-            *("source", "--out", "--model", "--prompt", "--labels", "--schema", "--id", "--handler"),
-            *("--dry-run", "--sample", "--expect", "--limit", "--max-cost", "--retry-failed"),
-        ),
+        "Common": ("source", "--model", "--prompt", "--labels", "--out", "--sample", "--max-cost"),
+        "Trying it first": ("--dry-run", "--expect", "--limit"),
         "The request": (
             "--base-url",
+            "--schema",
+            "--handler",
             "--prompt-file",
             "--labels-file",
             "--multi-label",
@@ -367,8 +369,12 @@ class RunCommand(GroupedOptions):
         "Reading the input": (
             *("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet", "--quoting", "--skip"),
         ),
-        "Results": ("--keep-columns", "--keep-failed", "--overwrite", "--fresh", "--resume", "--quiet", "--json"),
+        "Results": (
+            *("--id", "--keep-columns", "--keep-failed", "--overwrite", "--fresh", "--resume", "--quiet", "--json"),
+        ),
         "Speed": ("--running", "--rate", "--rpm", "--tpm", "--learn", "--batch-size", "--lane"),
-        "Failures": ("--max-attempts", "--request-timeout", "--outage-timeout", "--keep-going", "--grace"),
+        "Failures": (
+            *("--retry-failed", "--max-attempts", "--request-timeout", "--outage-timeout", "--keep-going", "--grace"),
+        ),
         "Further stages": ("--then", "--then-prompt", "--buffer", "--overflow"),
     }

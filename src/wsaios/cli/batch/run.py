@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, nullcontext, suppress
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import FrameType
 from typing import Final
 
@@ -93,7 +94,10 @@ def run_batch(flags: RunFlags) -> None:
     if flags.token_budget is not None and flags.max_tokens is not None:
         raise typer.BadParameter("is another name for --token-budget; give only one", param_hint="--max-tokens")
     if flags.out is None and not flags.dry_run:
-        raise typer.BadParameter("name the results file, or add --dry-run", param_hint="--out")
+        if flags.sample is None:
+            raise typer.BadParameter("name the results file, or add --dry-run or --sample N", param_hint="--out")
+        if flags.keep_columns or flags.keep_failed:
+            raise typer.BadParameter("--keep-columns and --keep-failed need a results file", param_hint="--out")
     given_as = {} if flags.max_tokens is None else {"token_budget": "--max-tokens"}
     if flags.prompt_file is not None and flags.prompt is None:
         given_as["prompt"] = "--prompt-file"
@@ -156,6 +160,10 @@ def _run(
     note = print_stderr if quiet else progress.note
     with ExitStack() as stack:
         stack.callback(progress.close)
+        if flags.out is None:
+            # A file in the working folder could become a part of the input of the full run.
+            scratch = stack.enter_context(TemporaryDirectory(prefix="wsaios-", ignore_cleanup_errors=True))
+            request = replace(request, out=str(Path(scratch, "sample.jsonl")))
         folder = Path.cwd()
         url = ledger_from(folder, ledger)
         host = stack.enter_context(open_host(url, grace_s))
@@ -166,6 +174,8 @@ def _run(
         interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet, can_resume=not is_in_memory(url))
         with signals.handling(interrupts.handle, signals.INTERRUPT, signals.TERMINATE):
             summary = runner.run(run.go())
+    if flags.out is None:
+        summary = replace(summary, out="", first_out="", errors=None)
     return summary, None if summary.finished else interrupts.first
 
 
@@ -218,7 +228,7 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield f"{amount(summary.ran, 'row')} in {summary.seconds:.1f} s ({speed(summary.rate)} rows/s){before}"
     else:
         yield spell(describe_no_work(request, at_provider=bool(summary.provider_batches)), flag_spelling)
-    yield f"results: {summary.out}"
+    yield f"results: {summary.out}" if summary.out else "to write the results to a file, add --out FILE"
     if summary.errors:
         yield f"errors:  {summary.errors}"
     # Rows dropped by `drop_oldest` are not replayed.

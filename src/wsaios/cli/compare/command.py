@@ -27,6 +27,11 @@ _OWN: Final = (
     ("out", str, "FILE", "Write the answers side by side, disagreements first: .jsonl, .csv, .xlsx or .parquet."),
     ("report", str, "FILE", "Write an HTML page with accuracy against cost, each label's figures and the method."),
 )
+_SHORT: Final = {"model": ("-m",), "out": ("-o",)}
+
+
+def _flags_of(name: str) -> tuple[str, ...]:
+    return ("--" + name.replace("_", "-"), *_SHORT.get(name, ()))
 
 
 def _fields() -> list[Any]:
@@ -34,7 +39,7 @@ def _fields() -> list[Any]:
     source = typer.Argument(metavar="INPUT...", help="Tables or documents, named as for batch run.")
     overwrite = typer.Option("--overwrite", help="Replace an --out or --report file that was edited or is another's.")
     own = [
-        (name, Annotated[kind | None, typer.Option("--" + name.replace("_", "-"), metavar=metavar, help=text)], None)
+        (name, Annotated[kind | None, typer.Option(*_flags_of(name), metavar=metavar, help=text)], None)
         for name, kind, metavar, text in _OWN
     ]
     shared = [(name, hints[name], getattr(RunFlags(source=[]), name)) for name in _SHARED]

@@ -22,7 +22,8 @@ class LoadTestOptions(msgspec.Struct, frozen=True, kw_only=True):
         bool, typer.Option("--no-wait", help="End each request when its task is accepted, not when it has finished.")
     ] = False
     model: Annotated[
-        str | None, typer.Option("--model", metavar="NAME", help="Request chat completions from this model instead.")
+        str | None,
+        typer.Option("--model", "-m", metavar="NAME", help="Request chat completions from this model instead."),
     ] = None
     prompt: Annotated[str | None, typer.Option("--prompt", help="The prompt for --model. Default: a greeting.")] = None
     users: Annotated[

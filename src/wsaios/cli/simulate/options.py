@@ -138,4 +138,6 @@ class SimulateOptions(ReplayOptions, frozen=True, kw_only=True):
         float | None,
         typer.Option("--slo-ms", min=0.0, help="Report the share of requests completed within this many ms."),
     ] = None
-    out: Annotated[str | None, typer.Option("--out", metavar="FILE", help="Write an HTML report with charts.")] = None
+    out: Annotated[
+        str | None, typer.Option("--out", "-o", metavar="FILE", help="Write an HTML report with charts.")
+    ] = None

@@ -16,8 +16,10 @@ from wsaios.engines.http.errors import CallRefused, CallTimedOut, ReplyRefused, 
 from wsaios.engines.http.network import GuardedNetwork, GuardedTransport, Resolve, system_resolve
 from wsaios.engines.http.reply import failure_of, result_of, shown
 from wsaios.engines.private_hosts import ALL_HOSTS, NO_HOSTS, PrivateHosts
+from wsaios.engines.provider.classify import blames_certificate
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
+from wsaios.system import trust
 
 T = TypeVar("T")
 METHODS: Final = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
@@ -129,7 +131,7 @@ class HttpAction:
             raise CallTimedOut(shown(target), timeout_s) from None
         except (httpcore.NetworkError, httpcore.ProtocolError, httpx.HTTPError, httpx.InvalidURL) as error:
             reason = str(error) or type(error).__name__
-            if "CERTIFICATE_VERIFY_FAILED" in reason:
+            if blames_certificate(error):
                 reason += "; to trust a private certificate authority, set SSL_CERT_FILE"
             raise Unreachable(shown(target), reason) from error
 
@@ -176,9 +178,9 @@ class HttpAction:
 
 
 def _ssl_context() -> ssl.SSLContext:
-    """Trust SSL_CERT_FILE or SSL_CERT_DIR if set, and otherwise certifi's certificates."""
+    """Trust SSL_CERT_FILE or SSL_CERT_DIR if set, and otherwise certifi's certificates and those of Windows."""
     try:
-        return httpx.create_ssl_context()
+        return trust.with_system_store(httpx.create_ssl_context())
     except OSError as error:
         raise Unreachable("SSL_CERT_FILE", f"its certificates cannot be loaded: {error}") from None
 

@@ -5,6 +5,7 @@ whose exceptions have the attributes `status_code`, `headers` and `body`.
 """
 
 import re
+import ssl
 import time
 from typing import Final, NamedTuple
 
@@ -29,6 +30,7 @@ _BY_STATUS: Final = {
     401: Cause.ACCOUNT,
     402: Cause.ACCOUNT,
     403: Cause.ACCOUNT,
+    407: Cause.ACCOUNT,  # a proxy asks for a password
     413: Cause.REQUEST,
     422: Cause.REQUEST,
     429: Cause.RATE_LIMIT,
@@ -60,22 +62,29 @@ _BAD_INPUT: Final = _any_of(
     r"content_filter|content_policy_violation|data_inspection_failed|requires moderation",
     r"input (\(\d+ tokens\) )?is too large to process",  # llama.cpp, with status 500
 )
+_UNKNOWN_MODEL: Final = _any_of(
+    r"model_not_found",  # OpenAI
+    r"""code['"]: ?['"]?1211\b""",  # GLM
+    r"model identifier is invalid",  # Bedrock
+    r"DeploymentNotFound",  # Azure
+    r"Model Not Exist|is not a valid model ID|Invalid model(:| name)",  # DeepSeek, OpenRouter, Mistral, LiteLLM
+    r"""\bmodels?[ /]\S+ (does not exist|(is )?not found)|not_found_error.{0,20}['"]model: """,
+)
 _BY_TEXT: Final = (
     # Qwen gives its per-minute token limit the code that OpenAI uses for an empty account, so this comes first.
     (Cause.RATE_LIMIT, _any_of(r"error-code#token-limit", r"(?<!free )allocated quota exceeded")),
     (
         Cause.ACCOUNT,
         _any_of(
-            r"insufficient_quota|exceeded_current_quota|billing_hard_limit|invalid_api_key|model_not_found",  # OpenAI
+            r"insufficient_quota|exceeded_current_quota|billing_hard_limit|invalid_api_key",  # OpenAI
             r"credit balance is too low|spend_limit_reached|specified (workspace )?API usage limits",  # Anthropic
             r"API key not valid|API key expired|spending cap",  # Gemini
-            r"""code['"]: ?['"]?(1113|1211)\b""",  # GLM: no credit, unknown model
+            r"""code['"]: ?['"]?1113\b""",  # GLM: no credit
             r"\bArrearage\b|free allocated quota exceeded",  # Qwen
-            r"model identifier is invalid",  # Bedrock
-            r"DeploymentNotFound|OperationNotSupported",  # Azure
-            r"""\bmodels?[ /]\S+ (does not exist|(is )?not found)|not_found_error.{0,20}['"]model: """,
+            r"OperationNotSupported",  # Azure
         ),
     ),
+    (Cause.ACCOUNT, _UNKNOWN_MODEL),
     (Cause.REQUEST, _BAD_INPUT),
 )
 """Phrases that overrule the status: providers report an empty account as 400 or 429, and a content filter as 403."""
@@ -141,6 +150,17 @@ def blames_input(error: BaseException) -> bool:
     return _BAD_INPUT.search(str(error)) is not None
 
 
+def blames_model(text: str) -> bool:
+    """Return whether the text of a provider's error says that it has no model of that name."""
+    return _UNKNOWN_MODEL.search(text) is not None
+
+
+def blames_certificate(error: BaseException) -> bool:
+    """Return whether a server's certificate was not trusted. Windows words that in its own way and language."""
+    is_typed = any(isinstance(each, ssl.SSLCertVerificationError) for each in (error, *error.args))
+    return is_typed or "CERTIFICATE_VERIFY_FAILED" in str(error)
+
+
 def _classify_response(error: BaseException, response: Response) -> ProviderError | None:
     cause, wait_s = _cause(error, response), _wait_s(error, response)
     if response.status == _PAYMENT_REQUIRED and wait_s is not None:
@@ -187,7 +207,8 @@ def _classify_connection(error: BaseException) -> ProviderError | None:
     if _CONNECTION_ERRORS.isdisjoint(base.__name__ for base in type(error).__mro__):
         return None
     for source in causes(error):
-        # Like a wrong key, an untrusted certificate needs a change of configuration.
-        if "CERTIFICATE_VERIFY_FAILED" in str(source):
+        # Like a wrong key, an untrusted certificate or a proxy's refusal needs a change of configuration.
+        is_permanent = getattr(source, "is_permanent", False) is True
+        if is_permanent or blames_certificate(source) or "407 Proxy Authentication Required" in str(source):
             return ProviderError(Cause.ACCOUNT, source)
     return ProviderError(Cause.OUTAGE, error)

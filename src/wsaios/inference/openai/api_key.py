@@ -126,13 +126,17 @@ def read_variable(model: str, variable: str, setting: str, what: str, *, require
         ModelUnavailable: the value is `required` and missing, or cannot be sent in a header.
     """
     value = os.environ.get(variable, "").strip()
-    # A name in mixed case may be a key that was pasted into the wrong place.
-    shown = f"the environment variable {variable if variable.isupper() else f'named by {setting}'}"
+    shown = describe_variable(variable, setting)
     if required and not value:
         raise ModelUnavailable(model, f"there is no {what}; set {shown}")
     if not (value.isascii() and value.isprintable()):
         raise ModelUnavailable(model, f"{shown} contains a line break or a non-ASCII character; copy the {what} again")
     return value
+
+
+def describe_variable(variable: str, setting: str) -> str:
+    """Name a variable in a message. A name in mixed case may be a key that was pasted into the wrong place."""
+    return f"the environment variable {variable if variable.isupper() else f'named by {setting}'}"
 
 
 def _longest_first(values: Iterable[str]) -> list[str]:

@@ -14,6 +14,7 @@ import msgspec
 
 from wsaios.engines.request_body import http_body
 from wsaios.inference.backend import OnAllowance
+from wsaios.inference.openai.advice import proxy_advice
 from wsaios.inference.openai.allowance import allowance_of
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.errors import (
@@ -35,6 +36,8 @@ _KEEP_ALIVE_S: Final = 4.0
 """Below the 5 s after which uvicorn and llama.cpp close an idle connection, so that no request races with that."""
 _TIMEOUTS_WITHOUT_EVENT: Final = 5
 """Keep-alive comments show that a stream's server is up, but must not hold a call for ever."""
+_PROXY_REFUSALS: Final = (401, 403, 405, 407)
+"""With another status, a proxy may only be saying that the server is down."""
 _HEADERS: Final = {"content-type": "application/json", "user-agent": f"wsaios/{__version__}"}
 
 
@@ -146,7 +149,7 @@ class HttpClient:
 
     def _translated(self, server: Server, error: Exception) -> Exception:
         """Return a replacement for aiohttp's error, which refers to the request's headers and the proxy's password."""
-        where = f"{server.label} through the proxy" if server.proxy else server.label
+        where, is_permanent = server.route, False
         reason: object
         match error:
             case aiohttp.ConnectionTimeoutError():
@@ -154,15 +157,19 @@ class HttpClient:
             case TimeoutError():
                 return ResponseTimeout(f"{where} did not answer within {self._timeout_s:g} s")
             case aiohttp.ClientHttpProxyError():
-                reason = f"the proxy answered {error.status}"
+                reason = f"the proxy answered {error.status}; {proxy_advice(server, error.status)}"
+                is_permanent = error.status in _PROXY_REFUSALS
             case aiohttp.ClientConnectorCertificateError():
                 reason = f"{error.certificate_error}; to trust a private certificate authority, set SSL_CERT_FILE"
+                is_permanent = True
             case aiohttp.ClientConnectorError(os_error=cause):
                 has_reason = isinstance(cause, ConnectionError) and cause.errno
                 reason = sockets.why_not_connected(cause) if has_reason else cause
+                if server.proxy:
+                    reason = f"{reason}; {proxy_advice(server)}"
             case _:
                 return ConnectionDropped(f"the connection to {where} was dropped ({type(error).__name__})")
-        return ConnectionFailed(f"cannot connect to {where}: {reason}")
+        return ConnectionFailed(f"cannot connect to {where}: {reason}", is_permanent=is_permanent)
 
 
 async def _event_data(content: aiohttp.StreamReader, silence_s: float) -> AsyncIterator[bytes]:

@@ -7,6 +7,7 @@ from typing import Any, Final
 import aiohttp
 import msgspec
 
+from wsaios.inference.openai.advice import advice_for, lacks_version
 from wsaios.inference.openai.answers import piece_of
 from wsaios.inference.openai.errors import (
     ApiError,
@@ -18,7 +19,8 @@ from wsaios.kernel.ports.model import UnusableAnswer
 
 _MESSAGE_CHARS: Final = 1000
 NOT_SUCCESSFUL: Final = 300
-_WRONG_URL: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
+_NO_SUCH_PATH: Final = re.compile(rb'\s*(<!doctype html|<html|\{\s*"error":\s*"Unexpected endpoint)', re.IGNORECASE)
+"""What a gateway with a web page, or LM Studio, answers with status 200 for a path that it does not have."""
 _IS_BUSY: Final = re.compile("rate_limit|overloaded|unavailable")
 _STATUS_BY_TYPE: Final = {
     "invalid_request_error": 400,
@@ -34,6 +36,10 @@ def document_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -
     """Return the JSON object in `data`. Raises `ApiError`, `ConnectionDropped` or `UnusableAnswer`."""
     if response.status >= NOT_SUCCESSFUL:
         raise _api_error(server, response, _decode(data))
+    if _NO_SUCH_PATH.match(data) and lacks_version(server):
+        status = HTTPStatus.NOT_FOUND.value
+        message = f"{server.route} has no API at this address{advice_for(server, status, '')}"
+        raise ApiError(message, status, {}, {"message": message})
     document = _decode(data)
     if not data.strip():
         # Under load, DeepSeek sends blank lines while a request waits, and may then give up.
@@ -94,11 +100,9 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, document: objec
         headers["location"] = server.key.redact_error(headers["location"].partition("?")[0])
         message = f"it redirects to {headers['location']}; correct the base URL"
     status = response.status if response.status >= NOT_SUCCESSFUL else "with an error"
-    text = f"{server.label} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
-    if response.status in _WRONG_URL:
-        text += "; check the model's name and the base URL, which usually ends in /v1"
+    text = f"{server.route} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
     status_code = response.status if response.status >= NOT_SUCCESSFUL else _status_of(body, response.status)
-    return with_way_round(ApiError(text, status_code, headers, body))
+    return with_way_round(ApiError(text + advice_for(server, status_code, body), status_code, headers, body))
 
 
 def _decode(data: bytes) -> Any:

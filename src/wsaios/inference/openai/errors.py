@@ -40,7 +40,15 @@ class UnsupportedAttachment(Unsupported):
 
 
 class ConnectionFailed(ConnectionError):
-    """No connection could be made, so the request was not sent."""
+    """No connection could be made, so the request was not sent.
+
+    Attributes:
+        is_permanent: Whether trying again is useless until a setting has changed.
+    """
+
+    def __init__(self, message: str, *, is_permanent: bool = False) -> None:
+        super().__init__(message)
+        self.is_permanent = is_permanent
 
 
 class ConnectTimeout(ConnectionFailed, TimeoutError):

@@ -13,11 +13,19 @@ import msgspec
 from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig, check_base_url
 from wsaios.config.secrets import add_secrets
 from wsaios.inference.backend import KeyFunction
-from wsaios.inference.openai.api_key import ApiKey, GivenKey, credentials_of, public_url, read_variable
+from wsaios.inference.openai.api_key import (
+    ApiKey,
+    GivenKey,
+    credentials_of,
+    describe_variable,
+    public_url,
+    read_variable,
+)
 from wsaios.inference.openai.providers import PROVIDERS, Provider
 from wsaios.inference.openai.renewed_key import RenewedKey
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
+from wsaios.system import trust
 
 DEPLOYMENT: Final = re.compile(r"/openai/deployments/[^/?]+")
 """The part of an Azure URL that names the deployment."""
@@ -28,7 +36,8 @@ _THIS_MACHINE: Final = re.compile(r"(localhost|127(\.\d+){3}|\[::1\])(:\d+)?", r
 class Server(msgspec.Struct, frozen=True):
     """Everything needed to send a request to one endpoint. `tls` is None for plain HTTP.
 
-    `origin` marks its answers, if its model has several endpoints.
+    `origin` marks its answers, if its model has several endpoints. `url_setting`, `key_setting` and `proxy_setting`
+    say in messages where the user has to change these values; `key_setting` is empty unless it is a variable.
     """
 
     base_url: str
@@ -37,11 +46,20 @@ class Server(msgspec.Struct, frozen=True):
     proxy: str | None
     tls: ssl.SSLContext | None
     origin: Origin | None = None
+    url_setting: str = "the base URL"
+    key_setting: str = ""
+    proxy_setting: str = ""
+    lacks_key: bool = False
 
     @property
     def label(self) -> str:
         """The base URL for messages, without the parts that may be secret."""
         return self.key.redact(public_url(self.base_url))
+
+    @property
+    def route(self) -> str:
+        """The `label`, with the proxy through which it is reached."""
+        return f"{self.label} through the proxy in {self.proxy_setting}" if self.proxy else self.label
 
     def url(self, path: str) -> str:
         """Return the URL of an API path such as ``/embeddings``."""
@@ -91,7 +109,21 @@ def server_of(
         raise ModelUnavailable(name, str(error)) from None
     key = _credentials(name, endpoint, provider, key_function, own_host=url.hostname == provider.host)
     tls = _tls(name) if url.scheme == "https" else None
-    return Server(endpoint.base_url, endpoint.model or name, key, _proxy(name, url.scheme, url.netloc), tls)
+    proxy = _proxy(name, url.scheme, url.netloc)
+    key_variable = endpoint.api_key_env or provider.key_variable
+    reads_variable = bool(endpoint.api_key_env) or not (endpoint.api_key_file or key_function)
+    url_is_variable = os.environ.get(provider.url_variable) == endpoint.base_url
+    return Server(
+        endpoint.base_url,
+        endpoint.model or name,
+        key,
+        proxy,
+        tls,
+        url_setting=f"the base URL in {provider.url_variable}" if url_is_variable else "the base URL",
+        key_setting=describe_variable(key_variable, "api_key_env") if reads_variable else "",
+        proxy_setting=_proxy_setting(url.scheme),
+        lacks_key=reads_variable and not os.environ.get(key_variable, "").strip(),
+    )
 
 
 def _with_version(base_url: str) -> str:
@@ -141,16 +173,24 @@ def _proxy(name: str, scheme: str, host: str) -> str | None:
     except ValueError:
         valid = False
     if not valid:
-        variable = f"{scheme.upper() if scheme in proxies else 'ALL'}_PROXY"
-        raise ModelUnavailable(name, f"{variable} must be an http or https URL; change it, or add {host} to NO_PROXY")
+        setting = _proxy_setting(scheme)
+        raise ModelUnavailable(name, f"{setting} must be an http or https URL; change it, or add {host} to NO_PROXY")
     return proxy
 
 
+def _proxy_setting(scheme: str) -> str:
+    """Return the variable that names the proxy, in the order in which Python prefers them."""
+    names = (f"{scheme}_proxy", f"{scheme.upper()}_PROXY", "all_proxy", "ALL_PROXY")
+    # On Windows a lookup ignores case, but the listed names are in upper case.
+    given = {name for name, value in os.environ.items() if value}
+    return next((name for name in names if name in given), "the system's settings")
+
+
 def _tls(name: str) -> ssl.SSLContext:
-    """Trust SSL_CERT_FILE or SSL_CERT_DIR if set, and otherwise certifi's certificates."""
+    """Trust SSL_CERT_FILE or SSL_CERT_DIR if set, and otherwise certifi's certificates and those of Windows."""
     from httpx import create_ssl_context  # noqa: PLC0415  # slow to import
 
     try:
-        return create_ssl_context()
+        return trust.with_system_store(create_ssl_context())
     except OSError as error:
         raise ModelUnavailable(name, f"cannot load the certificates in SSL_CERT_FILE: {error}") from None

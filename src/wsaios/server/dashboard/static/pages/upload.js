@@ -96,13 +96,26 @@ function livePreview(form, panel, rows, signal) {
   return { outdate, rows: () => estimate?.rows };
 }
 
+const modelExample = () => [
+  h("pre", {}, '[models.chat]\nmodel = "gpt-6-luna"'),
+  h("p", {}, t("Its key is read from OPENAI_API_KEY. For another server, add base_url.")),
+];
+
+const noChatModel = () =>
+  card(
+    t("No chat model"),
+    h("p", {}, t("To run prompts, add one to wsaios.toml and start the service again:")),
+    modelExample(),
+  );
+
 export async function uploadPage({ root, query, signal }) {
   const models = await items("/models");
   // The first model is preselected, and an embedding model would answer a prompt with numbers.
   const embeds = (model) => model.embeds || model.name === "all-MiniLM-L6-v2";
   models.sort((a, b) => embeds(a) - embeds(b));
   root.append(heading(t("New batch")));
-  if (!models.length) return root.append(card(null, noModels()));
+  if (!models.length) return root.append(card(null, noModels(), modelExample()));
+  if (models.every(embeds)) root.append(noChatModel());
 
   const draft = currentDraft();
   const prompts = h("div", { id: "first-prompts" });
@@ -143,10 +156,17 @@ export async function uploadPage({ root, query, signal }) {
   );
   const rows = filePreview(form, trials.choose);
   const preview = livePreview(form, prompts, rows, signal);
+  const vectorsOnly = h(
+    "p",
+    { class: "file-note", role: "status" },
+    t("This is an embedding model. It turns each text into numbers, and does not answer a prompt."),
+  );
+  form.elements.handler.after(vectorsOnly);
 
   function adapt() {
     const model = models.find((each) => each.handler === form.elements.handler.value);
     offerWays(form, model, models);
+    vectorsOnly.hidden = !embeds(model);
     tryButton.textContent = t("Try {0} rows", number(sampleSize(form)));
     form.elements.max_cost.labels[0].textContent = costLabel(currencyOf(model.handler));
     form.elements.reuse.disabled = !model.reuse;

@@ -1,0 +1,54 @@
+"""What a newcomer types first."""
+
+import pytest
+from typer.testing import CliRunner
+
+from tests.servers.wsaios_serve import Served
+from wsaios.cli.root import app
+
+RUN = ("batch", "run", "in.csv", "-m", "small", "--prompt", "{review}")
+
+
+@pytest.fixture(autouse=True)
+def reviews(environment, service, tmp_path, monkeypatch):
+    monkeypatch.setenv("OPENAI_BASE_URL", service.url)
+    (tmp_path / "in.csv").write_text("review\n" + "".join(f"tea {number}\n" for number in range(5)))
+
+
+def wsaios(*words):
+    return CliRunner().invoke(app, words)
+
+
+@pytest.mark.slow
+def test_a_sample_needs_no_results_file_and_its_answers_are_reused(service, tmp_path):
+    first = wsaios(*RUN, "--sample", "2")
+    assert (first.exit_code, first.stdout.count("TEA")) == (0, 2)
+    again = wsaios(*RUN, "--sample", "2")
+    assert (again.exit_code, again.stdout.count("TEA"), len(service.requests)) == (0, 2, 2)
+    assert "sample.jsonl" not in first.output + again.output
+    assert [path.name for path in tmp_path.iterdir() if not path.name.startswith("wsaios.db")] == ["in.csv"]
+    assert wsaios(*RUN, "-o", "out.csv").exit_code == 0
+    assert (len(service.requests), (tmp_path / "out.csv").read_text().count("TEA")) == (5, 5)
+
+
+@pytest.mark.parametrize("options", [(), ("--sample", "2", "--keep-columns")])
+def test_anything_else_needs_a_results_file(service, options):
+    done = wsaios(*RUN, *options)
+    assert (done.exit_code, "results file" in done.output, service.requests) == (2, True, [])
+
+
+@pytest.mark.parametrize("command", [("batch", "run"), ("compare",)])
+def test_the_short_help_shows_the_short_options(command):
+    text = wsaios(*command, "-h").stdout
+    assert "-m, --model" in text
+    assert "-o, --out" in text
+
+
+@pytest.mark.slow
+def test_the_service_says_how_to_add_a_chat_model_until_it_has_one(tmp_path):
+    with Served(tmp_path) as server:
+        advice = server.output.partition("no chat model is configured")[2].splitlines()
+    (tmp_path / "wsaios.toml").write_text("\n".join(advice[1:3]))
+    with Served(tmp_path) as server:
+        assert "no chat model" not in server.output
+        assert "chat" in [each["name"] for each in server.http.get("/models").json()["items"]]
