@@ -148,13 +148,13 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
                     await scheduler.watch_workflows(origin / watch)
                 if metrics_port is not None:
                     print_stderr(f"metrics at {await scheduler.serve_metrics(metrics_port, host=metrics_host)}")
-                if not (app or scheduler.on_standby or has_chat_model(view.registry)):
-                    print_stderr(_NO_CHAT_MODEL)
                 role = " as a standby" if scheduler.on_standby else ""
                 addresses = " and ".join(listener.address for listener in listeners)
                 print_stderr(
                     f"serving {locate(scheduler.url).name}{role} on {addresses} (see /ui/, /docs); Ctrl-C stops"
                 )
+                if not (app or scheduler.on_standby or has_chat_model(view.registry)):
+                    print_stderr(_NO_CHAT_MODEL)
 
             await run.serve(server, listeners, started)
 

@@ -15,6 +15,10 @@ def reviews(environment, service, tmp_path, monkeypatch):
     (tmp_path / "in.csv").write_text("review\n" + "".join(f"tea {number}\n" for number in range(5)))
 
 
+def model_names(server):
+    return [each["name"] for each in server.http.get("/models").json()["items"]]
+
+
 def wsaios(*words):
     return CliRunner().invoke(app, words)
 
@@ -47,8 +51,10 @@ def test_the_short_help_shows_the_short_options(command):
 @pytest.mark.slow
 def test_the_service_says_how_to_add_a_chat_model_until_it_has_one(tmp_path):
     with Served(tmp_path) as server:
-        advice = server.output.partition("no chat model is configured")[2].splitlines()
+        assert "chat" not in model_names(server)
+    assert server.output.startswith("serving ")
+    advice = server.output.partition("no chat model is configured")[2].splitlines()
     (tmp_path / "wsaios.toml").write_text("\n".join(advice[1:3]))
     with Served(tmp_path) as server:
-        assert "no chat model" not in server.output
-        assert "chat" in [each["name"] for each in server.http.get("/models").json()["items"]]
+        assert "chat" in model_names(server)
+    assert "no chat model" not in server.output
