@@ -27,7 +27,9 @@ _MAX_NOTED: Final = 100
 class RowAttachments(Protocol):
     """The images and PDFs that the rows of one input name. The implementation opens their files."""
 
-    def attach(self, row: Row, arguments: dict[str, Any], findings: Findings | None) -> dict[str, Any]:
+    def attach(
+        self, row: Row, arguments: dict[str, Any], findings: Findings | None, *, with_names: bool
+    ) -> dict[str, Any]:
         """Check the row's attachments, and return a model's arguments with references to them."""
 
     def without_content(self, values: dict[str, Any]) -> dict[str, Any]:
