@@ -25,13 +25,20 @@ def fingerprints_of(model: ServedModel, folder: Path) -> tuple[str, ...]:
 
 def serving_of(model: ServedModel) -> Serving:
     """Return the endpoints and the cache of a model, or of the fallback that answers in its place."""
-    answering, endpoints = model.fallback or model, []
-    identity = {name: value for name, value in model_identity(model).items() if name not in _ROW_SETTINGS}
-    for each in answering.backend.endpoints:
-        address = f"address:{fingerprint([each.base_url.rstrip('/')])}"
-        alone = "" if model.fallback else fingerprint([identity | {"names": [str(each.model)]}, address])
-        endpoints.append(Endpoint(endpoint_id(each), fingerprint(each.model), each.weight > 0, alone))
+    answering = model.fallback or model
+    endpoints = [
+        Endpoint(endpoint_id(each), fingerprint(each.model), each.weight > 0, _alone(model, each.model, each.base_url))
+        for each in answering.backend.endpoints
+    ]
     return Serving(tuple(endpoints), answering.cache is not None)
+
+
+def _alone(model: ServedModel, name: str | None, base_url: str) -> str:
+    """Return the fingerprint that a model would have with only this endpoint, or nothing if a fallback answers."""
+    if model.fallback:
+        return ""
+    identity = {key: value for key, value in model_identity(model).items() if key not in _ROW_SETTINGS}
+    return fingerprint([identity | {"names": [str(name)]}, f"address:{fingerprint([base_url.rstrip('/')])}"])
 
 
 def _of_requests(model: ServedModel, folder: Path) -> tuple[str, ...]:
