@@ -18,7 +18,7 @@ _BY_REASON = {
     ),
     "needs Unix sockets": (
         "unit/system/test_unix_socket.py",
-        "test_a_batch_run_opens_no_client_socket",
+        "test_only_its_own_user_can_open_the_socket_of_a_batch_run",
         "integration/transport/test_lost_answers.py",
         "test_a_client_refuses_an_owner_of_another_version",
         "test_an_owner_that_talks_nonsense_is_an_error_and_no_hang",

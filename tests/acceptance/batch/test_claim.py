@@ -168,8 +168,8 @@ def test_the_ledger_is_what_ledger_or_the_environment_says(folder: Folder) -> No
     assert "wsaios.db" not in folder.names()
 
 
-def test_a_batch_run_opens_no_client_socket(folder: Folder) -> None:
+def test_only_its_own_user_can_open_the_socket_of_a_batch_run(folder: Folder) -> None:
     folder.texts("a.csv", 3)
     with traced(folder, batch_arguments("a.csv", "work:endless")) as run:
         assert run.wait_for(3)
-        assert not [path for path in folder.path.iterdir() if path.is_socket()]
+        assert [path.stat().st_mode & 0o077 for path in folder.path.iterdir() if path.is_socket()] == [0]

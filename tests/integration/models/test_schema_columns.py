@@ -44,7 +44,7 @@ async def run(plan):
 @pytest.mark.parametrize(
     "out, row",
     [
-        ("r.csv", ["1", ANSWER_TEXT, "tea", "'-5", "'=1+1", "4", ""]),
+        ("r.csv", ["1", ANSWER_TEXT, "tea", "-5", "'=1+1", "4", ""]),
         ("r.xlsx", [1, ANSWER_TEXT, "tea", "-5", "=1+1", 4, None]),
         ("r.parquet", [1, ANSWER, "tea", "-5", "=1+1", 4, None]),
     ],
@@ -80,7 +80,7 @@ async def test_the_download_has_the_fields_of_the_rows_schema_or_else_of_the_mod
     client = httpx.AsyncClient(transport=httpx.ASGITransport(server.app), headers={"Authorization": f"Bearer {KEY}"})
     async with server.lifespan(), client as http:
         for arguments, fields in (
-            ({"schema": SCHEMA}, {"result_id": "'-5", "review": "'=1+1", "stars": "4", "note": ""}),
+            ({"schema": SCHEMA}, {"result_id": "-5", "review": "'=1+1", "stars": "4", "note": ""}),
             ({}, {"stars": "4"}),
             ({"schema": None}, {}),
         ):
