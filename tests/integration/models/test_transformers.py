@@ -83,7 +83,7 @@ def test_a_batch_runs_on_transformers_serve(tmp_path):
 
 @on_shared_loop
 async def test_each_row_of_a_batch_has_its_own_parameters_and_errors(smol):
-    whole, cut, stopped, too_long, unknown, invalid = await smol.generate(
+    whole, cut, stopped, too_long, unknown, invalid = await smol.answer(
         [
             ask(FRANCE),
             ask(STORY, max_tokens=3),
@@ -107,8 +107,8 @@ async def test_each_row_of_a_batch_has_its_own_parameters_and_errors(smol):
 async def test_a_seed_gives_the_same_sample_in_any_batch(smol):
     seeded, other = (ask(STORY, temperature=5, seed=seed, max_tokens=6) for seed in (1, 2))
     narrow, greedy = ask(STORY, temperature=5, top_p=0, max_tokens=6), ask(STORY, max_tokens=6)
-    (alone,) = await smol.generate([seeded])
-    outputs = [each.value for each in await smol.generate([other, seeded, narrow, greedy])]
+    (alone,) = await smol.answer([seeded])
+    outputs = [each.value for each in await smol.answer([other, seeded, narrow, greedy])]
     assert outputs[0] != outputs[1] == alone.value
     assert outputs[1] != outputs[2] == outputs[3]
 
@@ -121,7 +121,7 @@ async def test_a_response_format_is_added_to_the_prompt(smol):
     any_json = ask(FRANCE, max_tokens=1, response_format={"type": "json_object"})
     # The messages of an input with a schema already ask for it.
     inputs = [plain, replace(plain, schema=schema), any_json, shaped]
-    least, same, middle, most = [each.input_tokens for each in await smol.generate(inputs)]
+    least, same, middle, most = [each.input_tokens for each in await smol.answer(inputs)]
     assert least == same < middle < most
 
 
@@ -139,7 +139,7 @@ async def test_a_cancelled_call_stops_generating(smol, monkeypatch):
     # A negative penalty makes it repeat itself, for far longer than this test's time limit.
     async with aclosing(smol.stream(ask(STORY, max_tokens=8000, frequency_penalty=-2))) as pieces:
         await anext(pieces)
-    (output,) = await smol.generate([ask(FRANCE)])
+    (output,) = await smol.answer([ask(FRANCE)])
     assert "Paris" in output.value
 
 

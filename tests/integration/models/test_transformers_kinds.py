@@ -38,9 +38,9 @@ def sentiment(models):
 
 
 async def test_an_encoder_decoder_model_answers_the_same_alone_and_beside_longer_prompts(flan):
-    (alone,) = await flan.generate([question(GERMAN)])
+    (alone,) = await flan.answer([question(GERMAN)])
     longer = question("Translate English to German: The weather is very nice in the mountains today.", max_tokens=3)
-    together, cut = await flan.generate([question(GERMAN), longer])
+    together, cut = await flan.answer([question(GERMAN), longer])
     # Source: greedy generation with AutoModelForSeq2SeqLM.
     assert (alone.value, alone.finish_reason, alone.logprobs) == ("Das Haus ist kleine.", "stop", None)
     assert together == alone
@@ -49,7 +49,7 @@ async def test_an_encoder_decoder_model_answers_the_same_alone_and_beside_longer
 
 async def test_logprobs_spell_the_answer_and_do_not_depend_on_the_temperature(flan):
     asked = {"logprobs": True, "top_logprobs": 3}
-    whole, stopped, hot = await flan.generate(
+    whole, stopped, hot = await flan.answer(
         [
             question(GERMAN, **asked),
             question(GERMAN, stop=" ist", **asked),
@@ -66,7 +66,7 @@ async def test_logprobs_spell_the_answer_and_do_not_depend_on_the_temperature(fl
 
 async def test_a_classifier_gives_the_published_label_and_probability(sentiment):
     # Source: the quick tour in the transformers documentation.
-    unsure, good = await sentiment.generate(
+    unsure, good = await sentiment.answer(
         [question("We hope you don't hate it.", logprobs=True, top_logprobs=5), question("Lovely!", temperature=0)]
     )
     assert (good.value, good.finish_reason, good.logprobs) == ("POSITIVE", "stop", None)
@@ -79,7 +79,7 @@ async def test_a_classifier_gives_the_published_label_and_probability(sentiment)
 async def test_a_classifier_refuses_only_the_rows_that_it_cannot_read(sentiment):
     long, plain = "awful " * 600, question("Fine.")
     instructed = replace(plain, messages=[{"role": "system", "content": "Be kind."}, *plain.messages])
-    cut, *refused = await sentiment.generate(
+    cut, *refused = await sentiment.answer(
         [question(long, truncate=True), question(long), instructed, replace(plain, schema={}), question(" ")]
     )
     assert (cut.value, cut.input_tokens) == ("NEGATIVE", 512)
