@@ -372,7 +372,7 @@ def test_a_workbook_goes_through_graded_trials_to_a_download(page, key, provider
     expect(page.get_by_label(t("Sheet"))).to_be_hidden()
     page.get_by_label(t("File"), exact=True).set_input_files(tmp_path / "orders.xlsx")
     expect(page.locator("#first-rows th")).to_have_text(["report"])
-    expect(page.locator(".file-note")).to_contain_text("Orders")
+    expect(page.locator("#first-rows .file-note")).to_contain_text("Orders")
     page.get_by_label(t("Sheet")).select_option("Orders")
     expect(page.locator("#first-rows th")).to_have_text(["review", "parity"])
     page.get_by_label(t("Prompt template")).fill("Classify: {review}")

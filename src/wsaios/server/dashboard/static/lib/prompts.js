@@ -9,9 +9,10 @@ const SHOWN_CHARS = 20_000;
 function attachment(part) {
   const url = text(part.image_url?.url ?? part.file?.file_data ?? part.type ?? part);
   const stored = /^wsaios-blob:\w+:(\d+):(.+)$/.exec(url);
+  // An estimate has the type and the size already, in angle brackets.
   const what = stored
     ? `${stored[2]}, ${number(stored[1] / 1024, 0)} KiB`
-    : shortened(url.replace(/^data:([^;,]*).*/s, "$1"), 80);
+    : shortened(url.replace(/^data:([^;,]*).*/s, "$1").replace(/^<(.*)>$/, "$1"), 80);
   return `[${[part.file?.filename, what].filter(Boolean).join(", ")}]`;
 }
 
