@@ -29,7 +29,7 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from urllib.parse import quote
 
 from tests.acceptance.docs.documents import ENGLISH, ROOT, Block, blocks
@@ -103,8 +103,8 @@ class Installation:
         """Run ``uv pip`` in the virtual environment, and return its standard output."""
         return self.run(self.uv, "pip", *arguments)
 
-    def run(self, *command: str | Path, status: int = 0, prints: str = "") -> str:
-        """Run a command and return its standard output. It must exit with `status` and print `prints`."""
+    def run(self, *command: str | Path, status: int | tuple[int, ...] = 0, prints: str = "") -> str:
+        """Run a command and return its standard output. It must exit with a `status` and print `prints`."""
         words = [str(word) for word in command]
         done = subprocess.run(
             words,
@@ -118,7 +118,8 @@ class Installation:
         )
         output = done.stdout + done.stderr
         problem = f"`{shlex.join(words)}` exited with {done.returncode}"
-        require(done.returncode == status, f"{problem}, expected {status}:\n{output}")
+        allowed = (status,) if isinstance(status, int) else status
+        require(done.returncode in allowed, f"{problem}, expected {status}:\n{output}")
         require(prints in output, f"{problem} but did not print {prints!r}:\n{output}")
         require("Traceback" not in output, f"{problem} and printed a traceback:\n{output}")
         return done.stdout
@@ -193,8 +194,7 @@ def check_core(installation: Installation) -> None:
 def check_all_extras(installation: Installation) -> str:
     """Check the command line, the model, a worker and the README's examples. Returns the installed versions."""
     installation.run("wsaios", "model", "pull", MODEL)
-    check_command_line(installation)
-    health = json.loads(installation.run("wsaios", "doctor", "--json"))
+    health = check_command_line(installation)
     require(health["models"] == {MODEL: "works"}, f"doctor did not run the model: {health}")
     check_model(installation)
     check_worker(installation)
@@ -207,13 +207,18 @@ def check_all_extras(installation: Installation) -> str:
     return " ".join((python + installation.uv_pip("list", "--format", "freeze")).split())
 
 
-def check_command_line(installation: Installation) -> None:
-    """Check help, usage errors and `doctor`."""
+def check_command_line(installation: Installation) -> dict[str, Any]:
+    """Check help, usage errors and `doctor`. Returns the report of `doctor`."""
     installation.run("wsaios", "--help", prints="doctor")
     installation.run("wsaios", "batch", "run", "--help", prints="--handler")
     installation.run("wsaios", "batch", "run", status=2, prints="Missing")
     installation.run("wsaios", "doctor", "--no-such-option", status=2, prints="No such option")
-    installation.run("wsaios", "doctor", prints="SQLite")
+    # The other installations can keep the disk so busy that `doctor` reports it. Any other problem fails the check.
+    installation.run("wsaios", "doctor", status=(0, 1), prints="SQLite")
+    health = json.loads(installation.run("wsaios", "doctor", "--json", status=(0, 1)))
+    wrong = [each for each in health["wrong"] if not each["what"].startswith("a durable write takes")]
+    require(not wrong, f"doctor found problems: {wrong}")
+    return health
 
 
 def check_model(installation: Installation) -> None:
