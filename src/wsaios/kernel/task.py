@@ -165,7 +165,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         implicit: Whether it is registered only because a workflow or trigger names it.
         reserved_share: The share of its concurrency limit that is kept free for the interactive class.
         unpriced: Whether it is a model without a price.
-        free: Whether it is a built-in local model, whose calls nobody bills.
+        free: Whether it is a built-in local model, whose calls are not billed.
         reports_usage: False if it takes no `Context`, and so cannot report tokens or cost.
         price: What the tokens of a model cost.
         batched: Whether it takes a list of rows; None if only workers know.

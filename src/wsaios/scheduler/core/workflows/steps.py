@@ -375,7 +375,7 @@ class Steps:
     def _start_items(
         self, live_run: LiveRun, number: int, prepared: PreparedStep, fetched: FetchedResults, room: int
     ) -> int:
-        """Start the next `foreach` items, once the results that their arguments read are at hand."""
+        """Start the next `foreach` items, once the results that their arguments read are loaded."""
         fan_out = live_run.fan_outs[number]
         fan_out.queued = False
         if fan_out.context is None:

@@ -22,7 +22,7 @@ _RECENT_BATCHES: Final = 200
 _SAME_LENGTH: Final = 0.05
 """Lengths are estimated, so a smaller relative difference is ignored."""
 _USUAL_RATES: Final = (1.0, 4.0)
-"""The relative prices of input and output tokens, for a model whose own are not at hand."""
+"""The relative prices of input and output tokens, for a model whose prices are not known."""
 _OTHER_ROWS: Final = ROW_CONTENT | {SAMPLE, "limit", "id", "reading"}
 
 
