@@ -38,5 +38,9 @@ def encoded(line: Line) -> bytes:
 
 
 def read(path: Path) -> list[Line]:
-    """Every line of a file, oldest first; none when there is no file."""
-    return [json.loads(line) for line in path.read_bytes().splitlines()] if path.exists() else []
+    """Return the finished lines of a file, oldest first, or none if there is no file.
+
+    A write that crosses a page of the file appears in two steps, so a reader can see the first part of a last line.
+    """
+    *finished, _being_written = path.read_bytes().split(b"\n") if path.exists() else [b""]
+    return [json.loads(line) for line in finished]
