@@ -43,6 +43,13 @@ def words_in(client, text):
     return client.get(f"/jobs/{job}").json()["words"]
 
 
+def wait_until_released(ledger, pid):
+    until_s = time.monotonic() + LIMIT_S
+    while (owner := live_owner(ledger)) is not None and owner.pid == pid:
+        assert time.monotonic() < until_s, "the stopped worker still owns the ledger"
+        time.sleep(0.05)
+
+
 @pytest.mark.slow
 def test_a_second_worker_serves_through_the_first_and_survives_its_death(tmp_path):
     (tmp_path / "web.py").write_text(blocks(DOCS / "how-to" / "use-in-a-web-app.md")[0].text + WHO)
@@ -63,8 +70,10 @@ def test_a_second_worker_serves_through_the_first_and_survives_its_death(tmp_pat
             assert live_owner(ledger).pid != owner
         finally:
             client.close()
-        server.terminate()
-        server.wait(LIMIT_S)
+        # The worker is stopped directly. If uvicorn's health check of the killed one was under way, uvicorn itself
+        # handles no signal until that check has timed out.
+        os.kill(standby, signal.SIGTERM)
+        wait_until_released(ledger, standby)
     finally:
         with suppress(ProcessLookupError):
             os.killpg(server.pid, signal.SIGKILL)
