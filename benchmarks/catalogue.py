@@ -5,6 +5,8 @@ from typing import Final
 
 from benchmarks.comparison.systems import System
 from benchmarks.component_measures import component_measures
+from benchmarks.design_measures import design_measures
+from benchmarks.designs import DESIGNS
 from benchmarks.durable_measures import durable_measures
 from benchmarks.example_measures import example_measures
 from benchmarks.failover_measures import failover_measures
@@ -35,10 +37,12 @@ HEADLINE: Final = (
     "waiting",
 )
 """The measures shown in docs/explanation/performance.md."""
+_GROUPS: Final = {"headline": frozenset(HEADLINE), "designs": DESIGNS}
 _HOW: Final = {"as_completed": "as_completed", "wait": "batch.wait", "single": "{callers:,} callers"}
 _LOCAL_WAYS: Final = ("batched", "single", "direct")
 _RATE_LIMITS: Final = (("requests", "headers"), ("tokens", "headers"), ("tokens", "flags"), ("requests", "429s"))
 _CPU: Final = Figure("cpu_us", "CPU time per task, this process only", "µs", detail=True)
+_P99: Final = Figure("p99_ms", "submit → result, p99", "ms", detail=True)
 _SUBMIT: Final = Figure("submit_per_s", "rows accepted", "/s", detail=True)
 _SUBMIT_LATENCY: Final = Figure("submit_p50_ms", "until submit returns, p50", "ms", FDATASYNC, detail=True)
 
@@ -52,6 +56,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures = [_bare_loop(loop, slots, quick=quick) for slots in (SLOTS, 2_048) for loop in LOOPS]
     measures += [_throughput(kind, how, loop, quick=quick) for kind in HANDLERS for loop in LOOPS for how in _HOW]
     measures.append(_throughput("coroutine", "as_completed", "uvloop", quick=quick, slots=2_048))
+    measures.append(_thread_per_caller(quick=quick))
     measures += [_busy(loop, quick=quick) for loop in LOOPS]
     measures += [_metrics(how, quick=quick) for how in ("as_completed", "single")]
     measures += [_processes(how, loop, slots, quick=quick) for loop in LOOPS for how in _HOW for slots in (SLOTS, 0)]
@@ -64,6 +69,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_fan(loop, 5 if quick else 50) for loop in LOOPS]
     shapes = ((1, False), (100, False), (16, True))
     measures += [_shards(n_shards, mixed=mixed, rounds=2_000 if quick else 50_000) for n_shards, mixed in shapes]
+    measures.append(_one_at_a_time(2_000 if quick else 50_000))
     measures += [_definitions(form, n // 100 if quick else n) for form, n in (("json", 100_000), ("yaml", 10_000))]
     measures += component_measures(quick=quick)
     measures += prompt_measures(quick=quick)
@@ -72,6 +78,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += failover_measures()
     measures += durable_measures(quick=quick)
     measures += search_measures(quick=quick)
+    measures += design_measures(quick=quick)
     measures.append(_local_model(quick=quick))
     measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]
     measures += [_service(512 if quick else 40_000), _round_trip(quick=quick), _sequential(400 if quick else 4_000)]
@@ -99,7 +106,7 @@ def select(measures: Sequence[Measure], only: Sequence[str], compared: Sequence[
 
 
 def _is_selected(name: str, only: Sequence[str]) -> bool:
-    if not only or "wsaios" in only or "measures" in only or ("headline" in only and name in HEADLINE):
+    if not only or "wsaios" in only or "measures" in only or any(name in _GROUPS.get(word, ()) for word in only):
         return True
     return any(name == word or name.startswith(f"{word}.") for word in only)
 
@@ -136,6 +143,17 @@ def _throughput(handler: str, how: str, loop: str, *, quick: bool, slots: int = 
         HANDLERS[handler],
         _over_bare_loop(loop, slots=slots),
         {"handler": handler, "how": how, "loop": loop, "slots": slots, "n": 60_000 if how == "single" else 200_000},
+        quick=quick,
+    )
+
+
+def _thread_per_caller(*, quick: bool) -> Measure:
+    """Define the throughput of a pool of threads that may grow until every caller has a thread."""
+    return _end_to_end(
+        "thread.single.uvloop.1000-slots",
+        HANDLERS["thread"],
+        Baseline("32 threads", "thread.single.uvloop"),
+        {"handler": "thread", "how": "single", "loop": "uvloop", "slots": 1_000, "n": 60_000},
         quick=quick,
     )
 
@@ -199,7 +217,7 @@ def _end_to_end(
     callers = (200 if quick else 1_000) if how == "single" else 0
     label = _label(f"{what}, {_HOW[how].format(callers=callers)}", str(size["loop"]), int(size["slots"]))
     rate = Figure("per_s", label, "/s", baseline)
-    figures = (rate, _CPU) if callers else (rate, _CPU, _SUBMIT)
+    figures = (rate, _CPU, _P99) if callers else (rate, _CPU, _SUBMIT)
     small = {"n": 4_000} if quick else {}
     return Measure(name, "throughput", figures, {**size, "callers": callers, **small}, postgres=postgres)
 
@@ -270,6 +288,13 @@ def _shards(n_shards: int, *, mixed: bool, rounds: int) -> Measure:
     )
     size: dict[str, int | str] = {"shards": n_shards, "priorities": int(mixed), "depth": 10_000, "rounds": rounds}
     return Measure(f"shards.{n_shards}" + (".mixed" if mixed else ""), "shards", figures, size, durable=False)
+
+
+def _one_at_a_time(rounds: int) -> Measure:
+    label = "in-memory queue operations, depth 10,000, 1 shard, tasks taken one at a time"
+    figures = (Figure("per_s", label, "/s", Baseline("16 at a time", "shards.1")),)
+    size: dict[str, int | str] = {"shards": 1, "priorities": 0, "depth": 10_000, "rounds": rounds, "take": 1}
+    return Measure("shards.1-at-a-time", "shards", figures, size, durable=False)
 
 
 def _definitions(form: str, steps: int) -> Measure:

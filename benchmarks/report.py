@@ -37,7 +37,7 @@ def print_machine(host: Machine) -> None:
 
 def page(summaries: Sequence[Summary], host: Machine, runs: int) -> str:
     """Format the measures: a summary table for the performance page, then every figure in detail."""
-    main = [(each.figure.label, _value(each), _ratio(each)) for each in summaries if not each.figure.detail]
+    main = [(each.figure.label, format_value(each), _ratio(each)) for each in summaries if not each.figure.detail]
     parts = [
         "# WSAIOS measures\n",
         f"{conditions(host, runs, (each.disk for each in summaries))}\n",
@@ -88,7 +88,7 @@ def _details(summary: Summary) -> tuple[str, ...]:
     return (
         summary.measure,
         summary.figure.label,
-        _value(summary),
+        format_value(summary),
         f"{_number(min(summary.runs))} … {_number(max(summary.runs))}",
         _ratio(summary),
         "" if disk is None else f"{disk.p50_ms:.2f} / {disk.p99_ms:.2f} ms",
@@ -97,7 +97,8 @@ def _details(summary: Summary) -> tuple[str, ...]:
     )
 
 
-def _value(summary: Summary) -> str:
+def format_value(summary: Summary) -> str:
+    """Format a figure's median with its unit."""
     unit = summary.figure.unit
     return f"{_number(summary.median)}{'' if unit.startswith('/') else ' '}{unit}".rstrip()
 

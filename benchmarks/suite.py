@@ -17,6 +17,7 @@ import msgspec
 from benchmarks.catalogue import catalogue, select
 from benchmarks.comparison.rounds import measure as measure_peers
 from benchmarks.comparison.systems import System, chosen, systems
+from benchmarks.designs import designs_section
 from benchmarks.harness.figures import Measure, Sample, Summary, summarize
 from benchmarks.harness.machine import ROOT, Machine, machine
 from benchmarks.harness.processes import BenchmarkFailed, Job, run_in_subprocess
@@ -45,9 +46,8 @@ def main() -> int:
     options = _arguments()
     # Exit normally on SIGTERM, so that the large temporary ledgers are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    only = [word for words in options.only for word in words.split(",") if word]
-    rows = chosen(systems(quick=options.quick), only)
-    measures = select(catalogue(options.rows, quick=options.quick), only, rows)
+    rows = chosen(systems(quick=options.quick), options.only)
+    measures = select(catalogue(options.rows, quick=options.quick), options.only, rows)
     if options.list or not (measures or rows):
         print("\n".join([*(measure.name for measure in catalogue()), *(system.name for system in systems())]))
         return 0 if options.list else 2
@@ -68,6 +68,8 @@ def _run_measures(measures: list[Measure], options: argparse.Namespace) -> int:
         samples, failed = _rounds(measures, options, Path(folder), servers)
     report = Report(host, began.isoformat(), options.quick, summarize(measures, samples), samples, failed)
     text = page(report.summaries, host, options.runs)
+    if "designs" in options.only:
+        text += f"\n{designs_section(report.summaries)}"
     print(f"\n{text}")
     for name, reason in failed.items():
         print(f"{name} could not be measured: {reason}\n", file=sys.stderr)
@@ -141,7 +143,8 @@ def _arguments() -> argparse.Namespace:
         default=[],
         metavar="NAME",
         help="names or name prefixes of measures and systems; comma-separated, repeatable. Groups: peers (the "
-        "comparison), measures (everything else), headline (the measures on the performance page), wsaios (no peers)",
+        "comparison), measures (everything else), headline (the measures on the performance page), designs (the "
+        "comparisons of the four designs), wsaios (no peers)",
     )
     parser.add_argument("--quick", action="store_true", help="smoke test with small sizes; do not quote its figures")
     parser.add_argument("--runs", type=int, default=3, help="runs of every measure (3)")
@@ -149,6 +152,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--folder", help="directory for the temporary ledgers (benchmarks/results)")
     parser.add_argument("--list", action="store_true", help="list the measures and systems, then exit")
     options = parser.parse_args()
+    options.only = [word for words in options.only for word in words.split(",") if word]
     if options.runs < 1 or (options.rows is not None and options.rows < 1):
         parser.error("--runs and --rows must be 1 or more")
     return options

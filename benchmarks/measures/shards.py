@@ -20,9 +20,11 @@ _SPREAD: Final = 10
 def measure(job: Job) -> Values:
     """Enqueue and dequeue 16 tasks `rounds` times, at `depth`, over `shards` shards. `priorities` 1 mixes priorities.
 
+    `take` is the most tasks that one choice of a shard dequeues, 16 by default.
     Dequeued records are reused as new tasks, so the loop allocates none and each is newer than those in the queue.
     """
     n_shards, depth, rounds = job.number("shards"), job.number("depth"), job.number("rounds")
+    take = int(job.size.get("take", BATCH))
     executor = Executor(Ordering())
     executor.lane(LaneSpec(LANE, BATCH))
     executor.handler(HandlerSpec("noop", LANE))
@@ -37,7 +39,7 @@ def measure(job: Job) -> Values:
     used_s, begun = time.process_time(), time.perf_counter()
     for index in range(queued, queued + rounds):
         _push(executor, shards[index % n_shards], tasks, index * BATCH)
-        tasks = _take(executor, _START_US + index * BATCH)
+        tasks = _take(executor, take, _START_US + index * BATCH)
         executor.touched()
     wall_s, used_s = time.perf_counter() - begun, time.process_time() - used_s
     left = sum(window.ready(depth + BATCH) for window in executor.windows.values())
@@ -63,13 +65,13 @@ def _push(executor: Executor, shard: Shard, tasks: list[Task], first: int) -> No
         offer(task, shard)
 
 
-def _take(executor: Executor, now_us: int) -> list[Task]:
+def _take(executor: Executor, most: int, now_us: int) -> list[Task]:
     """Dequeue as the dispatch cycle does: take from the best window until another window has a better task."""
     taken: list[Task] = []
     while len(taken) < BATCH:
         window = executor.choose(LANE)
         assert window is not None
         until, _ = executor.span(LANE, window.shard.handler)
-        taken += window.run(BATCH - len(taken), until, now_us) or window.take(1, now_us)
+        taken += window.run(min(most, BATCH - len(taken)), until, now_us) or window.take(1, now_us)
         executor.touch(window)
     return taken

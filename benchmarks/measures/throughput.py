@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Final
 
 from benchmarks.harness.collector import tracing_config
-from benchmarks.harness.figures import Values
+from benchmarks.harness.figures import MS, Values, percentile
 from benchmarks.harness.loops import run
 from benchmarks.harness.machine import own_cpu_s
 from benchmarks.harness.processes import Job
-from wsaios import Context, LaneSpec, Processes, Scheduler, Task
+from wsaios import Batch, Context, LaneSpec, Processes, Scheduler, Task
 
 WARM_UP: Final = 2_000
 
@@ -57,17 +57,14 @@ async def _measured(job: Job, config: Path | None) -> Values:
         await submit_all(scheduler, WARM_UP, job)
         busy = await _busy(scheduler, job)
         used_s, begun = own_cpu_s(), time.perf_counter()
-        ended, submitted = await submit_all(scheduler, n, job)
+        ended, own_values = await submit_all(scheduler, n, job)
         wall_s = time.perf_counter() - begun
         for task in busy:
             await task.cancel()
         if ended != n:
             raise AssertionError(f"{ended} of {n} tasks succeeded")
         used_us = (own_cpu_s() - used_s) * 1e6 / n
-    values = {"per_s": [n / wall_s], "cpu_us": [used_us]}
-    if submitted:
-        values["submit_per_s"] = [n / (submitted - begun)]
-    return values
+    return {"per_s": [n / wall_s], "cpu_us": [used_us], **own_values}
 
 
 def compute(context: Context) -> int:
@@ -88,40 +85,47 @@ async def _busy(scheduler: Scheduler, job: Job) -> list[Task]:
     return tasks
 
 
-async def _as_completed(scheduler: Scheduler, n: int, _: Job) -> tuple[int, float]:
+async def _submit_batch(scheduler: Scheduler, n: int) -> tuple[Batch, Values]:
+    begun = time.perf_counter()
     batch = await scheduler.submit_many("noop", ({"i": i} for i in range(n)))
-    submitted = time.perf_counter()
+    return batch, {"submit_per_s": [n / (time.perf_counter() - begun)]}
+
+
+async def _as_completed(scheduler: Scheduler, n: int, _: Job) -> tuple[int, Values]:
+    batch, values = await _submit_batch(scheduler, n)
     seen = 0
     async for _task in scheduler.as_completed(batch):
         seen += 1
     view = await batch.status()
-    return min(seen, view.ended.get("succeeded", 0)), submitted
+    return min(seen, view.ended.get("succeeded", 0)), values
 
 
-async def _wait(scheduler: Scheduler, n: int, _: Job) -> tuple[int, float]:
-    batch = await scheduler.submit_many("noop", ({"i": i} for i in range(n)))
-    submitted = time.perf_counter()
+async def _wait(scheduler: Scheduler, n: int, _: Job) -> tuple[int, Values]:
+    batch, values = await _submit_batch(scheduler, n)
     view = await batch.wait()
-    return view.ended.get("succeeded", 0), submitted
+    return view.ended.get("succeeded", 0), values
 
 
-async def _single(scheduler: Scheduler, n: int, job: Job) -> tuple[int, float]:
+async def _single(scheduler: Scheduler, n: int, job: Job) -> tuple[int, Values]:
     """Run `callers` concurrent callers. Each awaits one task's result before it submits the next."""
     numbers = iter(range(n))
     correct = 0
+    times_s = []
 
     async def caller() -> None:
         nonlocal correct
         for number in numbers:
+            begun = time.perf_counter()
             task = await scheduler.submit("noop", {"i": number})
             result = await task.result()
+            times_s.append(time.perf_counter() - begun)
             correct += result == number
 
     await asyncio.gather(*(caller() for _ in range(job.number("callers"))))
-    return correct, 0.0
+    return correct, {"p99_ms": [percentile(times_s, 99) * MS]}
 
 
-HOW: Final[dict[str, Callable[[Scheduler, int, Job], Awaitable[tuple[int, float]]]]] = {
+HOW: Final[dict[str, Callable[[Scheduler, int, Job], Awaitable[tuple[int, Values]]]]] = {
     "as_completed": _as_completed,
     "wait": _wait,
     "single": _single,

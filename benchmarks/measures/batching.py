@@ -1,0 +1,63 @@
+"""Measure single requests to all-MiniLM-L6-v2 from concurrent callers, with or without dynamic batching."""
+
+import asyncio
+import time
+from itertools import product
+from typing import Final
+
+from benchmarks.harness.figures import MS, Values, percentile
+from benchmarks.harness.loops import run
+from benchmarks.harness.processes import Job
+from wsaios import Scheduler
+from wsaios.inference.models import resolve
+from wsaios.inference.weights import MINILM, minilm_folder
+
+_ITEMS: Final = ("card", "new laptop", "order from last week", "second replacement for the broken kettle")
+_FAULTS: Final = ("is late.", "has not arrived yet.", "was charged twice, and nobody has answered my emails about it.")
+_TEXTS: Final = tuple(f"My {item} {fault}" for item, fault in product(_ITEMS, _FAULTS))
+
+
+def measure(job: Job) -> Values:
+    """Time `n` requests of one sentence each from `callers` callers, in calls of at most `batch_size` rows.
+
+    A partial batch waits for more rows for the default 10 ms. Excludes loading.
+    """
+    minilm_folder(pull=True)
+    return run(_measured(job), "uvloop")
+
+
+async def _measured(job: Job) -> Values:
+    model, n, callers = resolve(MINILM), job.number("n"), job.number("callers")
+    vectors = model.function([{"text": text} for text in _TEXTS])
+    sizes: list[int] = []
+
+    def embed(rows: list[dict[str, object]]) -> list[list[float]]:
+        sizes.append(len(rows))
+        return model.function(rows)
+
+    async with Scheduler(job.ledger()) as scheduler:
+        scheduler.add_handler("embed", embed, lane=model.lane, batch_size=job.number("batch_size"))
+        await _latencies_ms(scheduler, vectors, callers, callers)
+        sizes.clear()
+        begun = time.perf_counter()
+        times_ms = await _latencies_ms(scheduler, vectors, callers, n)
+        wall_s = time.perf_counter() - begun
+    return {"per_s": [n / wall_s], "p50_ms": [percentile(times_ms, 50)], "rows": [n / len(sizes)]}
+
+
+async def _latencies_ms(scheduler: Scheduler, vectors: list[list[float]], callers: int, n: int) -> list[float]:
+    """Return each request's time from submit to result. A caller has one request in flight at a time."""
+    numbers = (number % len(_TEXTS) for number in range(n))
+    times_ms = []
+
+    async def caller() -> None:
+        for number in numbers:
+            begun = time.perf_counter()
+            task = await scheduler.submit("embed", {"text": _TEXTS[number]})
+            vector = await task.result()
+            times_ms.append((time.perf_counter() - begun) * MS)
+            if vector != vectors[number]:
+                raise AssertionError(f"the vector of {_TEXTS[number]!r} differs from that of a direct call")
+
+    await asyncio.gather(*(caller() for _ in range(callers)))
+    return times_ms
