@@ -139,7 +139,7 @@ class Stop(msgspec.Struct, frozen=True):
 
 _REASONS: Final = {
     "outage": "the provider was down for longer than the outage timeout",
-    "account": "the provider rejects every call; check the key, the credit and the model",
+    "account": "every call fails because of a setting or the account",
     "refused": "the provider refused all of the first rows for the same reason",
     "unusable": "all of the first rows were paid for, and none gave a usable answer",
     "attachment": "the provider refuses these attachments",

@@ -1,5 +1,6 @@
 """A wrong setting stops a run instead of failing its rows, and the error names the setting."""
 
+import re
 import ssl
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -11,6 +12,7 @@ from tests.acceptance.model_service import Reply, error, model_service
 from tests.integration.models.backend import ask, refusing_url
 from tests.servers.certificates import server_context
 from wsaios.engines.provider.classify import cause_of
+from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.ports.engine import Cause
 from wsaios.system.windows import trust as windows_trust
 
@@ -80,6 +82,47 @@ async def test_a_proxy_that_is_down_is_named_and_waited_for(service, monkeypatch
     assert "through the proxy in HTTP_PROXY: Connection refused; check the proxy" in str(failure)
 
 
+@pytest.mark.parametrize("status", [200, 302, 403])
+async def test_a_page_of_a_proxy_stops_the_run_and_blames_no_other_setting(proxy, service, monkeypatch, status):
+    proxy.status = status
+    monkeypatch.setenv("HTTP_PROXY", f"http://127.0.0.1:{proxy.server_port}")
+    message = await stopping_message(base_url=service.url)
+    assert message.endswith("; check the proxy, or add 127.0.0.1 to NO_PROXY")
+    assert not re.search("key|model|<", str(Stop("account", message)))
+
+
+@pytest.mark.parametrize(
+    "entries, is_exempt",
+    [("localhost, 127.0.0.0/8", True), ("::1/128,127.0.*", True), ("a,*", True), ("10.0.0.0/8,*.test,::1,", False)],
+)
+async def test_no_proxy_takes_networks_and_wildcards(service, spare, monkeypatch, entries, is_exempt):
+    monkeypatch.setenv("HTTP_PROXY", f"http://127.0.0.1:{spare.server_port}")
+    monkeypatch.setenv("NO_PROXY", entries)
+    await ask(base_url=service.url)
+    assert (bool(service.requests), bool(spare.requests)) == (is_exempt, not is_exempt)
+
+
+async def test_the_advised_variable_is_the_one_that_takes_effect(proxy, service, monkeypatch):
+    proxy.status = 403
+    monkeypatch.setenv("HTTP_PROXY", f"http://127.0.0.1:{proxy.server_port}")
+    monkeypatch.setenv("no_proxy", "localhost")
+    *_, host, _, variable = (await stopping_message(base_url=service.url)).split()
+    monkeypatch.setenv(variable, host)
+    assert (await ask(base_url=service.url)).value == "TEA"
+
+
+async def test_https_for_a_server_or_a_proxy_without_tls_is_corrected(service, spare, monkeypatch):
+    url = service.url.replace("http", "https")
+    assert (await stopping_message(base_url=url)).endswith("try http:// instead of https:// in the base URL")
+    monkeypatch.setenv("HTTPS_PROXY", f"https://127.0.0.1:{spare.server_port}")
+    assert (await stopping_message(base_url=url)).endswith("try http:// instead of https:// in HTTPS_PROXY")
+
+
+async def test_a_base_url_that_redirects_stops_the_run(service):
+    service.script = lambda _: Reply(308, headers={"location": "/api/v1/chat/completions"})
+    assert (await stopping_message(base_url=service.url)).endswith("correct the base URL")
+
+
 @pytest.mark.parametrize(
     "reply",
     [
@@ -100,7 +143,14 @@ async def test_a_base_url_without_v1_is_corrected(service, monkeypatch, reply):
         error(404, "The model `small` does not exist."),
         error(400, "Model Not Exist"),
         error(400, "small is not a valid model ID"),
-        error(400, "Invalid model: small"),
+        error(400, "The supported API model names are deepseek-flash, deepseek-v4-pro, but you passed small."),
+        error(400, "invalid model ID"),
+        error(404, "No endpoints found for small."),
+        error(400, "Invalid model 'small'. Permitted models can be found in the documentation."),
+        error(401, "key not allowed to access model. Tried to access small"),
+        Reply(400, {"object": "error", "message": "Invalid model: small", "type": "invalid_model", "code": "1500"}),
+        Reply(400, {"error": "/chat/completions: Invalid model name passed in model=small."}),
+        Reply(400, {"error": "No models loaded. Please load a model in the developer page."}),
     ],
 )
 async def test_a_wrong_model_is_named_and_the_url_is_not_blamed(service, reply):

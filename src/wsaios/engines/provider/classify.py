@@ -40,11 +40,11 @@ _BY_STATUS: Final = {
     **dict.fromkeys(range(520, 525), Cause.OUTAGE),  # Cloudflare cannot reach the provider
     529: Cause.RATE_LIMIT,
 }
-_BY_MODEL_STATUS: Final = {404: Cause.ACCOUNT, 405: Cause.ACCOUNT, 500: Cause.OUTAGE}
+_BY_MODEL_STATUS: Final = {**dict.fromkeys((301, 302, 303, 307, 308, 404, 405), Cause.ACCOUNT), 500: Cause.OUTAGE}
 _MODEL_CLIENTS: Final = ("wsaios.inference.", "openai", "anthropic")
-"""These call one URL for all rows, so a 404 means a wrong base URL, and a 500 a failing provider.
+"""These call one URL for all rows, so a redirect or a 404 means a wrong base URL, and a 500 a failing provider.
 
-With another client, either may concern one row.
+With another client, each may concern one row.
 """
 _BY_AWS_CODE: Final = {
     "accessdeniedexception": Cause.ACCOUNT,
@@ -63,11 +63,15 @@ _BAD_INPUT: Final = _any_of(
     r"input (\(\d+ tokens\) )?is too large to process",  # llama.cpp, with status 500
 )
 _UNKNOWN_MODEL: Final = _any_of(
-    r"model_not_found",  # OpenAI
+    r"model_not_found|invalid model ID",  # OpenAI
     r"""code['"]: ?['"]?1211\b""",  # GLM
     r"model identifier is invalid",  # Bedrock
     r"DeploymentNotFound",  # Azure
-    r"Model Not Exist|is not a valid model ID|Invalid model(:| name)",  # DeepSeek, OpenRouter, Mistral, LiteLLM
+    r"Model Not Exist|supported API model names are",  # DeepSeek
+    r"is not a valid model ID|No endpoints found for",  # OpenRouter
+    r"Invalid model(:| ')",  # Mistral, Perplexity
+    r"Invalid model name|not allowed to access model",  # LiteLLM
+    r"No models loaded",  # LM Studio
     r"""\bmodels?[ /]\S+ (does not exist|(is )?not found)|not_found_error.{0,20}['"]model: """,
 )
 _BY_TEXT: Final = (

@@ -6,15 +6,17 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from wsaios.engines.provider.classify import blames_model
-from wsaios.inference.openai.server import Server
+from wsaios.inference.openai.server import Server, bypass_advice
 
 _WRONG_URL: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
-_WRONG_KEY: Final = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 _VERSION: Final = re.compile(r"/v\d|/openai/deployments/")
 
 
 def advice_for(server: Server, status: int, body: object) -> str:
     """Return a text to append to the message of an error response, which is empty if no setting is suspect."""
+    # Without TLS, a proxy can answer in the server's place. It does so with a page, not with JSON.
+    may_be_proxy = bool(server.proxy) and server.tls is None and not isinstance(body, dict)
+    wants_key = status == HTTPStatus.UNAUTHORIZED or (status == HTTPStatus.FORBIDDEN and not may_be_proxy)
     advice = []
     if blames_model(str(body)):
         advice.append(f"check the model's name, {server.model!r}")
@@ -22,23 +24,27 @@ def advice_for(server: Server, status: int, body: object) -> str:
         advice.append(f"{server.url_setting} usually ends in /v1, so try {server.label}/v1")
     elif status in _WRONG_URL:
         advice.append(f"check the model's name, {server.model!r}, and {server.url_setting}")
-    elif status in _WRONG_KEY and server.lacks_key:
+    elif wants_key and server.lacks_key:
         advice.append(f"there is no API key; set {server.key_setting}")
     elif status == HTTPStatus.UNAUTHORIZED and server.key_setting:
         advice.append(f"check the key in {server.key_setting}")
-    # Without TLS, a proxy can answer in the server's place. It does so with a page, not with JSON.
-    may_be_proxy = server.tls is None and not isinstance(body, dict)
-    if server.proxy and (may_be_proxy or status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED):
+    if may_be_proxy or (server.proxy and status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED):
         advice.append(proxy_advice(server, status))
     return "".join(f"; {each}" for each in advice)
 
 
 def proxy_advice(server: Server, status: int = 0) -> str:
     """Return what to do about a proxy that answers with `status`, or does not answer."""
-    bypass = f"add {urlsplit(server.base_url).hostname} to NO_PROXY"
+    bypass = bypass_advice(server.base_url)
     if status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
         return f"give the proxy's user and password there, as in http://USER:PASSWORD@HOST:PORT, or {bypass}"
     return f"check the proxy, or {bypass}"
+
+
+def scheme_advice(server: Server) -> str:
+    """Return what to do if the server or the proxy answers without TLS."""
+    setting = server.proxy_setting if (server.proxy or "").startswith("https:") else server.url_setting
+    return f"it does not use TLS, so try http:// instead of https:// in {setting}"
 
 
 def lacks_version(server: Server) -> bool:

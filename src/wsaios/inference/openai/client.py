@@ -4,6 +4,7 @@ This uses aiohttp because httpx's connection pool spends most of its time on boo
 """
 
 import asyncio
+import re
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Mapping
 from http import HTTPStatus
@@ -14,7 +15,7 @@ import msgspec
 
 from wsaios.engines.request_body import http_body
 from wsaios.inference.backend import OnAllowance
-from wsaios.inference.openai.advice import proxy_advice
+from wsaios.inference.openai.advice import proxy_advice, scheme_advice
 from wsaios.inference.openai.allowance import allowance_of
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.errors import (
@@ -38,6 +39,8 @@ _TIMEOUTS_WITHOUT_EVENT: Final = 5
 """Keep-alive comments show that a stream's server is up, but must not hold a call for ever."""
 _PROXY_REFUSALS: Final = (401, 403, 405, 407)
 """With another status, a proxy may only be saying that the server is down."""
+_NOT_TLS: Final = re.compile("wrong version number|record layer failure")
+"""What the versions of OpenSSL make of an answer in plain HTTP."""
 _HEADERS: Final = {"content-type": "application/json", "user-agent": f"wsaios/{__version__}"}
 
 
@@ -162,6 +165,8 @@ class HttpClient:
             case aiohttp.ClientConnectorCertificateError():
                 reason = f"{error.certificate_error}; to trust a private certificate authority, set SSL_CERT_FILE"
                 is_permanent = True
+            case aiohttp.ClientConnectorSSLError(os_error=cause) if _NOT_TLS.search(str(cause)):
+                reason, is_permanent = scheme_advice(server), True
             case aiohttp.ClientConnectorError(os_error=cause):
                 has_reason = isinstance(cause, ConnectionError) and cause.errno
                 reason = sockets.why_not_connected(cause) if has_reason else cause

@@ -7,7 +7,7 @@ from typing import Any, Final
 import aiohttp
 import msgspec
 
-from wsaios.inference.openai.advice import advice_for, lacks_version
+from wsaios.inference.openai.advice import advice_for, lacks_version, proxy_advice
 from wsaios.inference.openai.answers import piece_of
 from wsaios.inference.openai.errors import (
     ApiError,
@@ -21,6 +21,7 @@ _MESSAGE_CHARS: Final = 1000
 NOT_SUCCESSFUL: Final = 300
 _NO_SUCH_PATH: Final = re.compile(rb'\s*(<!doctype html|<html|\{\s*"error":\s*"Unexpected endpoint)', re.IGNORECASE)
 """What a gateway with a web page, or LM Studio, answers with status 200 for a path that it does not have."""
+_TITLE: Final = re.compile(r"<title>([^<]+)</title>", re.IGNORECASE)
 _IS_BUSY: Final = re.compile("rate_limit|overloaded|unavailable")
 _STATUS_BY_TYPE: Final = {
     "invalid_request_error": 400,
@@ -36,9 +37,10 @@ def document_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -
     """Return the JSON object in `data`. Raises `ApiError`, `ConnectionDropped` or `UnusableAnswer`."""
     if response.status >= NOT_SUCCESSFUL:
         raise _api_error(server, response, _decode(data))
-    if _NO_SUCH_PATH.match(data) and lacks_version(server):
+    if _NO_SUCH_PATH.match(data) and (lacks_version(server) or server.proxy):
         status = HTTPStatus.NOT_FOUND.value
-        message = f"{server.route} has no API at this address{advice_for(server, status, '')}"
+        advice = advice_for(server, status, "") if lacks_version(server) else f"; {proxy_advice(server)}"
+        message = f"{server.route} has no API at this address{advice}"
         raise ApiError(message, status, {}, {"message": message})
     document = _decode(data)
     if not data.strip():
@@ -96,6 +98,8 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, document: objec
         message = msgspec.json.encode(body).decode()
     elif isinstance(body, dict) and (code := body.get("code") or body.get("type")) and code != response.status:
         message = f"{message} ({code})"
+    elif isinstance(body, str) and (title := _TITLE.search(body)):
+        message = title[1]
     if "location" in headers:
         headers["location"] = server.key.redact_error(headers["location"].partition("?")[0])
         message = f"it redirects to {headers['location']}; correct the base URL"

@@ -3,10 +3,13 @@
 import os
 import re
 import ssl
+from contextlib import suppress
+from fnmatch import fnmatch
 from functools import partial
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Final
-from urllib.parse import quote, urlsplit
+from urllib.parse import SplitResult, quote, urlsplit
 
 import msgspec
 
@@ -109,7 +112,7 @@ def server_of(
         raise ModelUnavailable(name, str(error)) from None
     key = _credentials(name, endpoint, provider, key_function, own_host=url.hostname == provider.host)
     tls = _tls(name) if url.scheme == "https" else None
-    proxy = _proxy(name, url.scheme, url.netloc)
+    proxy = _proxy(name, url)
     key_variable = endpoint.api_key_env or provider.key_variable
     reads_variable = bool(endpoint.api_key_env) or not (endpoint.api_key_file or key_function)
     url_is_variable = os.environ.get(provider.url_variable) == endpoint.base_url
@@ -155,16 +158,16 @@ def _credentials(
     return ApiKey(*credentials(key))
 
 
-def _proxy(name: str, scheme: str, host: str) -> str | None:
+def _proxy(name: str, url: SplitResult) -> str | None:
     # aiohttp's `trust_env` would repeat this lookup in a thread for every request, and would also read ~/.netrc.
     from urllib.request import getproxies, proxy_bypass  # noqa: PLC0415  # slow to import
 
     proxies = getproxies()
-    proxy = proxies.get(scheme) or proxies.get("all")
-    if not proxy or proxy_bypass(host):
+    proxy = proxies.get(url.scheme) or proxies.get("all")
+    if not proxy or proxy_bypass(url.netloc) or _matches_range(url.hostname or "", proxies.get("no", "")):
         return None
     # Windows and macOS exempt this machine from the proxy of their settings, but Python does not.
-    if _THIS_MACHINE.fullmatch(host) and proxy not in os.environ.values():
+    if _THIS_MACHINE.fullmatch(url.netloc) and proxy not in os.environ.values():
         return None
     proxy = proxy if "://" in proxy else f"http://{proxy}"
     try:
@@ -173,9 +176,24 @@ def _proxy(name: str, scheme: str, host: str) -> str | None:
     except ValueError:
         valid = False
     if not valid:
-        setting = _proxy_setting(scheme)
-        raise ModelUnavailable(name, f"{setting} must be an http or https URL; change it, or add {host} to NO_PROXY")
+        advice = f"change it, or {bypass_advice(url.geturl())}"
+        raise ModelUnavailable(name, f"{_proxy_setting(url.scheme)} must be an http or https URL; {advice}")
     return proxy
+
+
+def _matches_range(host: str, no_proxy: str) -> bool:
+    """Return whether the host matches an entry such as ``10.0.0.0/8`` or ``*.example.com``, which Python ignores."""
+    for entry in no_proxy.lower().replace(",", " ").split():
+        with suppress(ValueError):
+            if fnmatch(host, entry) or ip_address(host) in ip_network(entry, strict=False):
+                return True
+    return False
+
+
+def bypass_advice(base_url: str) -> str:
+    """Return how to reach a server without the proxy. Python ignores NO_PROXY if there is a no_proxy."""
+    variable = "no_proxy" if "no_proxy" in set(os.environ) else "NO_PROXY"
+    return f"add {urlsplit(base_url).hostname} to {variable}"
 
 
 def _proxy_setting(scheme: str) -> str:

@@ -340,7 +340,7 @@ export const CHINESE = {
   "The provider is down. The rows are held for up to {0}, and go on when it answers.": "服务商不可用。各行最多等待 {0}，恢复后自动继续。",
   "The provider refused all of the first rows for the same reason.": "服务商以相同原因拒绝了最初的所有行。",
   "The provider refuses these attachments.": "服务商拒绝了这些附件。",
-  "The provider rejects every call. Check the key, the credit and the model.": "服务商拒绝了所有调用。请检查密钥、余额和模型。",
+  "Every call fails because of a setting or the account.": "设置或账户有问题，所有调用均失败。",
   "The provider reports no usage, so the cap cannot be applied.": "服务商未报告用量，因此无法执行上限。",
   "The provider was down for too long.": "服务商中断时间过长。",
   "The provider's batch API cannot be used.": "无法使用服务商的批量 API。",

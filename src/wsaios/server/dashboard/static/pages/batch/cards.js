@@ -17,7 +17,7 @@ const stopReasons = () => ({
   cap_above: t("The work that started it has reached its cap."),
   uncounted: t("The provider reports no usage, so the cap cannot be applied."),
   outage: t("The provider was down for too long."),
-  account: t("The provider rejects every call. Check the key, the credit and the model."),
+  account: t("Every call fails because of a setting or the account."),
   refused: t("The provider refused all of the first rows for the same reason."),
   attachment: t("The provider refuses these attachments."),
   unusable: t("None of the first rows gave a usable answer."),
