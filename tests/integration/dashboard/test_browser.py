@@ -373,6 +373,7 @@ def test_a_workbook_goes_through_graded_trials_to_a_download(page, key, provider
     page.get_by_label(t("File"), exact=True).set_input_files(tmp_path / "orders.xlsx")
     expect(page.locator("#first-rows th")).to_have_text(["report"])
     expect(page.locator("#first-rows .file-note")).to_contain_text("Orders")
+    expect(page.locator("#first-rows .file-note")).to_contain_text(f"“{t('File options')} \u203a {t('Sheet')}”")
     page.get_by_label(t("Sheet")).select_option("Orders")
     expect(page.locator("#first-rows th")).to_have_text(["review", "parity"])
     page.get_by_label(t("Prompt template")).fill("Classify: {review}")

@@ -24,6 +24,7 @@ import {
   tiles,
 } from "../lib/widgets.js";
 import { cascadeCard, errorsCard, GROUPED_ERRORS, providerCard, statusCard, templateCard } from "./batch/cards.js";
+import { inFormWords } from "./batch/file.js";
 import { gradeCards, readGrades } from "./batch/grades.js";
 import { rowReader, rowTable } from "./batch/rows.js";
 
@@ -138,7 +139,7 @@ function summaryCard(batch) {
       [t("Maximum cost"), max_cost && money(max_cost, currencyOf(batch.handler))],
       [t("Token budget"), token_budget && number(token_budget)],
     ),
-    Array.isArray(batch.meta.notes) && batch.meta.notes.map((each) => note(text(each))),
+    Array.isArray(batch.meta.notes) && batch.meta.notes.map((each) => note(inFormWords(text(each)))),
   );
 }
 

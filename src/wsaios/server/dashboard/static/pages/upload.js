@@ -8,7 +8,7 @@ import { currencyOf } from "../lib/usage.js";
 import { busy, card, empty, heading, note } from "../lib/widgets.js";
 import { capsIn, costLabel } from "./batch/caps.js";
 import { currentDraft, restoreFields, saveFields } from "./batch/draft.js";
-import { FILE_OPTIONS, filePreview, resetFileOptions, revealFileOptions } from "./batch/file.js";
+import { FILE_OPTIONS, filePreview, inFormWords, resetFileOptions, revealFileOptions } from "./batch/file.js";
 import { fullRunOf, steps, uploadOf } from "./batch/form.js";
 import { sampleSize, trialBoard } from "./batch/trial.js";
 import { offerWays, showEstimate, wayOptions } from "./batch/ways.js";
@@ -44,7 +44,7 @@ async function postUpload(form, path, body) {
     return await post(path, body);
   } catch (error) {
     revealFileOptions(form, error);
-    if (error.code !== "no_prompt") throw error;
+    if (error.code !== "no_prompt") throw Object.assign(error, { message: inFormWords(error.message) });
     throw Object.assign(new Error(t("The file has no column “prompt”, so write a prompt template.")), { isHint: true });
   }
 }

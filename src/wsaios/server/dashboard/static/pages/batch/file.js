@@ -8,6 +8,7 @@ import { table } from "../../lib/widgets.js";
 
 export const FILE_OPTIONS = ["sheet", "header_line", "encoding", "delimiter", "quoting", "skip"];
 const ENCODINGS = ["utf-8", "utf-16", "cp1252", "gb18030", "shift_jis"];
+const NAMED_OPTION = new RegExp(`\\b(${FILE_OPTIONS.join("|")})=(…|[\\w-]+(?:,\\w+)?)`, "g");
 
 const choices = (...entries) => entries.map(([value, label]) => h("option", { value }, label));
 const detected = () => ["", t("Detect")];
@@ -49,6 +50,16 @@ export const fileOptions = () =>
     h("datalist", { id: "encodings" }, choices(...ENCODINGS.map((name) => [name]))),
     h("datalist", { id: "delimiters" }, choices([","], [";"], ["tab"], ["|"])),
   );
+
+/** Return a message of the server with the form's labels in place of options such as `skip=headers`. */
+export function inFormWords(message) {
+  const options = fileOptions();
+  return message.replace(NAMED_OPTION, (_, name, value) => {
+    const label = options.querySelector(`label[for=field-${name}]`).textContent;
+    const choice = options.querySelector(`[name=${name}] option[value="${value}"]`)?.textContent ?? value;
+    return `“${t("File options")} › ${label}${value === "…" ? "" : `: ${choice}`}”`;
+  });
+}
 
 /** Return a request's body with the chosen file, and with the options by which it is read. */
 export function fileBody(form) {
@@ -98,9 +109,9 @@ function showPreview(form, preview, error) {
     table(
       rows,
       columns.map((name, index) => [name, (row) => shortened(row[index], 60)]),
-      error && h("p", { class: "error" }, error.message),
+      error && h("p", { class: "error" }, inFormWords(error.message)),
     ),
-    notes.map((words) => h("p", { class: "file-note" }, words)),
+    notes.map((words) => h("p", { class: "file-note" }, inFormWords(words))),
   );
   update(form.querySelector("#columns"), choices(...columns.map((name) => [name])));
   update(
