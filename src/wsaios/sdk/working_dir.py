@@ -10,7 +10,7 @@ from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.task import LaneSpec, Processes
 from wsaios.ledger.location import is_service, locate
-from wsaios.system import features
+from wsaios.system import features, shell
 
 
 def ledger_from(folder: Path, given: str | None) -> str:
@@ -26,6 +26,13 @@ def ledger_from(folder: Path, given: str | None) -> str:
     if location.path is None or location.path == Path(os.path.realpath(folder / location.name)):
         return url
     return str(folder / location.name)
+
+
+def ledger_flag(url: str | None) -> str:
+    """Return what a suggested command needs at its end to use this ledger, which is nothing for the default one."""
+    if not url or url == ledger_url(None):
+        return ""
+    return f" --ledger {shell.quote(url if is_service(url) else locate(url).name)}"
 
 
 def lanes_from(folder: Path) -> tuple[LaneSpec, ...]:

@@ -1,5 +1,7 @@
 """What a newcomer types first."""
 
+import shlex
+
 import pytest
 from typer.testing import CliRunner
 
@@ -58,3 +60,11 @@ def test_the_service_says_how_to_add_a_chat_model_until_it_has_one(tmp_path):
     with Served(tmp_path) as server:
         assert "chat" in model_names(server)
     assert "no chat model" not in server.output
+
+
+@pytest.mark.slow
+def test_the_export_that_a_stopped_run_suggests_names_its_ledger(tmp_path):
+    capped = wsaios(*RUN, "-o", "out.csv", "--token-budget", "1", "--ledger", "my work.db")
+    export = capped.stdout.partition("to write the results so far: wsaios ")[2]
+    assert wsaios(*shlex.split(export.replace("FILE", "part.csv"))).exit_code == 0
+    assert "TEA" in (tmp_path / "part.csv").read_text()

@@ -39,7 +39,7 @@ from wsaios.sdk.open_host import open_host
 from wsaios.sdk.progress.displays import progress_for
 from wsaios.sdk.progress.eta import speed
 from wsaios.sdk.trial.report import trial_lines
-from wsaios.sdk.working_dir import ledger_from
+from wsaios.sdk.working_dir import ledger_flag, ledger_from
 from wsaios.system import signals
 from wsaios.tables.files.opening import label_of
 from wsaios.tables.formats.mapping import ColumnMapping
@@ -215,7 +215,8 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         elif reason == WAITING and request.finish_within_s is not None:
             yield "--finish-within can send the rest online only while the command runs"
         elif reason == "cap" and summary.succeeded:
-            yield f"to write the results so far: wsaios batch export {summary.id} --out FILE"
+            export = f"wsaios batch export {summary.id} --out FILE{ledger_flag(summary.ledger)}"
+            yield f"to write the results so far: {export}"
         return
     yield f"{name}: {amount(summary.rows, 'row')}, {parts}"
     yield from _error_lines(summary)

@@ -55,6 +55,7 @@ def rollout(
         from wsaios.sdk.identifiers import user
         from wsaios.sdk.remote.owner_lookup import live_owner
         from wsaios.sdk.workflows import read_plan
+        from wsaios.sdk.working_dir import ledger_flag
 
         plan = read_plan(file)
         now = client.rollout(
@@ -78,7 +79,7 @@ def rollout(
                 time.sleep(_POLL_S)
                 now = client.rollout_status(now.name) or now
         except KeyboardInterrupt:
-            hint = printable(f"wsaios workflow rollout-status {shell.quote(now.name)}")
+            hint = printable(f"wsaios workflow rollout-status {shell.quote(now.name)}{ledger_flag(ledger)}")
             print_stderr(f"\nstopped watching; the rollout continues: {hint}")
             raise typer.Exit(INTERRUPTED) from None
         _show(now, as_json=as_json)

@@ -12,6 +12,7 @@ from wsaios.kernel.ports.filters import TaskFilter
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, HandlerSpec
 from wsaios.kernel.views import format_rate
+from wsaios.sdk.working_dir import ledger_flag
 from wsaios.system import shell
 
 _MAX_LISTED: Final = 10
@@ -28,18 +29,18 @@ async def refuse_paused(wiring: Wiring, url: str, specs: Sequence[HandlerSpec], 
     targets[f"batch:{batch.id}"] = name
     for key in targets.keys() & (core.table.paused if core is not None else set()):
         call = f"Client({url!r}).resume({targets[key]!r})"
-        command = f"wsaios batch resume {name}" if targets[key] == name else call
+        command = f"wsaios batch resume {name}{ledger_flag(url)}" if targets[key] == name else call
         raise NotPossible(
             "run", name, "paused", f"resume it first with `{command}`, or use another " + option("ledger")
         )
     rows = await _rows(wiring, batch, (State.PAUSED,), _MAX_LISTED)
     if rows:
         more = "; if more are paused, the next run names them" if len(rows) == _MAX_LISTED else ""
-        hint = f"resume them first with `wsaios task resume {' '.join(rows)}`{more}"
+        hint = f"resume them first with `wsaios task resume {' '.join(rows)}{ledger_flag(url)}`{more}"
         raise NotPossible("run", name, "blocked by paused rows", hint)
 
 
-async def describe_limits(wiring: Wiring, specs: Sequence[HandlerSpec], batch: Batch) -> list[str]:
+async def describe_limits(wiring: Wiring, url: str, specs: Sequence[HandlerSpec], batch: Batch) -> list[str]:
     """Describe the stored limits that apply to the rows, and the options of this run that they override."""
     known = {view.limit.on: view.limit for view in await wiring.service.settings.limit(())}
     own = {f"handler:{spec.name}": spec.limit for spec in specs if spec.limit is not None}
@@ -51,7 +52,7 @@ async def describe_limits(wiring: Wiring, specs: Sequence[HandlerSpec], batch: B
         if limit is not None and (bounds := ", ".join(_bounds(limit, declared))):
             options = joined(" and ", _overridden(limit, declared))
             overrides = "; this overrides " + options if options else ""
-            command = f"wsaios limit remove {shell.quote(limit.on)}"
+            command = f"wsaios limit remove {shell.quote(limit.on)}{ledger_flag(url)}"
             notes.append(f"this ledger limits {on} to {bounds}" + overrides + f" (`{command}` removes it)")
     return notes
 

@@ -74,7 +74,7 @@ class JoinedRuns:
         specs = [self._plan.registry.specs[name] for name in self._handlers[run]]
         if not request.continues:
             await refuse_paused(wiring, self._url, specs, batch)
-        notes = await describe_limits(wiring, specs, batch)
+        notes = await describe_limits(wiring, self._url, specs, batch)
         self.has_run_others = True
         self.follow(run, batch.id)
         return notes

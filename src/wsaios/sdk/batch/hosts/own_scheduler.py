@@ -132,7 +132,7 @@ class OwnScheduler(Host):
         """
         await refuse_paused(self.wiring, self.url, self._plan.specs, batch)
         await self.continue_batch(batch)
-        for note in await describe_limits(self.wiring, self._plan.specs, batch):
+        for note in await describe_limits(self.wiring, self.url, self._plan.specs, batch):
             listener.note(note)
 
     async def continue_batch(self, batch: Batch) -> None:

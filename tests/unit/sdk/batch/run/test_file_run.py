@@ -55,7 +55,7 @@ async def test_stored_limits_are_reported_with_the_options_that_they_override(be
     assert (await bench.run(bench.plan(rate="100/s", running=5), listener)).succeeded == 3
     first, second = listener.notes
     assert "limits handler:rows_of_test:shout to 500 requests in 60 min; this overrides rate (" in first
-    assert "limits tenant:default to 7 tasks at a time (`wsaios limit remove 'tenant:*'`" in second
+    assert "limits tenant:default to 7 tasks at a time (`wsaios limit remove 'tenant:*' --ledger " in second
 
 
 @pytest.fixture
@@ -82,7 +82,7 @@ async def test_a_batch_with_a_paused_row_says_how_to_resume_it(bench: Bench) -> 
     async with AsyncClient(bench.ledger) as client:
         row = (await client.tasks(["ready"]))[-1].id
         await client.pause(row)
-        with pytest.raises(NotPossible, match=f"wsaios task resume {row}`"):
+        with pytest.raises(NotPossible, match=f"wsaios task resume {row} --ledger .*work.db"):
             await bench.run(bench.plan())
         await client.resume(row)
     assert (await bench.run(bench.plan())).succeeded == 3
