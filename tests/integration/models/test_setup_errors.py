@@ -50,7 +50,7 @@ async def test_a_missing_key_names_its_variable(service, monkeypatch, backend, s
     monkeypatch.delenv(variable, raising=False)
     service.script = lambda _: error(status, "No.")
     message = await stopping_message(base_url=service.url, backend=backend)
-    assert message.endswith(f"there is no API key; set the environment variable {variable}")
+    assert message.endswith(f": No; there is no API key; set the environment variable {variable}")
 
 
 async def test_a_wrong_key_names_where_it_came_from(service, monkeypatch, tmp_path):

@@ -132,7 +132,7 @@ class HttpAction:
         except (httpcore.NetworkError, httpcore.ProtocolError, httpx.HTTPError, httpx.InvalidURL) as error:
             reason = str(error) or type(error).__name__
             if blames_certificate(error):
-                reason += "; to trust a private certificate authority, set SSL_CERT_FILE"
+                reason += "; to trust a private certificate authority, set SSL_CERT_FILE to its .pem file"
             raise Unreachable(shown(target), reason) from error
 
     async def aclose(self) -> None:

@@ -163,7 +163,8 @@ class HttpClient:
                 reason = f"the proxy answered {error.status}; {proxy_advice(server, error.status)}"
                 is_permanent = error.status in _PROXY_REFUSALS
             case aiohttp.ClientConnectorCertificateError():
-                reason = f"{error.certificate_error}; to trust a private certificate authority, set SSL_CERT_FILE"
+                advice = "to trust a private certificate authority, set SSL_CERT_FILE to its .pem file"
+                reason = f"{error.certificate_error}; {advice}"
                 is_permanent = True
             case aiohttp.ClientConnectorSSLError(os_error=cause) if _NOT_TLS.search(str(cause)):
                 reason, is_permanent = scheme_advice(server), True

@@ -106,7 +106,9 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, document: objec
     status = response.status if response.status >= NOT_SUCCESSFUL else "with an error"
     text = f"{server.route} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
     status_code = response.status if response.status >= NOT_SUCCESSFUL else _status_of(body, response.status)
-    return with_way_round(ApiError(text + advice_for(server, status_code, body), status_code, headers, body))
+    if advice := advice_for(server, status_code, body):
+        text = text.removesuffix(".") + advice
+    return with_way_round(ApiError(text, status_code, headers, body))
 
 
 def _decode(data: bytes) -> Any:

@@ -136,7 +136,7 @@ class Connection:
 
     def _failure(self, error: Exception) -> Exception:
         if isinstance(error, aiohttp.ClientConnectorCertificateError):
-            advice = "to trust a private certificate authority, set SSL_CERT_FILE"
+            advice = "to trust a private certificate authority, set SSL_CERT_FILE to its .pem file"
             return LedgerUnavailable(self.name, f"{error.certificate_error}; {advice}")
         if isinstance(error, aiohttp.ClientSSLError):
             return LedgerUnavailable(self.name, f"TLS failed: {error.os_error}")
