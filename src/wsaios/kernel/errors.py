@@ -243,8 +243,8 @@ class UnknownLane(CallerError, LookupError):
 class UnknownModel(CallerError, LookupError):
     """No model has this name."""
 
-    def __init__(self, name: str, known: list[str]) -> None:
-        super().__init__(f"no model {name!r}; known models: {', '.join(sorted(known))}")
+    def __init__(self, name: str, known: list[str], advice: str = "") -> None:
+        super().__init__(f"no model {name!r}; known models: {', '.join(sorted(known))}{advice and '; '}{advice}")
         self.name = name
         self.known = known
 

@@ -43,6 +43,13 @@ def test_anything_else_needs_a_results_file(service, options):
     assert (done.exit_code, "results file" in done.output, service.requests) == (2, True, [])
 
 
+def test_a_plain_name_without_a_base_url_says_what_to_set(monkeypatch):
+    monkeypatch.delenv("OPENAI_BASE_URL")
+    done = wsaios(*RUN, "--dry-run")
+    assert done.exit_code == 2
+    assert "put openai: before its name, and set OPENAI_BASE_URL" in done.output
+
+
 @pytest.mark.parametrize("command", [("batch", "run"), ("compare",)])
 def test_the_short_help_shows_the_short_options(command):
     text = wsaios(*command, "-h").stdout

@@ -72,7 +72,9 @@ def is_served(name: str, declared: Collection[str]) -> bool:
     if name in declared or is_short_form(name):
         return True
     if name != MINILM:
-        raise UnknownModel(name, [*{*declared, MINILM}, *(f"{form}NAME" for form in _SHORT_FORMS)])
+        known = [*{*declared, MINILM}, *(f"{form}NAME" for form in _SHORT_FORMS)]
+        advice = "for a model on a server, put openai: before its name, and set OPENAI_BASE_URL unless it is OpenAI's"
+        raise UnknownModel(name, known, advice)
     return False
 
 
