@@ -5,6 +5,7 @@ import shlex
 import pytest
 from typer.testing import CliRunner
 
+from tests.acceptance.model_service import error
 from tests.servers.wsaios_serve import Served
 from wsaios.cli.root import app
 
@@ -48,6 +49,14 @@ def test_a_plain_name_without_a_base_url_says_what_to_set(monkeypatch):
     done = wsaios(*RUN, "--dry-run")
     assert done.exit_code == 2
     assert "put openai: before its name, and set OPENAI_BASE_URL" in done.output
+
+
+@pytest.mark.slow
+def test_a_wrong_setting_gets_only_the_advice_that_mends_it(service, tmp_path):
+    (tmp_path / "in.csv").write_text("review\n" + "".join(f"tea {number}\n" for number in range(60)))
+    service.script = lambda _: error(400, "invalid model ID")
+    done = wsaios(*RUN, "-o", "out.csv")
+    assert (done.exit_code, "0 failed" in done.output, "--keep-going" in done.output) == (2, True, False)
 
 
 @pytest.mark.parametrize("command", [("batch", "run"), ("compare",)])

@@ -210,7 +210,7 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
             yield STARTS_OVER
             return
         yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{suffix} to resume"
-        if reason in {"account", "outage", "refused", "unusable", "attachment"}:
+        if reason in {"outage", "refused", "unusable", "attachment"} or (reason == "account" and summary.succeeded):
             yield "if the error concerns only some rows, add --keep-going to let them fail"
         elif reason == WAITING and request.finish_within_s is not None:
             yield "--finish-within can send the rest online only while the command runs"
