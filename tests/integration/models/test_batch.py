@@ -152,6 +152,17 @@ async def test_another_server_is_asked_for_a_new_output_file(spare):
     assert "the address of model/small changed" in listener.notes[0]
 
 
+async def test_an_address_that_was_corrected_during_a_batch_is_no_change_for_the_next(service, spare):
+    service.script = lambda _: error(401, "no such key")
+    await BatchRun(plan(), Listener(), ledger="sqlite:///work.db").go()
+    await run(base_url=spare.url)
+    Path("in.csv").write_bytes(b"id,prompt\na,tea\nb,milk\nc,water\n")
+    listener = Listener()
+    await run(listener, base_url=spare.url)
+    assert listener.notes[0].partition(": ")[2] == "the content of the input"
+    assert spare.prompts == ["milk", "tea", "water"]
+
+
 async def test_an_edited_handler_keeps_its_output_file_with_a_note_and_fills_a_new_one_afresh():
     job = {"handler": "edited_job:ask", "id_column": "id"}
     write_job("def ask(prompt): return 'old'")

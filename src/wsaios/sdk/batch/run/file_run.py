@@ -133,7 +133,7 @@ class BatchRun:
             found = await self._find(guard)
             await guard.check_start(None if found is None else found.batch)
             of_my_input = (each for each in batches if each.meta.get("input") == str(plan.file.path))
-            await driver.announce(found, guard.earlier or (None if found else next(of_my_input, None)))
+            await self._announce(found, guard.earlier or (None if found else next(of_my_input, None)))
             batch = await driver.start(found)
             await guard.started(batch)
             if guard.earlier is not None and guard.earlier.id != encode(batch.id, "batch"):
@@ -171,6 +171,12 @@ class BatchRun:
         if runs_rows and changes(earlier_revisions(self._plan, batch.meta), self._plan.revisions):
             await self._records.mark_mixed(batch.id)
         return found
+
+    async def _announce(self, found: FoundBatch | None, earlier: BatchView | None) -> None:
+        """Say what has changed. A batch records only the address and code that it started with, not later ones."""
+        if earlier is not None and await self._records.is_mixed(decode(earlier.id, "batch")):
+            earlier = replace(earlier, meta={**earlier.meta, "revisions": {}})
+        await self._driver.announce(found, earlier)
 
     async def _say_how_to_export(self, earlier: BatchView) -> None:
         state = ", paused" if (await self._scheduler.ask(BatchStatusOf(decode(earlier.id, "batch")))).paused else ""
