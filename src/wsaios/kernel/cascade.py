@@ -287,7 +287,7 @@ def _saving(view: CascadeView) -> str:
     if not view.kept:
         return "saved: nothing"
     if view.saved is None:
-        return "saved: no amount is known, because the expensive model has no price or was not called"
+        return "saved: no amount is known, because the expensive model has no price, or all its answers were reused"
     if view.cheap_cost is None:
         return f"saved: about {money(view.saved)}, before the cost of {view.cheap_model}, which has no price"
     return f"saved: about {money(view.saved)}, after paying {money(view.cheap_cost)} for {view.cheap_model}"

@@ -89,7 +89,8 @@ def _exit_at_cap(view: RunView) -> NoReturn:
     how = "raise that cap" if view.parent else f"wsaios workflow run {view.id} --max-cost AMOUNT"
     if (view.stopped_by or "").startswith("batch_") and not view.parent:
         how = f"wsaios batch resume {view.stopped_by} --max-cost AMOUNT, then wsaios workflow run {view.id}"
-    print_stderr(f"paused: {view.stopped}; to continue: {how}")
+    total = " (AMOUNT includes what is already spent)" if "AMOUNT" in how else ""
+    print_stderr(f"paused: {view.stopped}; to continue: {how}{total}")
     raise typer.Exit(TRY_AGAIN)
 
 
