@@ -78,8 +78,9 @@ async def submit_work(scheduler: Scheduler) -> None:
             await scheduler.submit("fetch_page", {"page": page})
         if second % 30 == 0:
             # One batch in ten is large enough to raise the latency alert.
-            rows = [{"prompt": f"Classify review {n}."} for n in range(500 if second % 300 == LARGE_AT_S else 120)]
-            await scheduler.submit_many("model/simulated", rows, name=f"reviews-{second // 30 + 1}")
+            rows = [{"review": f"Review {n}"} for n in range(500 if second % 300 == LARGE_AT_S else 120)]
+            name = f"reviews-{second // 30 + 1}"
+            await scheduler.submit_many("model/simulated", rows, name=name, prompt="Classify: {review}")
         if second % 300 == 0:
             await scheduler.run_workflow(REVIEW, priority=10)
             complaint = {"order": f"A{second // 300 + 1}", "complaint": "My parcel came a week late."}
