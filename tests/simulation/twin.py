@@ -46,6 +46,9 @@ class TwinLedger(SimLedger):
         return _same(mine, theirs, f"commit {[name for name in FAMILIES if getattr(batch, name)]}")
 
     def prune(self, before_us: int, rows: int, held: Collection[int] | None = None) -> int:
+        # If expired runs have more steps than the limit, a real ledger deletes any of them, and the rest later.
+        expired = {run.id for run in self.tables.runs.values() if 0 < run.ended_us < before_us}
+        rows = max(rows, sum(run in expired for run, _, _ in self.tables.steps))
         mine, theirs = super().prune(before_us, rows, held), self._real.prune(before_us, rows, held)
         require(mine == theirs, Check.TWINS, "prune: {} rows, {} rows", mine, theirs)
         return mine
