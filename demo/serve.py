@@ -72,7 +72,7 @@ async def reply_to_customer(order: str, complaint: str, context: Context) -> dic
 
 async def submit_work(scheduler: Scheduler) -> None:
     """Submit tasks at a rate that rises and falls, and now and then a batch, a workflow run and an approval."""
-    await scheduler.limit(Limit("handler:fetch_page", running={"tasks": 8}))
+    await scheduler.limit(Limit("handler:fetch_page", running={"tasks": 12}))
     for second in count():
         for page in range(round(16 + 12 * math.sin(second / 6))):
             await scheduler.submit("fetch_page", {"page": page})
