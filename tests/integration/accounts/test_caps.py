@@ -9,6 +9,7 @@ from tests.integration.accounts.handlers import WAYS, start
 from tests.integration.durable.conftest import LIMIT_S, until
 from wsaios import AsyncClient, Context, Scheduler, Settings, errors
 from wsaios.kernel.accounts import ACCOUNTS
+from wsaios.kernel.usage import Cap
 from wsaios.scheduler.api.requests import ScanRecords
 from wsaios.sdk.embedded.scheduler import view_of
 
@@ -220,6 +221,16 @@ async def test_handlers_that_spend_nothing_all_start_at_once_under_a_cap(schedul
     assert (
         await (await scheduler.run_workflow({"name": "free", "steps": steps}, max_cost=1)).wait(LIMIT_S)
     ).usage is None
+
+
+async def test_a_quota_in_the_settings_holds_a_tenants_calls(url, service):
+    async with Scheduler(url, settings=Settings(quotas={"acme": Cap.of(None, 1, "month")}, grace_s=0)) as scheduler:
+        scheduler.add_model("chat", base_url=service.url, price=PRICE)
+        await (await scheduler.submit("model/chat", {"prompt": "first"}, tenant="acme")).result(LIMIT_S)
+        second = await scheduler.submit("model/chat", {"prompt": "second"}, tenant="acme")
+        await (await scheduler.submit("model/chat", {"prompt": "third"}, tenant="other")).result(LIMIT_S)
+        assert "quota" in str(await second.why())
+    assert service.prompts == ["first", "third"]
 
 
 async def test_a_caller_cannot_name_an_account(scheduler, url):

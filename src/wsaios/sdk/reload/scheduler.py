@@ -36,7 +36,7 @@ Ask = Callable[[ListConfigVersions], Awaitable[list[ConfigVersion]]]
 
 
 def configured_settings(given: Settings, config: Config) -> Settings:
-    """Return the settings `given` in code with the limits and policy of `config`. Those in code win."""
+    """Return the settings `given` in code with the limits, quotas and policy of `config`. Those in code win."""
     bounds = {limit.on: limit for limit in config.access.limits()}
     bounds |= {on: limit.over(bounds.get(on)) for on, limit in config.limits.items()}
     return msgspec.structs.replace(
@@ -44,7 +44,7 @@ def configured_settings(given: Settings, config: Config) -> Settings:
         bounds=tuple({limit.on: limit for limit in (*bounds.values(), *limits_of(given.bounds))}.values()),
         limits=configured_limits(given.limits, config),
         retention_s=config.ledger.retention_s if given.retention_s is None else given.retention_s,
-        quotas=config.access.caps(),
+        quotas=config.access.caps() | given.quotas,
         policy=config.policy.policy if given.policy is None else given.policy,
         fair_share=config.policy.fair_share if given.fair_share is None else given.fair_share,
     )
