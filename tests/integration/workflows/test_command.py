@@ -114,6 +114,16 @@ def test_what_failed_is_run_again_by_the_command_itself(shell: Shell) -> None:
 
 
 @pytest.mark.slow
+def test_a_failed_run_suggests_the_command_that_keeps_its_finished_steps(shell: Shell) -> None:
+    (shell.folder / "broken").touch()
+    shell("run", "flow.yaml", "--ledger", "other.db", status=1)
+    retry = shell.complaint.partition("wsaios workflow ")[2].split()
+    (shell.folder / "broken").unlink()
+    done = shell.json(*retry)
+    assert (retry[:2], done["result"]["sum"]) == (["retry", done["run"]["id"]], 14)
+
+
+@pytest.mark.slow
 def test_a_run_that_was_left_continues_by_its_id(shell: Shell) -> None:
     run_id = shell("run", "flow.yaml", "--detach").split()[0]
     assert f"continue it with: wsaios workflow run {run_id}" in shell.complaint

@@ -26,7 +26,7 @@ from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.transport.retry import RETRY_S
-from wsaios.sdk.working_dir import lanes_from, ledger_from
+from wsaios.sdk.working_dir import lanes_from, ledger_flag, ledger_from
 
 T = TypeVar("T")
 _FRAME_S: Final = 0.25
@@ -68,7 +68,10 @@ def run_and_follow(
         if "result" in shown:
             print_json(shown["result"])
     if view.stopped and not detach:
-        _exit_at_cap(view)
+        _exit_at_cap(view, ledger)
+    if view.state == "failed" and not view.parent:
+        retry = f"wsaios workflow retry {view.id}{ledger_flag(ledger)}"
+        print_stderr(f"a new run would repeat the finished steps; to keep them, correct the cause and run: {retry}")
     raise typer.Exit(SOME_FAILED if view.ended and view.state != "succeeded" else OK)
 
 
@@ -81,14 +84,15 @@ def watch_run(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> 
     else:
         print_lines(lines)
     if view.stopped:
-        _exit_at_cap(view)
+        _exit_at_cap(view, ledger)
     raise typer.Exit(SOME_FAILED if view.state != "succeeded" else OK)
 
 
-def _exit_at_cap(view: RunView) -> NoReturn:
-    how = "raise that cap" if view.parent else f"wsaios workflow run {view.id} --max-cost AMOUNT"
+def _exit_at_cap(view: RunView, ledger: str | None) -> NoReturn:
+    at = ledger_flag(ledger)
+    how = "raise that cap" if view.parent else f"wsaios workflow run {view.id} --max-cost AMOUNT{at}"
     if (view.stopped_by or "").startswith("batch_") and not view.parent:
-        how = f"wsaios batch resume {view.stopped_by} --max-cost AMOUNT, then wsaios workflow run {view.id}"
+        how = f"wsaios batch resume {view.stopped_by} --max-cost AMOUNT{at}, then wsaios workflow run {view.id}{at}"
     total = " (AMOUNT includes what is already spent)" if "AMOUNT" in how else ""
     print_stderr(f"paused: {view.stopped}; to continue: {how}{total}")
     raise typer.Exit(TRY_AGAIN)
@@ -148,7 +152,8 @@ async def _run_and_follow(
             except NoOwner:
                 if not command:
                     if run_id:
-                        print_stderr(f"the scheduler has stopped; continue with: wsaios workflow run {run_id}")
+                        again = f"wsaios workflow run {run_id}{ledger_flag(ledger)}"
+                        print_stderr(f"the scheduler has stopped; continue with: {again}")
                     raise
             continue
         scheduler = Scheduler(ledger, config=config, settings=Settings(lanes_from(origin), who=_OWNER_NAME))
@@ -159,16 +164,16 @@ async def _run_and_follow(
             await asyncio.sleep(_OWNER_RETRY_S)
             continue
         async with scheduler:
-            return await _run_embedded(scheduler, begun, limit, as_json=as_json)
+            return await _run_embedded(scheduler, ledger, begun, limit, as_json=as_json)
 
 
-async def _run_embedded(scheduler: Scheduler, begin: Begin, limit: int, *, as_json: bool) -> Report:
+async def _run_embedded(scheduler: Scheduler, ledger: str, begin: Begin, limit: int, *, as_json: bool) -> Report:
     """Execute a run in this process's scheduler, then wait for any other work that the scheduler has started."""
     run = await begin(scheduler)
     try:
-        shown = await _follow(scheduler, run.id, limit, quiet=as_json)
+        shown = await _follow(scheduler, ledger, run.id, limit, quiet=as_json)
     except asyncio.CancelledError:
-        print_stderr(f"stopped; nothing is lost, continue with: wsaios workflow run {run.id}")
+        print_stderr(f"stopped; nothing is lost, continue with: wsaios workflow run {run.id}{ledger_flag(ledger)}")
         raise
     if shown[0].stopped:
         # Its running steps may be waiting for work that the cap holds back.
@@ -197,13 +202,13 @@ async def _follow_remote(
             return view, [f"{run.id} {view.state}"], {"run": run_json(view)}
     async with AsyncClient(ledger, retry_s=retry_s) as client:
         try:
-            return await _follow(client, run.id, limit, quiet=as_json)
+            return await _follow(client, ledger, run.id, limit, quiet=as_json)
         except asyncio.CancelledError:
-            print_stderr(f"stopped watching; the run continues: wsaios workflow show {run.id}")
+            print_stderr(f"stopped watching; the run continues: wsaios workflow show {run.id}{ledger_flag(ledger)}")
             raise
 
 
-async def _follow(operations: Operations, run_id: str, limit: int, *, quiet: bool) -> Report:
+async def _follow(operations: Operations, ledger: str | None, run_id: str, limit: int, *, quiet: bool) -> Report:
     end = asyncio.ensure_future(_end_or_stop(operations, run_id))
     try:
         if not quiet and sys.stderr.isatty():
@@ -215,7 +220,8 @@ async def _follow(operations: Operations, run_id: str, limit: int, *, quiet: boo
                     and not view.stopped
                     and view.max_cost is None
                 ):
-                    print_stderr(f"{run_id} is paused; resume it with: wsaios workflow resume {run_id}")
+                    resume = f"wsaios workflow resume {run_id}{ledger_flag(ledger)}"
+                    print_stderr(f"{run_id} is paused; resume it with: {resume}")
         view = await end
     finally:
         end.cancel()

@@ -38,7 +38,7 @@ from wsaios.sdk.batch.run.summary import Summary, summary_of
 from wsaios.sdk.batch.run.writing import temporary_files, wrote_files
 from wsaios.sdk.batch.run.written_files import WrittenFiles
 from wsaios.sdk.trial.report import TrialResults
-from wsaios.sdk.working_dir import ledger_from
+from wsaios.sdk.working_dir import ledger_flag, ledger_from
 
 _PAGE: Final = 1000
 
@@ -61,7 +61,6 @@ class BatchRun:
         self._began_s = time.monotonic()
         self._work: asyncio.Task[None] | None = None
         self._stopping = self._completed = False
-        self._names_ledger = ledger is not None
         self._errors: tuple[ErrorCount, ...] = ()
         self._truncated: int | None = None
         self._tally = Tally(None)
@@ -180,9 +179,7 @@ class BatchRun:
 
     async def _say_how_to_export(self, earlier: BatchView) -> None:
         state = ", paused" if (await self._scheduler.ask(BatchStatusOf(decode(earlier.id, "batch")))).paused else ""
-        name = self._url if is_service(self._url) else locate(self._url).name
-        ledger = " " + option("ledger", name) if self._names_ledger else ""
-        command = f"wsaios batch export {earlier.id} " + option("out", "FILE") + ledger
+        command = f"wsaios batch export {earlier.id} " + option("out", "FILE") + ledger_flag(self._url)
         self._listener.note(f"{earlier.id} stays in the ledger{state}; to write its results: " + command)
 
     async def _wrote_files(self, view: BatchView) -> bool:
