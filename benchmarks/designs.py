@@ -34,8 +34,8 @@ _TAKEN: Final = Pair("shards.1-at-a-time", "shards.1", "per_s")
 _URGENT: Final = Pair("preemption.off", "preemption.on", "p50_ms")
 _NO_TUNED: Final = "no tuned variant to compare"
 COMPARISONS: Final = (
-    Comparison(1, "ten modules, chained → scheduled: latency", "3.2 → 1.1 s", "down", Pair(*_MODULES, "s")),
-    Comparison(1, "the same: rate", "30 → 85/min", "up", Pair(*_MODULES, "per_min")),
+    Comparison(1, "ten modules, one after another → a workflow: latency", "3.2 → 1.1 s", "down", Pair(*_MODULES, "s")),
+    Comparison(1, "the same: rate (ours is 60 ÷ latency)", "30 → 85/min", "up", Pair(*_MODULES, "per_min")),
     Comparison(2, "default → tuned scheduler: latency", "128 → 41 ms", "down", _NO_TUNED),
     Comparison(2, "the same: rate", "8,200 → 21,500/s", "up", _NO_TUNED),
     Comparison(2, "single → batched inference, our 32 callers: rate", "85 → 320/s", "up", Pair(*_BATCHES_32, "per_s")),
@@ -47,7 +47,9 @@ COMPARISONS: Final = (
     Comparison(3, "fixed pool → asynchronous: rate", "6,700 → 9,100/s", "up", Pair(*_ASYNC, "per_s")),
     Comparison(3, "the same: p99", "180 → 110 ms", "down", Pair(*_ASYNC, "p99_ms")),
     Comparison(3, "MQTT, HTTP and gRPC: latency", "48, 63 and 12 ms", "down", "only HTTP has a benchmark"),
-    Comparison(4, "1 → 16 tasks taken at a time: rate", "850,000 → 1,420,000/s", "up", _TAKEN),
+    Comparison(
+        4, "1 → 16 tasks taken at a time: rate (ours counts additions too)", "850,000 → 1,420,000/s", "up", _TAKEN
+    ),
     Comparison(4, "urgent work, without → with preemption: latency", "about 40 % less", "down", _URGENT),
 )
 DESIGNS: Final = frozenset(
