@@ -17,7 +17,11 @@ OF_OTHER_PROGRAMS = {
     "scheduler/planning/workflow/formats/yaml_text.py": {"--force-reinstall", "--only-binary"},  # pip
 }
 # A whole command line to run in a shell is the same for every front end.
-IN_COMMAND_LINES = {"ledger/sqlite/connection.py": {"--ledger"}, "scheduler/runtime/clock_check.py": {"--ledger"}}
+IN_COMMAND_LINES = {
+    "ledger/sqlite/connection.py": {"--ledger"},
+    "scheduler/runtime/clock_check.py": {"--ledger"},
+    "sdk/working_dir.py": {"--ledger"},
+}
 
 
 def test_no_module_outside_cli_names_a_flag():
