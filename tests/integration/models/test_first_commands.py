@@ -56,7 +56,7 @@ def test_a_wrong_setting_gets_only_the_advice_that_mends_it(service, tmp_path):
     (tmp_path / "in.csv").write_text("review\n" + "".join(f"tea {number}\n" for number in range(60)))
     service.script = lambda _: error(400, "invalid model ID")
     done = wsaios(*RUN, "-o", "out.csv")
-    assert (done.exit_code, "0 failed" in done.output, "--keep-going" in done.output) == (2, True, False)
+    assert (done.exit_code, " 0 failed" in done.output, "--keep-going" in done.output) == (2, True, False)
 
 
 @pytest.mark.parametrize("command", [("batch", "run"), ("compare",)])
