@@ -106,14 +106,22 @@ class Cycle:
                 self._preempt(lane)
         for lane in dict.fromkeys((*first, *self._open())) if first else self._open():
             self._fill(lane)
-        while self._arbiter.moved or self._freed or (self._limiters.any and self._displace()):
-            # A task that has now started or been parked may have blocked later tasks under a limit that still has
-            # capacity. Try their lanes again.
-            for lane in dict.fromkeys((*self._lanes_freed(), *(self._woken() if self._arbiter.moved else ()))):
-                self._fill(lane)
+        self._fill_again()
         if self._waits and executor.suspended:
             self._reapply_inheritance()
         self._arbiter.defer_checks(self._table.now_us)
+
+    def _fill_again(self) -> None:
+        """Fill the lanes in which more can start because of this step's own starts and preemptions.
+
+        A task that has now started or been parked may have blocked later tasks under a limit that still has capacity.
+        """
+        vacated: list[str] = []
+        while self._arbiter.moved or self._freed or (self._limiters.any and (vacated := self._displace())):
+            lanes = *self._lanes_freed(), *(self._woken() if self._arbiter.moved else ())
+            for lane in dict.fromkeys((*lanes, *(each for each in vacated if each in self._open()))):
+                self._fill(lane)
+            vacated = []
 
     def _check_batches(self) -> None:
         """Stop the batches that cannot continue, and let those that are held try again."""
@@ -374,19 +382,19 @@ class Cycle:
         for window in claims if self._limiters.any else ():
             self._arbiter.claim(window, self._table.now_us)
 
-    def _displace(self) -> bool:
-        """Preempt processes that hold limit capacity needed by a task of a higher class. Return whether any were."""
+    def _displace(self) -> list[str]:
+        """Preempt processes that hold limit capacity needed by a task of a higher class. Return their lanes."""
         preemption, now_us = self._executor.preemption, self._table.now_us
         found = preemption.displaced(now_us) if preemption.any else None
         if found is None:
-            return False
+            return []
         window, victims = found
         self._arbiter.claim(window, now_us)
         for lane, ref in victims:
             self._interrupt(lane, ref)
-        # A victim that started in this step has already released its capacity.
+        # A victim that started in this step has already released its capacity and its slot.
         self._arbiter.moved = True
-        return True
+        return [lane for lane, _ in victims]
 
     def _calls(self, window: ShardWindow, lane: str, asked: Counter[object]) -> int:
         """Return how many slots a window could use now.

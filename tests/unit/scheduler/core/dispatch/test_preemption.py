@@ -362,6 +362,14 @@ def test_as_many_processes_end_as_hold_what_a_better_task_needs(slots: int) -> N
     assert [work.handler for work in rig.works] == ["long"] * 3 + ["echo"]
 
 
+def test_the_slot_of_a_process_that_gives_way_before_it_is_sent_goes_to_the_next_task() -> None:
+    lanes = LaneSpec("default", 1, "process"), LaneSpec("other", 1, "process")
+    rig = Rig([*lanes, *HANDLERS, HandlerSpec("elsewhere", "other")])
+    rig.step(SetLimits(None, [Limit("tenant:default", {"gpu": 1})]))
+    rig.submit(on_gpus("long", 1, -60), NewTask("echo", b"{}", priority=-70), on_gpus("elsewhere", 1, 80))
+    assert sorted(work.handler for work in rig.works) == ["echo", "elsewhere"]
+
+
 @pytest.mark.parametrize("vain", ["coroutine", "too few", "rate", "class"])
 def test_nothing_ends_for_a_resource_where_that_would_not_let_a_higher_class_start(vain: str) -> None:
     rig = lane_rig(9, "async" if vain == "coroutine" else "process")
