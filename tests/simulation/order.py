@@ -19,6 +19,7 @@ from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Flag, Shard, Task
 from wsaios.scheduler.components.executor.suspended import SuspendedCalls
 from wsaios.scheduler.components.executor.values import Ref
+from wsaios.scheduler.core.dispatch.cycle import GAVE_WAY
 from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.core.tasks.control import Sweep
 
@@ -100,6 +101,10 @@ class OrderCheck:
                 # Slots may have been kept from a lower class; tenants that share take turns within a class.
                 kept = grade < shard.grade and after.known.lanes[work.lane].reserved
                 if kept or (tenant and (tenant, grade) != (shard.tenant, shard.grade)):
+                    continue
+                # A start can pass the turn to another tenant, which then preempts a task that was not yet waiting.
+                _, since_us, _, reason = waiting.task.body.history[-1]
+                if tenant and (since_us, reason) == (after.now_us, GAVE_WAY):
                     continue
                 require(place <= waiting.place, Check.ORDER, "{}: {} started while {} waits", work.lane, place, waiting)
                 later = head.body.accepted_us - waiting.task.body.accepted_us
