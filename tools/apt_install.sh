@@ -23,6 +23,7 @@ installed() {
         ;;
     rabbitmq-server) [ -x "$root/usr/lib/rabbitmq/bin/rabbitmq-server" ] ;;
     wine64) has wine ;;
+    wine64-preloader) [ -x "$root/usr/lib/wine/wine64-preloader" ] ;;
     *) has "$1" ;;
     esac
 }

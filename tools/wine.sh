@@ -20,7 +20,9 @@ skip() {
 
 [ "$(uname -sm)" = "Linux x86_64" ] || skip "they need Linux on an x86-64 processor"
 command -v micromamba >/dev/null || skip "they need micromamba to install Python for Windows"
-"$root/tools/apt_install.sh" wine wine64 binutils-mingw-w64-x86-64
+# Without the preloader, Linux puts the heap of one process in some thousands at an address that Wine needs,
+# and that process does not start.
+"$root/tools/apt_install.sh" wine wine64 wine64-preloader binutils-mingw-w64-x86-64
 for program in wine x86_64-w64-mingw32-ld; do
     command -v $program >/dev/null || skip "$program is not installed"
 done
