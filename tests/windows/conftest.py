@@ -12,7 +12,7 @@ collect_ignore_glob = [] if FOLDER_VARIABLE in os.environ else ["*"]
 
 @pytest.fixture(scope="session")
 def _wine_running(tmp_path_factory):
-    """Keep one program running. Otherwise each would start Wine's services, which inherit its pipes."""
+    """Keep one program running. Otherwise each would have to start Wine's services, or meet them as they end."""
     with Windows(tmp_path_factory.mktemp("wine"), {}).started("python", "-c", "print('ready'); input()") as program:
         program.wait_for("ready")
         yield

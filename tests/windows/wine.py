@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import select
 import subprocess
 import sys
 from contextlib import contextmanager, suppress
@@ -22,15 +23,23 @@ def windows_path(path):
 
 
 class Program:
-    """A running program. `output` has both its streams, because under Wine Python cannot write to a Linux file."""
+    """A running program. Its streams are pipes, because under Wine Python cannot write to a Linux file."""
 
     def __init__(self, process):
         self.process = process
-        self.output = ""
+        self.written = {process.stdout: b"", process.stderr: b""}
         self._ended = False
         self._changed = Condition()
         self._reader = Thread(target=self._read, daemon=True)
         self._reader.start()
+
+    @property
+    def output(self):
+        """The complete lines of stderr and then of stdout, or all that they hold once the program has ended."""
+        with self._changed:
+            streams = (self.written[self.process.stderr], self.written[self.process.stdout])
+            shown = streams if self._ended else (each[: each.rfind(b"\n") + 1] for each in streams)
+            return b"".join(shown).decode(CODE_PAGE, "replace")
 
     def wait_for(self, pattern):
         """Return the first match in the output, once there is one."""
@@ -53,6 +62,7 @@ class Program:
         """Wait for the end, and return the exit status."""
         status = self.process.wait(TIMEOUT_S)
         self._reader.join(TIMEOUT_S)
+        assert self._ended, "a process that the program started still holds its stdout"
         return status
 
     def kill(self):
@@ -60,13 +70,31 @@ class Program:
         self.finish()
 
     def _read(self):
-        for line in self.process.stdout:
-            with self._changed:
-                self.output += line.decode(CODE_PAGE, "replace")
-                self._changed.notify_all()
+        # A program that starts Wine's services passes its stderr on to them, so only stdout shows the end.
+        pipes = set(self.written)
+        while ready := select.select(pipes, [], [], None if self.process.stdout in pipes else 0)[0]:
+            for pipe in ready:
+                if not (chunk := os.read(pipe.fileno(), 65536)):
+                    pipes.remove(pipe)
+                with self._changed:
+                    self.written[pipe] += chunk
+                    self._changed.notify_all()
         with self._changed:
             self._ended = True
             self._changed.notify_all()
+
+
+@contextmanager
+def running_program(command, folder, variables):
+    """Start a program, and kill it when the block ends."""
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, cwd=folder, env=variables, stdin=pipe, stdout=pipe, stderr=pipe) as process:
+        program = Program(process)
+        try:
+            yield program
+        finally:
+            with suppress(subprocess.TimeoutExpired):
+                program.kill()
 
 
 class Windows:
@@ -102,23 +130,9 @@ class Windows:
         """Run Linux's Python in another folder, with the same provider."""
         return self._run([sys.executable, *arguments], folder, "utf-8", 0)
 
-    @contextmanager
     def started(self, *command):
-        """Start a program, and kill it when the block ends."""
-        with subprocess.Popen(
-            [self._launcher, *command],
-            cwd=self.folder,
-            env=self.variables | {"PYTHONUNBUFFERED": "1"},
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-        ) as process:
-            program = Program(process)
-            try:
-                yield program
-            finally:
-                with suppress(subprocess.TimeoutExpired):
-                    program.kill()
+        """Start a Windows program, and kill it when the block ends."""
+        return running_program([self._launcher, *command], self.folder, self.variables | {"PYTHONUNBUFFERED": "1"})
 
     def interruptible(self, *arguments):
         """Start Python with a script or ``-m MODULE``, so that `press_ctrl_c` reaches it."""
@@ -137,16 +151,11 @@ class Windows:
             assert program.finish() == 0, program.output
 
     def _run(self, command, folder, encoding, status):
-        done = subprocess.run(
-            command,
-            cwd=folder,
-            env=self.variables,
-            input="",
-            capture_output=True,
-            encoding=encoding,
-            timeout=TIMEOUT_S,
-            check=False,
-        )
+        with running_program(command, folder, self.variables) as program:
+            program.process.stdin.close()
+            returned = program.finish()
+        stdout, stderr = (each.decode(encoding).replace("\r\n", "\n") for each in program.written.values())
+        done = subprocess.CompletedProcess(command, returned, stdout, stderr)
         assert done.returncode == status, done.stdout + done.stderr
         assert "Traceback" not in done.stderr, done.stderr
         return done

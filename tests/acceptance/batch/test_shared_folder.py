@@ -1,10 +1,8 @@
 """A running `batch run` or `map` takes commands, and other runs in its folder join it or wait for it."""
 
 import signal
-import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 
 import pytest
 
@@ -12,7 +10,7 @@ import wsaios
 from tests.acceptance.batch.three_runs import TIMEOUT_S, HeldCalls, check_three_runs, command, results, texts
 from tests.acceptance.model_service import KEY, chat, model_service
 from tests.posix_only import skip_on_windows
-from tests.windows.wine import Program
+from tests.windows.wine import running_program
 from wsaios.kernel.errors import LedgerOwned, NoOwner
 
 pytestmark = pytest.mark.slow
@@ -26,20 +24,9 @@ def service():
 
 @pytest.fixture
 def started(folder, service):
-    @contextmanager
     def start(*arguments, **variables):
-        with subprocess.Popen(
-            folder.command(*arguments),
-            cwd=folder.path,
-            env=folder.environment(service.environment | variables),
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-        ) as process:
-            program = Program(process)
-            try:
-                yield program
-            finally:
-                program.kill()
+        environment = folder.environment(service.environment | variables)
+        return running_program(folder.command(*arguments), folder.path, environment)
 
     return start
 
