@@ -106,11 +106,12 @@ def unsuccessful_count(view: BatchView) -> int:
     return sum(view.ended.get(word, 0) for word in UNSUCCESSFUL)
 
 
-def not_replayed_lines(view: BatchView, replayed: int) -> Iterator[str]:
-    """Yield lines that explain which rows a replay skipped, and why."""
+def not_replayed_lines(view: BatchView, replayed: int, ledger_flag: str = "") -> Iterator[str]:
+    """Yield lines that explain which rows a replay skipped, and why. A suggested command ends in `ledger_flag`."""
     dropped, expired = view.ended.get("cancelled", 0), view.ended.get("expired", 0)
     if dropped:
-        yield f"{amount(dropped, 'row')} dropped by drop_oldest, not replayed; use `wsaios task replay ID` for each"
+        command = f"wsaios task replay ID{ledger_flag}"
+        yield f"{amount(dropped, 'row')} dropped by drop_oldest, not replayed; use `{command}` for each"
     if expired:
         yield f"{amount(expired, 'row')} expired before starting, not replayed; submit them again"
     if not (replayed or dropped or expired):

@@ -55,7 +55,7 @@ def test_a_run_on_postgresql_is_paused_and_cancelled(folder, service, started, p
         calls.wait_for(1)
         task = client.submit("work:shout", {"text": "a"})
         client.pause(batch := client.batches()[0].id)
-        run.wait_for("was paused")
+        run.wait_for(f"was paused; `wsaios batch resume {batch} --ledger .*postgres")
         client.cancel(batch)
         assert run.finish() == 1, run.output
         assert client.why(task.id).waits_for == "intake"
@@ -83,7 +83,7 @@ def test_a_run_is_paused_resumed_and_cancelled_and_takes_no_other_work(folder, s
         calls.wait_for(1)
         (batch,) = client.batches()
         client.pause(batch.id)
-        run.wait_for("was paused")
+        run.wait_for(f"was paused; `wsaios batch resume {batch.id}`")
         calls.answer_until(lambda: client.batches()[0].done == 1)
         with pytest.raises(LedgerOwned, match="takes no other work"):
             client.submit("work:shout", {"text": "a"})

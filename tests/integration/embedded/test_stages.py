@@ -7,6 +7,7 @@ import pytest
 
 from tests.integration.embedded.conftest import Gate
 from wsaios import Context, LaneSpec, RetryAfter, Scheduler, Settings, Stage, errors
+from wsaios.cli.views import not_replayed_lines
 
 
 def add(n: int) -> int:
@@ -97,6 +98,8 @@ async def test_rows_that_find_the_queue_full_are_counted(
             await batch[lost].result()
         if overflow == "drop_oldest":
             assert await scheduler.replay(batch.id) == 0
+            (hint,) = not_replayed_lines(view, 0, " --ledger other.db")
+            assert hint.endswith("use `wsaios task replay ID --ledger other.db` for each")
             assert await scheduler.replay(batch[lost].id) == "ready"
 
 

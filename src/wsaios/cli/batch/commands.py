@@ -143,6 +143,7 @@ def replay(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
     Expired rows and rows dropped by `drop_oldest` are not replayed.
     """
     from wsaios.cli.views import not_replayed_lines
+    from wsaios.sdk.working_dir import ledger_flag
 
     with open_client(ledger, as_json=as_json) as client:
         client.batch_status(batch_id)
@@ -151,7 +152,7 @@ def replay(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
             print_json({"id": batch_id, "replayed": count})
         else:
             line = f"{batch_id}: {amount(count, 'row')} queued to run again"
-            print_lines([line, *not_replayed_lines(client.batch_status(batch_id), count)])
+            print_lines([line, *not_replayed_lines(client.batch_status(batch_id), count, ledger_flag(ledger))])
 
 
 @batch.command()

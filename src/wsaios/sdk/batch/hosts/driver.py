@@ -48,6 +48,7 @@ from wsaios.sdk.batch.plan.planner import BatchPlan
 from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.plan.supplied import Supplied
 from wsaios.sdk.batch.results.error_counts import one_line
+from wsaios.sdk.working_dir import ledger_flag
 
 Phase = Literal["check", "accept", "run", "write"]
 Rows = Callable[[], Iterator[Mapping[str, object]]]
@@ -80,6 +81,9 @@ class BatchListener(Protocol):
 class Host(ABC):
     """The scheduler on which a batch runs."""
 
+    url: str = ""
+    """The address of its ledger, if that is known."""
+
     @abstractmethod
     async def ask(self, request: Request[A], /) -> A:
         """Return the answer to a request."""
@@ -107,8 +111,6 @@ class Host(ABC):
 
 class CommandHost(Host):
     """The host that `open_host` yields for the ledger at `url`: call `planning`, `start` and at last `stop`."""
-
-    url: str
 
     @property
     def runs_here(self) -> bool:
@@ -409,7 +411,8 @@ class BatchDriver:
 
     def _report_pause(self, view: BatchView) -> None:
         if view.paused and not self._paused:
-            self._listener.note(f"{view.id} was paused; `wsaios batch resume {view.id}` lets it continue")
+            command = f"wsaios batch resume {view.id}{ledger_flag(self._host.url)}"
+            self._listener.note(f"{view.id} was paused; `{command}` lets it continue")
         elif self._paused and not view.paused:
             self._listener.note("the batch continues")
         self._paused = view.paused

@@ -29,6 +29,7 @@ class FirstRun(Host):
     _connection: Connection
 
     def __init__(self, url: str) -> None:
+        self.url = url
         self._client = SocketClient(url)
         self._is_trial = False
 
