@@ -13,6 +13,7 @@ from tests.integration.models.backend import ask, refusing_url
 from tests.servers.certificates import server_context
 from wsaios.engines.provider.classify import cause_of
 from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.engine import Cause
 from wsaios.system.windows import trust as windows_trust
 
@@ -72,6 +73,15 @@ async def test_a_refusing_proxy_is_named_with_its_variable(proxy, monkeypatch, s
     assert f"through the proxy in {variable}" in str(failure)
     assert str(failure).endswith("add 127.0.0.1 to NO_PROXY")
     assert "hunter2" not in str(failure)
+
+
+@pytest.mark.parametrize("password", ["密码", "%E5%AF%86%E7%A0%81"])
+async def test_a_proxy_password_that_cannot_be_sent_is_refused_without_showing_it(service, monkeypatch, password):
+    monkeypatch.setenv("HTTP_PROXY", f"http://me:{password}@127.0.0.1:{service.server_port}")
+    with pytest.raises(ModelUnavailable, match="password in HTTP_PROXY may have only Latin-1") as refused:
+        await ask(base_url=service.url)
+    assert password not in str(refused.value)
+    assert not service.requests
 
 
 async def test_a_proxy_that_is_down_is_named_and_waited_for(service, monkeypatch):

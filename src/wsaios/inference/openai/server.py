@@ -9,7 +9,7 @@ from functools import partial
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Final
-from urllib.parse import SplitResult, quote, urlsplit
+from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 import msgspec
 
@@ -34,6 +34,7 @@ DEPLOYMENT: Final = re.compile(r"/openai/deployments/[^/?]+")
 """The part of an Azure URL that names the deployment."""
 AZURE_URL: Final = r"\.azure\.(com|us|cn)[:/]|/openai/deployments/|api-version="
 _THIS_MACHINE: Final = re.compile(r"(localhost|127(\.\d+){3}|\[::1\])(:\d+)?", re.IGNORECASE)
+_LATIN_1: Final = re.compile(r"[\x00-\xff]*")
 
 
 class Server(msgspec.Struct, frozen=True):
@@ -175,9 +176,13 @@ def _proxy(name: str, url: SplitResult) -> str | None:
         valid = parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
     except ValueError:
         valid = False
+    advice = f"change it, or {bypass_advice(url.geturl())}"
     if not valid:
-        advice = f"change it, or {bypass_advice(url.geturl())}"
         raise ModelUnavailable(name, f"{_proxy_setting(url.scheme)} must be an http or https URL; {advice}")
+    # aiohttp encodes the user and the password in Latin-1.
+    if not _LATIN_1.fullmatch(unquote(f"{parts.username}:{parts.password}", errors="ignore")):
+        reason = f"the user and password in {_proxy_setting(url.scheme)} may have only Latin-1 characters"
+        raise ModelUnavailable(name, f"{reason}; {advice}")
     return proxy
 
 
