@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, Self
 
 ANY_VALUE: Final = "…"
 """The value of an option in a message that asks for the option, and leaves its value to the reader."""
+CERTIFICATE_ADVICE: Final = "to trust a private certificate authority, set SSL_CERT_FILE to its .pem file"
 
 
 Value = str | bool | float | None

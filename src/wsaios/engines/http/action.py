@@ -19,6 +19,7 @@ from wsaios.engines.private_hosts import ALL_HOSTS, NO_HOSTS, PrivateHosts
 from wsaios.engines.provider.classify import blames_certificate
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import CERTIFICATE_ADVICE
 from wsaios.system import trust
 
 T = TypeVar("T")
@@ -132,7 +133,7 @@ class HttpAction:
         except (httpcore.NetworkError, httpcore.ProtocolError, httpx.HTTPError, httpx.InvalidURL) as error:
             reason = str(error) or type(error).__name__
             if blames_certificate(error):
-                reason += "; to trust a private certificate authority, set SSL_CERT_FILE to its .pem file"
+                reason += f"; {CERTIFICATE_ADVICE}"
             raise Unreachable(shown(target), reason) from error
 
     async def aclose(self) -> None:

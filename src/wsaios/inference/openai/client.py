@@ -28,6 +28,7 @@ from wsaios.inference.openai.errors import (
 from wsaios.inference.openai.pdf_parts import FILE_PART_REFUSED, is_gemini, with_pdfs_as_images
 from wsaios.inference.openai.server import Server
 from wsaios.kernel.errors import ModelUnavailable
+from wsaios.kernel.message import CERTIFICATE_ADVICE
 from wsaios.kernel.ports.trace_context import current_trace
 from wsaios.kernel.version import __version__
 from wsaios.system import sockets
@@ -163,8 +164,7 @@ class HttpClient:
                 reason = f"the proxy answered {error.status}; {proxy_advice(server, error.status)}"
                 is_permanent = error.status in _PROXY_REFUSALS
             case aiohttp.ClientConnectorCertificateError():
-                advice = "to trust a private certificate authority, set SSL_CERT_FILE to its .pem file"
-                reason = f"{error.certificate_error}; {advice}"
+                reason = f"{error.certificate_error}; {CERTIFICATE_ADVICE}"
                 is_permanent = True
             case aiohttp.ClientConnectorSSLError(os_error=cause) if _NOT_TLS.search(str(cause)):
                 reason, is_permanent = scheme_advice(server), True

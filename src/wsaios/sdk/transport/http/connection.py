@@ -18,6 +18,7 @@ import msgspec
 from wsaios.bootstrap.certificates import Certificates
 from wsaios.engines.request_body import http_body
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NoOwner, Unauthenticated
+from wsaios.kernel.message import CERTIFICATE_ADVICE
 from wsaios.scheduler.api import http_frames
 from wsaios.scheduler.api.errors import decode_error
 from wsaios.scheduler.api.messages import Closing, Failed, FromOwner
@@ -136,8 +137,7 @@ class Connection:
 
     def _failure(self, error: Exception) -> Exception:
         if isinstance(error, aiohttp.ClientConnectorCertificateError):
-            advice = "to trust a private certificate authority, set SSL_CERT_FILE to its .pem file"
-            return LedgerUnavailable(self.name, f"{error.certificate_error}; {advice}")
+            return LedgerUnavailable(self.name, f"{error.certificate_error}; {CERTIFICATE_ADVICE}")
         if isinstance(error, aiohttp.ClientSSLError):
             return LedgerUnavailable(self.name, f"TLS failed: {error.os_error}")
         if isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
