@@ -11,6 +11,7 @@ from wsaios import AsyncClient, Context, Scheduler, Settings, errors
 from wsaios.kernel.accounts import ACCOUNTS
 from wsaios.kernel.usage import Cap
 from wsaios.scheduler.api.requests import ScanRecords
+from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.sdk.embedded.scheduler import view_of
 
 
@@ -79,6 +80,24 @@ async def test_a_run_pauses_at_its_cap_and_continues_when_that_is_raised(schedul
     await scheduler.update_run(run.id, max_cost=20)
     view = await run.wait(LIMIT_S)
     assert (view.state, view.stopped, view.usage.cost, len(service.bill)) == ("succeeded", None, 20, 20)
+
+
+async def test_a_run_that_pauses_while_its_status_is_read_is_not_both_running_and_stopped(scheduler, monkeypatch):
+    workflow = asking(6)
+    workflow["steps"][0]["depends_on"] = ["start"]
+    workflow["steps"].append({"id": "start", "wait_for": {"event": "go"}})
+    run = await scheduler.run_workflow(workflow, max_cost=3)
+    read = AccountReader.statement
+
+    async def read_after_the_pause(*arguments):
+        monkeypatch.setattr(AccountReader, "statement", read)
+        await run.signal("go")
+        await stopped(run)
+        return await read(*arguments)
+
+    monkeypatch.setattr(AccountReader, "statement", read_after_the_pause)
+    view = await run.status()
+    assert (view.state, view.stopped, view.stopped_by, view.usage.cost) == ("running", None, None, 3)
 
 
 async def test_a_cap_that_is_raised_while_no_scheduler_runs_takes_effect_in_the_next(url, service):

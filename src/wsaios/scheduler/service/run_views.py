@@ -25,6 +25,8 @@ def run_view(run: Run, account: Statement) -> RunView:
     # If the cap was raised while no scheduler ran, the stop is still stored.
     cap = Cap.of(None, terms.max_cost) if terms.stopped_by == encode(run.id, "run") else None
     has_room = cap is not None and not cap.reached(account.below)
+    # The account is read after the run, so it may hold a stop that the run's state does not show yet.
+    is_stopped = run.state != RunState.RUNNING and not has_room
     return RunView(
         id=encode(run.id, "run"),
         workflow=run.name,
@@ -40,8 +42,8 @@ def run_view(run: Run, account: Statement) -> RunView:
         has_output=run.output is not None,
         usage=account.below.view() if account.below.calls else None,
         max_cost=terms.max_cost,
-        stopped=None if has_room else terms.stop or None,
-        stopped_by=None if has_room else terms.stopped_by or None,
+        stopped=(terms.stop or None) if is_stopped else None,
+        stopped_by=(terms.stopped_by or None) if is_stopped else None,
         parent=terms.lineage.parent,
     )
 
