@@ -22,6 +22,7 @@ if __name__ == "__main__":
 
 from benchmarks.harness.loops import FACTORIES, run
 from wsaios import Scheduler
+from wsaios.definitions.calls import TaskBuilder
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -31,7 +32,6 @@ from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.reports import Reports
-from wsaios.scheduler.planning.calls import TaskBuilder
 from wsaios.scheduler.runtime.waiters import Waiters
 
 LEDGER: Final = "statements and COMMIT (ledger thread)"

@@ -9,9 +9,9 @@ import yaml
 from benchmarks.harness.figures import Values
 from benchmarks.harness.machine import own_cpu_s
 from benchmarks.harness.processes import Job
+from wsaios.definitions.workflow.check import check_text
+from wsaios.definitions.workflow.plan import plan_of
 from wsaios.scheduler.expressions import Cel
-from wsaios.scheduler.planning.workflow.check import check_text
-from wsaios.scheduler.planning.workflow.plan import plan_of
 
 _SPREAD = 50
 _PARTS = 4

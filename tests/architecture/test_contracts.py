@@ -61,7 +61,7 @@ def test_every_contract_is_kept(package: Path) -> None:
         ("pure", "kernel/states.py", "import time"),
         ("pure", "kernel/states.py", "from random import random"),
         ("pure", "scheduler/components/goals/__init__.py", "import asyncio"),
-        ("pure", "scheduler/planning/__init__.py", "import os.path"),
+        ("pure", "definitions/__init__.py", "import os.path"),
         ("pure", "scheduler/core/core.py", "import threading"),
         ("pure", "scheduler/core/dispatch/cycle.py", "import apsw"),
         ("pure", "scheduler/core/assemble.py", "from datetime import time\nimport uuid"),

@@ -14,7 +14,7 @@ OF_OTHER_PROGRAMS = {
     | {"--command", "--dbname", "--single-transaction"},  # psql and pg_restore
     "ledger/postgres/driver/session.py": {"--encoding", "--locale", "--template"},  # createdb
     "monitoring/loadtest/line_chart.py": {"--page", "--ink", "--soft", "--grid", "--good", "--bad", "--info"},  # CSS
-    "scheduler/planning/workflow/formats/yaml_text.py": {"--force-reinstall", "--only-binary"},  # pip
+    "definitions/workflow/formats/yaml_text.py": {"--force-reinstall", "--only-binary"},  # pip
 }
 # A whole command line to run in a shell is the same for every front end.
 IN_COMMAND_LINES = {

@@ -12,6 +12,9 @@ from tests.doubles.ledger_store import Tables
 from tests.simulation.purpose import Purpose
 from tests.simulation.red import Check, require
 from tests.simulation.world import World
+from wsaios.definitions.triggers.cron import Cron, zone_of
+from wsaios.definitions.triggers.due import due
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.errors import NotPossible, UnknownTrigger
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.events import ActOnTrigger, Emit, Event, Publish, PutTrigger, Route
@@ -32,9 +35,6 @@ from wsaios.kernel.trigger import (
     TriggerState,
 )
 from wsaios.scheduler.expressions.cel import Cel
-from wsaios.scheduler.planning.triggers.cron import Cron, zone_of
-from wsaios.scheduler.planning.triggers.due import due
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.sdk.workflows import Workflow
 
 LANGUAGES: Final = TriggerParsers(ZoneInfo, Cel())

@@ -12,6 +12,7 @@ from tests.doubles.ledger_store import Tables
 from tests.simulation.callbacks import URL
 from tests.simulation.red import Check, require
 from tests.simulation.world import World
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.errors import NotPossible, UnknownRun
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Act, Effects, Emit, Scope, Signal, StartRun, Verb
@@ -22,7 +23,6 @@ from wsaios.kernel.trigger import EmittedEvent
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.triggers.events import EMITTED
 from wsaios.scheduler.core.workflows.recovery import state_of
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.sdk.workflows import Workflow
 
 _HANDLERS: Final = ("echo", "slow", "sheet", "vector", "once")

@@ -12,6 +12,7 @@ from tests.simulation.driver import PendingCommit
 from tests.simulation.fate import Fate
 from tests.simulation.mishaps import Mishap
 from tests.simulation.red import Check
+from wsaios.definitions.triggers.due import Due, due
 from wsaios.kernel import policy
 from wsaios.kernel.policy import Plain, Priority
 from wsaios.kernel.ports.engine import Work
@@ -49,7 +50,6 @@ from wsaios.scheduler.core.workflows import runs
 from wsaios.scheduler.core.workflows.event_listener import RunEventListener
 from wsaios.scheduler.core.workflows.event_waits import EventWaits
 from wsaios.scheduler.core.workflows.runs import Runs
-from wsaios.scheduler.planning.triggers.due import Due, due
 
 Broken = Callable[[], AbstractContextManager[object]]
 _RISE: Final = Limiter.release

@@ -9,6 +9,7 @@ import msgspec
 
 from tests.simulation.language import LANGUAGE
 from tests.simulation.scenario import US_PER_POINT, Scenario
+from wsaios.definitions.triggers import due
 from wsaios.kernel.policy import Ordering, Priority
 from wsaios.kernel.ports.components import CoreComponents
 from wsaios.kernel.ports.ledger import RecoveryState
@@ -21,7 +22,6 @@ from wsaios.scheduler.core.dispatch import reorder, shard_cleanup
 from wsaios.scheduler.core.state import task_table
 from wsaios.scheduler.core.tasks import batches, control, dependencies
 from wsaios.scheduler.core.workflows import runs, steps
-from wsaios.scheduler.planning.triggers import due
 
 
 class Known:

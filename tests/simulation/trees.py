@@ -8,6 +8,7 @@ from random import Random
 
 from tests.simulation.purpose import FiveComponents
 from tests.unit.scheduler.rig import Rig
+from wsaios.definitions.batch_definitions import with_definition
 from wsaios.kernel.accounts import ACCOUNTS, prefix_of, statement_of
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.policy import Ordering
@@ -20,7 +21,6 @@ from wsaios.kernel.usage import BILLION, BY_BATCH, Spend, Subtotal
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.dispatch.account_book import records_of, total_of
 from wsaios.scheduler.core.state.working_set import over
-from wsaios.scheduler.planning.batch_definitions import with_definition
 from wsaios.sdk.workflows import plan_in
 
 MODEL, NODE, ACTION = "model/m", "node", "action"

@@ -5,10 +5,10 @@ from pathlib import Path
 from typing import Final, get_args
 
 from wsaios.bootstrap.settings import MAX_LIMIT, Settings, callback_keys
+from wsaios.definitions.calls import amounts_of, check_integer, seconds
+from wsaios.definitions.limits import check_reserved_slots
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneKind, LaneSpec, Processes
-from wsaios.scheduler.planning.calls import amounts_of, check_integer, seconds
-from wsaios.scheduler.planning.limits import check_reserved_slots
 from wsaios.system import features
 
 CALLBACK_LANE: Final = "callback"

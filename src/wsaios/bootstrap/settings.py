@@ -5,6 +5,9 @@ from typing import Final
 
 import msgspec
 
+from wsaios.definitions.calls import check_integer, seconds
+from wsaios.definitions.limits import limits_of
+from wsaios.definitions.ordering import ordering_of
 from wsaios.engines.callback import keys_of
 from wsaios.engines.private_hosts import ALL_HOSTS, PrivateHosts
 from wsaios.kernel.errors import InvalidInput
@@ -13,9 +16,6 @@ from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import LaneSpec
 from wsaios.kernel.usage import Cap
 from wsaios.ledger.ownership import LEASE_S
-from wsaios.scheduler.planning.calls import check_integer, seconds
-from wsaios.scheduler.planning.limits import limits_of
-from wsaios.scheduler.planning.ordering import ordering_of
 from wsaios.scheduler.runtime.prune import MAX_RETENTION_S
 from wsaios.scheduler.service.submit import Limits
 

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.local.slot_release import releasing_slot
@@ -13,7 +14,6 @@ from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.run import Published, Run
 from wsaios.kernel.task import COMMAND_HANDLER, DEFAULT_TENANT, WORKFLOW_HANDLER
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.service.workflows import WorkflowService
 

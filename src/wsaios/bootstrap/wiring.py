@@ -19,6 +19,7 @@ from wsaios.bootstrap.step_handlers import StepHandlers
 from wsaios.bootstrap.unpriced_models import UnpricedModels
 from wsaios.config.lanes import RemoteLane
 from wsaios.config.secrets import add_settings
+from wsaios.definitions.ordering import ordering_of
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.owner import LocalOwner
@@ -44,7 +45,6 @@ from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.limits import unlike
 from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.expressions import Cel
-from wsaios.scheduler.planning.ordering import ordering_of
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.runtime.loop import Loop

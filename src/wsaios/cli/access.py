@@ -23,7 +23,7 @@ def create(
     ledger: LedgerOption = None,
 ) -> None:
     """Create a key and print it. Only its hash is stored, so it cannot be shown again."""
-    from wsaios.scheduler.planning.calls import seconds
+    from wsaios.definitions.calls import seconds
     from wsaios.server.access.identity import role_of
     from wsaios.server.access.keys import Keys
     from wsaios.server.admin import local_user, on_ledger

@@ -81,8 +81,8 @@ def set_limit(
     as_json: JsonOption = False,
 ) -> None:
     """Save a limit in the ledger, replacing the previous one for the same target."""
+    from wsaios.definitions.limits import given
     from wsaios.kernel.errors import InvalidInput
-    from wsaios.scheduler.planning.limits import given
 
     with open_client(ledger, as_json=as_json) as client:
         wanted = given(on, running or [], rate or [], learn)
@@ -96,7 +96,7 @@ def set_limit(
 @limit.command()
 def remove(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Remove a saved limit. A limit that the lane or handler declares in code applies again."""
-    from wsaios.scheduler.planning.limits import given
+    from wsaios.definitions.limits import given
 
     with open_client(ledger, as_json=as_json) as client:
         _print_limit(client.limit(given(on, [], [], None)), on, as_json=as_json)

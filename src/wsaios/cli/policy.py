@@ -42,7 +42,7 @@ def policy(
     import msgspec
 
     from wsaios.cli.views import policy_lines
-    from wsaios.scheduler.planning.ordering import given, shares
+    from wsaios.definitions.ordering import given, shares
 
     with open_client(ledger, as_json=as_json) as client:
         wanted: Any = given(name, values or [])

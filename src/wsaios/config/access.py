@@ -7,11 +7,11 @@ from urllib.parse import urlsplit
 import msgspec
 
 from wsaios.config.convert import check_table, check_variable, convert, key_path
+from wsaios.definitions.limits import rate_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, MAX_AMOUNT, TASKS, Limit, Rate
 from wsaios.kernel.task import PRIORITY_MAX, PRIORITY_MIN, TENANT_NAME
 from wsaios.kernel.usage import Cap
-from wsaios.scheduler.planning.limits import rate_of
 
 _Name = Annotated[str, msgspec.Meta(min_length=1)]
 _Count = Annotated[int, msgspec.Meta(ge=0)]

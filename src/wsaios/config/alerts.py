@@ -8,8 +8,8 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.config.convert import check_table, check_variable, convert, key_path
+from wsaios.definitions.callbacks import address
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.callbacks import address
 
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=86_400)]
 _Threshold = Annotated[float, msgspec.Meta(ge=0, le=1e15)]

@@ -8,8 +8,8 @@ import msgspec
 from wsaios.config.brokers import REDIS, check_address
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.lanes import LaneConfig, LocalLane, routes_of
+from wsaios.definitions.calls import ATTEMPT_OPTIONS, check_name, retries
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.calls import ATTEMPT_OPTIONS, check_name, retries
 
 _BUILT_IN_LANES: Final = ("default", "thread", "process", "callback")
 

@@ -24,9 +24,9 @@ from wsaios.config.prices import Price, check_one_currency
 from wsaios.config.scheduling import PolicyConfig, limits_config, policy_config, rules_config
 from wsaios.config.secrets import add_settings
 from wsaios.config.traces import TracesConfig, traces_config
+from wsaios.definitions.calls import check_name
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.limit import Limit
-from wsaios.scheduler.planning.calls import check_name
 
 FILE_NAME: Final = "wsaios.toml"
 

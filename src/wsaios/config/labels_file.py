@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.config.documents import read_document
+from wsaios.definitions.labels import check_labels, within_size
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.scheduler.planning.labels import check_labels, within_size
 
 # A colon needs a space after it, since labels such as ``DESC:manner`` and ``16:9`` have one inside.
 _SEPARATOR: Final = re.compile(r"\t|:(?:\s|$)|\uff1a")

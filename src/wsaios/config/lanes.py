@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from wsaios.config.brokers import check_address
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.ray_lane import RayLane, split_ray_lane
+from wsaios.definitions.calls import check_name
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneKind, LaneSpec
-from wsaios.scheduler.planning.calls import check_name
 
 Balance = Literal["least_connections", "round_robin", "weighted", "consistent_hash", "load"]
 SECRET_VARIABLE: Final = "WSAIOS_WORKER_SECRET"  # noqa: S105  # the variable's name

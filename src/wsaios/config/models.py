@@ -12,10 +12,10 @@ from wsaios.config.convert import check_table, check_variable, convert, key_path
 from wsaios.config.health import HealthConfig, health_config
 from wsaios.config.prices import Price
 from wsaios.config.secrets import add_settings
+from wsaios.definitions.json_schema import check_schema
+from wsaios.definitions.model_inputs import check_params
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MAX_BATCH_SIZE
-from wsaios.scheduler.planning.json_schema import check_schema
-from wsaios.scheduler.planning.model_inputs import check_params
 
 OPENAI: Final = "openai"
 ANTHROPIC: Final = "anthropic"

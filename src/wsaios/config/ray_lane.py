@@ -7,9 +7,9 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from wsaios.config.convert import check_table, convert
+from wsaios.definitions.calls import amounts_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MAX_BATCH_SIZE
-from wsaios.scheduler.planning.calls import amounts_of
 
 LOCAL: Final = "local"
 _ADDRESS: Final = re.compile(r"local|auto|(ray://)?([A-Za-z0-9.-]+|\[[0-9A-Fa-f:]+\]):(?P<port>[1-9][0-9]{0,4})")

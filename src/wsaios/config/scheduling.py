@@ -8,11 +8,11 @@ from typing import Any
 import msgspec
 
 from wsaios.config.convert import check_table, convert, key_path
+from wsaios.definitions.limits import limit_of, rate_of
+from wsaios.definitions.ordering import ordering_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS, TASKS, Learn, Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
-from wsaios.scheduler.planning.limits import limit_of, rate_of
-from wsaios.scheduler.planning.ordering import ordering_of
 
 
 class PolicyConfig(msgspec.Struct, frozen=True):

@@ -5,10 +5,10 @@ from pathlib import Path
 from typing import Any
 
 from wsaios.config.documents import read_document
+from wsaios.definitions.json_schema import check_schema
 from wsaios.kernel.codec.json_errors import fault_of
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.scheduler.planning.json_schema import check_schema
 
 
 def read_schema(name: str, folder: Path) -> dict[str, Any]:

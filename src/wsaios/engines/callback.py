@@ -7,12 +7,12 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from wsaios.definitions.callbacks import HOW_TO_SIGN
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.private_hosts import PrivateHosts
 from wsaios.engines.provider.retry_after import RETRY_AFTER_STATUSES
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.callbacks import HOW_TO_SIGN
 
 TIMEOUT_S: Final = 15.0
 MAX_POSTPONE_S: Final = 3 * 86_400.0

@@ -9,12 +9,12 @@ from typing import Any, Final, is_typeddict
 
 import msgspec
 
+from wsaios.definitions.json_schema import check_schema
 from wsaios.engines.invoke.schema import type_schema
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.codec.library_values import is_pydantic_model
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.json_schema import check_schema
 
 _DEFINITIONS: Final = ("$defs", "definitions")
 

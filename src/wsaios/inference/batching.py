@@ -7,9 +7,9 @@ urgent task waits only for a call that has already started.
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final
 
+from wsaios.definitions.model_inputs import estimate_tokens
 from wsaios.inference.backend import Instance, Relay
 from wsaios.kernel.ports.model import Model, ModelInput, ModelOutput
-from wsaios.scheduler.planning.model_inputs import estimate_tokens
 
 ENDPOINT_TOKENS: Final = 100_000
 """The default limit for one embeddings request. OpenAI accepts 300,000, and the count here is only an estimate."""

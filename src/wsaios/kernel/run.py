@@ -144,7 +144,7 @@ class StoredDefinition(msgspec.Struct, array_like=True):
 
 
 class NewRun(msgspec.Struct):
-    """A submitted run with validated input; `plan` is its definition as compiled by `scheduler.planning`.
+    """A submitted run with validated input; `plan` is its definition as compiled by `definitions`.
 
     `digest` is a hash of the request, which is compared when the `idempotency_key` is reused. `child_of` is the
     task of the step that starts a child run, and becomes the run's id. `rows` are the steps that it keeps from an

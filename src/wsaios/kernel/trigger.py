@@ -87,7 +87,7 @@ class StartWorkflow(msgspec.Struct, frozen=True, tag_field="start", tag="workflo
 Start = StartTask | StartBatch | StartWorkflow
 """What a trigger starts.
 
-To add a kind, add a class here and a branch in both `scheduler.planning.triggers.targets` and
+To add a kind, add a class here and a branch in both `definitions.triggers.targets` and
 `scheduler.core.triggers.launch`.
 """
 

@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.config.models import SYSTEM_ONE, ModelConfig
+from wsaios.definitions.decision_models import max_labels_of
 from wsaios.engines.invoke.annotations import arguments_taken
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.engines.invoke.context import Context
@@ -18,7 +19,6 @@ from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import UnknownHandler
 from wsaios.kernel.reuse import split_serving
 from wsaios.kernel.task import MODEL, ModelSpec
-from wsaios.scheduler.planning.decision_models import max_labels_of
 from wsaios.sdk.argument_types import annotation_of, named_types, types_in_schema
 from wsaios.sdk.registry import Registry
 

@@ -10,6 +10,8 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.batch_options import changes_of
+from wsaios.definitions.calls import check_max_cost, check_name
 from wsaios.kernel.alert import AlertList
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.durable import SignalReceipt, TaskStep
@@ -30,8 +32,6 @@ from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, 
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.api.requests import A, Request, TimedWait
-from wsaios.scheduler.planning.batch_options import changes_of
-from wsaios.scheduler.planning.calls import check_max_cost, check_name
 from wsaios.sdk.definitions import Definition, plan_from
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
 from wsaios.sdk.task_signals import receipt_of, signal_request

@@ -12,6 +12,18 @@ from wsaios.bootstrap.handlers import check_lane, check_preemptible, check_repla
 from wsaios.config.file import Config
 from wsaios.config.lanes import remote_lanes, routes_of
 from wsaios.config.models import ModelConfig
+from wsaios.definitions.calls import (
+    ATTEMPT_OPTIONS,
+    CALL_DEFAULTS,
+    USAGE_OPTIONS,
+    TaskBuilder,
+    check_integer,
+    check_name,
+    retries,
+    seconds,
+)
+from wsaios.definitions.limits import of_handler
+from wsaios.definitions.provider_batch_options import ANSWER_LIMITS
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
@@ -26,18 +38,6 @@ from wsaios.kernel.message import option
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import MAX_BATCH_SIZE, MAX_PAYLOAD_BYTES, MODEL, HandlerSpec, LaneSpec, ModelSpec
 from wsaios.scheduler.api.records import Records
-from wsaios.scheduler.planning.calls import (
-    ATTEMPT_OPTIONS,
-    CALL_DEFAULTS,
-    USAGE_OPTIONS,
-    TaskBuilder,
-    check_integer,
-    check_name,
-    retries,
-    seconds,
-)
-from wsaios.scheduler.planning.limits import of_handler
-from wsaios.scheduler.planning.provider_batch_options import ANSWER_LIMITS
 from wsaios.sdk.model_specs import ModelSpecs
 
 if TYPE_CHECKING:

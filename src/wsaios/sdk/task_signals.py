@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.calls import check_name
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.durable import SignalReceipt
 from wsaios.kernel.ids import encode
 from wsaios.scheduler.api.requests import SignalTask
-from wsaios.scheduler.planning.calls import check_name
 
 _LOG: Final = logging.getLogger("wsaios")
 

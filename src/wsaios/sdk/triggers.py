@@ -8,15 +8,15 @@ from datetime import datetime
 from typing import Any, Final, Protocol, TypeVar
 
 from wsaios.bootstrap.wiring import TRIGGER_PARSERS
+from wsaios.definitions.calls import check_integer
+from wsaios.definitions.triggers import declare
+from wsaios.definitions.triggers.cron import Cron, zone_of
+from wsaios.definitions.triggers.declare import Arguments
+from wsaios.definitions.triggers.validate import compile_trigger
 from wsaios.kernel.errors import InvalidInput, NotRunning, Unacknowledged
 from wsaios.kernel.trigger import OnCron, OnTime, TriggerSpec, TriggerVerb, TriggerView
 from wsaios.kernel.views import moment
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.planning.calls import check_integer
-from wsaios.scheduler.planning.triggers import declare
-from wsaios.scheduler.planning.triggers.cron import Cron, zone_of
-from wsaios.scheduler.planning.triggers.declare import Arguments
-from wsaios.scheduler.planning.triggers.validate import compile_trigger
 
 F = TypeVar("F", bound=Callable[..., Any])
 MAX_TIMES: Final = 1000

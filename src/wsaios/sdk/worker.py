@@ -19,6 +19,7 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes
+from wsaios.definitions.calls import amounts_of, check_integer, seconds
 from wsaios.engines.gpus import GPU, MAX_GPUS
 from wsaios.engines.invoke.handler_import import import_function, import_object
 from wsaios.engines.invoke.handlers import Handlers
@@ -37,7 +38,6 @@ from wsaios.kernel.version import __version__
 from wsaios.monitoring.traces.setup import trace_exporter
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, Request
-from wsaios.scheduler.planning.calls import amounts_of, check_integer, seconds
 from wsaios.sdk.builtin_handlers import BuiltinHandlers
 from wsaios.sdk.handler_info import describe
 from wsaios.sdk.observed_engine import ObservedEngine

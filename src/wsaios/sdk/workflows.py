@@ -8,14 +8,14 @@ from typing import Any, Final, Self, TypedDict, Unpack
 import msgspec
 
 from wsaios.config.documents import read_bounded
+from wsaios.definitions.workflow.callees import Find, check_callees
+from wsaios.definitions.workflow.check import MAX_BYTES, check_text, check_value, format_of
+from wsaios.definitions.workflow.finding import Finding, Findings
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InputError, InvalidDefinition, InvalidInput
 from wsaios.kernel.flaw import Flaw
 from wsaios.scheduler.expressions import Cel
-from wsaios.scheduler.planning.workflow.callees import Find, check_callees
-from wsaios.scheduler.planning.workflow.check import MAX_BYTES, check_text, check_value, format_of
-from wsaios.scheduler.planning.workflow.finding import Finding, Findings
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 
 _STEP: Final = 2
 

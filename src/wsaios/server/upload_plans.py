@@ -8,14 +8,14 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.file import Config
+from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.batch_options import OPTIONS, check_options
+from wsaios.definitions.template import Template
 from wsaios.kernel.batch_definition import METHOD
 from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option, spell
 from wsaios.kernel.task import MODEL
-from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.scheduler.planning.batch_options import OPTIONS, check_options
-from wsaios.scheduler.planning.template import Template
 from wsaios.sdk.batch.plan.on_workers import refuse_untyped
 from wsaios.sdk.batch.plan.planner import PROMPT_OPTIONS, prepare
 from wsaios.sdk.batch.plan.request import BatchRequest

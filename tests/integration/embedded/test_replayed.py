@@ -19,11 +19,11 @@ from wsaios import LaneSpec, Limit, RetryAfter, Scheduler, Settings
 from wsaios.cli.root import app
 from wsaios.cli.simulate.options import SimulateOptions
 from wsaios.cli.simulate.settings import setting_of
+from wsaios.definitions.calls import MAX_STAGES
 from wsaios.kernel.policy import PROFILES, Ordering, Priority
 from wsaios.kernel.states import State
 from wsaios.kernel.task import HISTORY_KEPT
 from wsaios.scheduler.components.executor.limits.limiter import Limiter
-from wsaios.scheduler.planning.calls import MAX_STAGES
 from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.simulation.replay import Replay, ReplaySettings
 from wsaios.simulation.trace import Trace, TraceOptions, adjusted

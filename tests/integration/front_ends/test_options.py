@@ -15,12 +15,12 @@ from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Client, Scheduler
 from wsaios.cli.application import build_app
 from wsaios.cli.flags import flag_spelling
+from wsaios.definitions.batch_options import CHANGEABLE, OPTIONS
 from wsaios.kernel.batch_definition import BatchDefinition, Stop
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import decode
 from wsaios.kernel.message import Option
 from wsaios.scheduler.api.requests import BatchDefinitionOf
-from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS
 from wsaios.sdk.batch.hosts.driver import BatchDriver
 
 ROWS = [{"id": "a", "text": "tea"}]

@@ -11,9 +11,9 @@ import pytest
 
 from tests.acceptance.model_service import chat
 from wsaios import Scheduler
+from wsaios.definitions.json_schema import compile_schema
 from wsaios.inference.answer_schema import answer_schema
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.json_schema import compile_schema
 
 Mood = Literal["good", "bad"]
 

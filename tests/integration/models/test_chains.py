@@ -11,8 +11,8 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
 from wsaios.config.file import Config
 from wsaios.config.models import ModelConfig
+from wsaios.definitions.chains import Chain
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.chains import Chain
 from wsaios.sdk.batch.plan.planner import prepare
 from wsaios.sdk.registry import Registry
 

@@ -7,9 +7,9 @@ import pytest
 import wsaios
 from tests.integration.models.test_request_rules import GUIDE, LUNA, MOODS, ask, label
 from tests.servers.gpt_service import refusal
+from wsaios.definitions.json_schema import instruction_for, with_instruction
 from wsaios.inference.formats.instruction import instruction_first
 from wsaios.kernel.batch_definition import label_schema
-from wsaios.scheduler.planning.json_schema import instruction_for, with_instruction
 
 LABELS = {"negative": GUIDE[:3000], "positive": GUIDE[3000:]}
 SCHEMA = {"type": "object", "description": GUIDE, "required": ["mood"]}

@@ -12,8 +12,8 @@ from tests.acceptance.model_service import chat, error
 from tests.integration.accounts.conftest import PRICE, scheduler, service, url  # noqa: F401
 from tests.integration.durable.conftest import LIMIT_S, until
 from wsaios import Scheduler, errors
-from wsaios.scheduler.planning.batch_options import OPTIONS
-from wsaios.scheduler.planning.workflow import batches
+from wsaios.definitions.batch_options import OPTIONS
+from wsaios.definitions.workflow import batches
 from wsaios.sdk.workflows import plan_in
 
 # ruff: noqa: F811

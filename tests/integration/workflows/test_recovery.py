@@ -14,11 +14,11 @@ import pytest
 from tests.integration.embedded.test_faults import Faults
 from tests.integration.workflows.conftest import Site, until
 from wsaios import Workflow
+from wsaios.definitions.workflow.definition import OnFailure
 from wsaios.kernel.errors import MissingExtra, NotPossible, Unacknowledged
 from wsaios.kernel.run import EARLY
 from wsaios.kernel.task import Failure
 from wsaios.scheduler.expressions import cel
-from wsaios.scheduler.planning.workflow.definition import OnFailure
 
 SOON = 20.0
 SPOILT = (

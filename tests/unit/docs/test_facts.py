@@ -9,6 +9,7 @@ import pytest
 import wsaios
 from wsaios.bootstrap.lanes import LANES
 from wsaios.bootstrap.settings import GRACE_S
+from wsaios.definitions.calls import ATTEMPT_OPTIONS, CALL_OPTIONS
 from wsaios.engines.local.engine import MAX_RESULT_BYTES
 from wsaios.kernel.policy import Priority
 from wsaios.kernel.retry import POISON_LOSSES, SUSPECT_DEATHS
@@ -21,7 +22,6 @@ from wsaios.kernel.task import (
     effective,
 )
 from wsaios.scheduler.components.executor.ready_index import ROOM, ROWS_IN_MEMORY
-from wsaios.scheduler.planning.calls import ATTEMPT_OPTIONS, CALL_OPTIONS
 from wsaios.scheduler.runtime.prune import RETENTION_S
 from wsaios.sdk.transport.retry import RETRY_S
 

@@ -4,12 +4,12 @@ import re
 from typing import Final
 
 from tests.acceptance.docs.documents import DOCS
+from wsaios.definitions.workflow import check
+from wsaios.definitions.workflow.formats import yaml_text
+from wsaios.definitions.workflow.rules import RUN_FIELDS, STEP_FIELDS
+from wsaios.definitions.workflow.schema import SCHEMA
 from wsaios.scheduler.expressions.cel import FUNCTIONS
 from wsaios.scheduler.expressions.cost import MAX_LENGTH, MAX_MACROS, MAX_NESTING
-from wsaios.scheduler.planning.workflow import check
-from wsaios.scheduler.planning.workflow.formats import yaml_text
-from wsaios.scheduler.planning.workflow.rules import RUN_FIELDS, STEP_FIELDS
-from wsaios.scheduler.planning.workflow.schema import SCHEMA
 
 TEXT: Final = (DOCS / "reference" / "workflows.md").read_text(encoding="utf-8")
 

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from wsaios.config.models import ModelConfig
+from wsaios.definitions.batch_options import BatchOptions
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.responses import response_of
 from wsaios.inference.huggingface.backend import TransformersBackend
@@ -13,7 +14,6 @@ from wsaios.inference.huggingface.params import GenerationParams, parse
 from wsaios.inference.huggingface.prompts import render_chat, text_messages
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
-from wsaios.scheduler.planning.batch_options import BatchOptions
 from wsaios.sdk.batch.plan.prompts import prompts_of
 
 

@@ -12,12 +12,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wsaios import Workflow
+from wsaios.definitions.workflow.check import Format, check_text
+from wsaios.definitions.workflow.definition import Definition, Http, Step, WaitFor, canonical
+from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.definitions.workflow.schema import SCHEMA
 from wsaios.kernel.errors import InputError, InvalidDefinition, InvalidInput
 from wsaios.scheduler.expressions import Cel
-from wsaios.scheduler.planning.workflow.check import Format, check_text
-from wsaios.scheduler.planning.workflow.definition import Definition, Http, Step, WaitFor, canonical
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
-from wsaios.scheduler.planning.workflow.schema import SCHEMA
 from wsaios.sdk.workflows import plan_in, read_plan
 
 TEXTS = st.text(st.characters(exclude_categories=("Cs", "Cc"), exclude_characters="$"), max_size=8)

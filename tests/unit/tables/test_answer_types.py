@@ -16,9 +16,9 @@ import pydantic
 import pytest
 
 from tests.unit.sdk.read_back import read_back
+from wsaios.definitions.json_schema import Mismatch, parse_answer, schema_fields
+from wsaios.definitions.schema_types import type_of
 from wsaios.inference.answer_schema import answer_schema
-from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer, schema_fields
-from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.sdk.map.inputs import frame_of
 from wsaios.sdk.map.results import Results
 from wsaios.tables.output.formats import writer_for

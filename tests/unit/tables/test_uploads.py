@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 import pytest
 
+from wsaios.definitions.rendering import why_unreadable
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.scheduler.planning.rendering import why_unreadable
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.server.rest.batch_models import UploadForm
 from wsaios.server.upload_plans import UploadPlan

@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
+from wsaios.definitions.batch_definitions import no_effect
 from wsaios.inference.formats.refusals import BREAKPOINT
 from wsaios.inference.serving.cost_estimates import Preview, WayEstimate
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.ledger.location import is_service
-from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.batch.costs.estimate import estimate_alone, estimate_plan
 from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
 from wsaios.sdk.batch.plan.request import BatchRequest

@@ -13,8 +13,8 @@ from wsaios.cli.exit_codes import TERMINATED
 from wsaios.cli.flags import flag_spelling
 from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import print_json, print_lines, printable
+from wsaios.definitions import credentials
 from wsaios.kernel.message import Option, spell
-from wsaios.scheduler.planning import credentials
 from wsaios.sdk.batch.plan.text_forms import parse_params
 from wsaios.sdk.compare.function import run_comparison
 from wsaios.sdk.compare.result import ComparisonResult

@@ -5,14 +5,14 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from wsaios.cli.simulate.options import ReplayOptions
+from wsaios.definitions.limits import check_reserved_slots, given
+from wsaios.definitions.ordering import given as given_policy
+from wsaios.definitions.ordering import ordering_of, shares
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, TASKS, Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import MAX_BATCH_SIZE
-from wsaios.scheduler.planning.limits import check_reserved_slots, given
-from wsaios.scheduler.planning.ordering import given as given_policy
-from wsaios.scheduler.planning.ordering import ordering_of, shares
 from wsaios.simulation.replay import LANE, ReplaySettings
 from wsaios.simulation.trace import Trace, TraceOptions
 

@@ -119,9 +119,9 @@ def next_times(
     """Show the next firing times of a trigger or a cron expression."""
     from wsaios.bootstrap.wiring import TRIGGER_PARSERS
     from wsaios.cli.trigger.views import time_lines
+    from wsaios.definitions.triggers.cron import zone_of
     from wsaios.kernel.errors import InvalidInput
     from wsaios.kernel.trigger import OnCron
-    from wsaios.scheduler.planning.triggers.cron import zone_of
     from wsaios.sdk.triggers import next_of, next_times
 
     with reporting_errors(as_json=as_json):

@@ -8,12 +8,12 @@ import msgspec
 
 from wsaios.cli.terminal.output import fields, plain, table
 from wsaios.cli.trigger.options import TriggerOptions
+from wsaios.definitions.triggers import declare
+from wsaios.definitions.triggers.targets import given_of
+from wsaios.definitions.triggers.validate import describe_when
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.trigger import OnTime, Start, StartBatch, StartWorkflow, TriggerSpec, TriggerView
 from wsaios.kernel.views import moment
-from wsaios.scheduler.planning.triggers import declare
-from wsaios.scheduler.planning.triggers.targets import given_of
-from wsaios.scheduler.planning.triggers.validate import describe_when
 
 
 def spec_of(given: TriggerOptions) -> TriggerSpec:

@@ -8,9 +8,9 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.ordering import given
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.policy import Ordering
-from wsaios.scheduler.planning.ordering import given
 from wsaios.scheduler.search.standalone import Search
 from wsaios.simulation.figures import ALL, Figures, result
 from wsaios.simulation.replay import Replay, ReplaySettings

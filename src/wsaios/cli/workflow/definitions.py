@@ -16,7 +16,7 @@ from wsaios.cli.terminal.output import fields, print_json, print_lines, printabl
 from wsaios.cli.terminal.streams import print_stderr
 
 if TYPE_CHECKING:
-    from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
+    from wsaios.definitions.workflow.plan import WorkflowPlan
 
 workflow = typer.Typer(name="workflow", help="Check, publish and run workflows; inspect runs.", no_args_is_help=True)
 
@@ -74,7 +74,7 @@ def schema() -> None:
     import msgspec
 
     from wsaios.cli.terminal.streams import write
-    from wsaios.scheduler.planning.workflow.schema import SCHEMA
+    from wsaios.definitions.workflow.schema import SCHEMA
 
     write((msgspec.json.format(msgspec.json.encode(SCHEMA), indent=2).decode(), "\n"))
 
@@ -94,8 +94,8 @@ def graph(
 ) -> None:
     """Print a definition, or that of a run, as a Mermaid flowchart, which GitHub and many editors can render."""
     with reporting_errors(as_json=as_json):
-        from wsaios.scheduler.planning.workflow.formats.mermaid import mermaid
-        from wsaios.scheduler.planning.workflow.plan import plan_of
+        from wsaios.definitions.workflow.formats.mermaid import mermaid
+        from wsaios.definitions.workflow.plan import plan_of
         from wsaios.sdk.workflows import read_plan
 
         if RUN_ID.fullmatch(file):

@@ -17,7 +17,7 @@ from wsaios.cli.terminal.output import only_json, print_json, print_lines, print
 from wsaios.cli.terminal.streams import print_stderr
 
 if TYPE_CHECKING:
-    from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
+    from wsaios.definitions.workflow.plan import WorkflowPlan
     from wsaios.sdk.handles import Run
 
 RunArgument = Annotated[str, typer.Argument(metavar="RUN", help="The id of a run, such as run_0s9vgx7540800.")]
@@ -297,7 +297,7 @@ def _starter(request: RunOptions, origin: Path, models: list[str]) -> Any:
 
 def _published(request: RunOptions) -> "WorkflowPlan":
     """Return the plan of the published version that receives the largest share of new runs."""
-    from wsaios.scheduler.planning.workflow.plan import plan_of
+    from wsaios.definitions.workflow.plan import plan_of
 
     with open_client(request.ledger, as_json=request.as_json) as client:
         found = client.published(request.file)

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from wsaios.config.convert import key_path
 from wsaios.config.models import Api, ModelConfig
+from wsaios.definitions.model_inputs import merge_params
 from wsaios.inference.anthropic.parameters import thinks
 from wsaios.inference.anthropic.requests import translate, unsupported_params
 from wsaios.inference.anthropic.rules import rules_of
@@ -14,7 +15,6 @@ from wsaios.inference.openai.failover import CauseOf, Warn
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.responses import ResponsesApi
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.model_inputs import merge_params
 
 if TYPE_CHECKING:
     from wsaios.inference.openai.client import HttpClient

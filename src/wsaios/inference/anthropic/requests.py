@@ -4,6 +4,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from wsaios.definitions.json_schema import compile_schema
 from wsaios.inference.anthropic.demands import Demands
 from wsaios.inference.anthropic.messages import add_marker, conversation_of
 from wsaios.inference.anthropic.parameters import NEUTRAL_SAMPLING, fit_sampling, fit_thinking, thinks
@@ -13,7 +14,6 @@ from wsaios.inference.anthropic.signed_turns import Recall, keys_of, restore_tur
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.neutral_params import effective_params, neutral_value
 from wsaios.kernel.errors import MissingExtra
-from wsaios.scheduler.planning.json_schema import compile_schema
 
 MAX_TOKENS: Final = 8192
 """The limit on an answer if the request has none, since the API requires one. A thinking budget is added to it."""

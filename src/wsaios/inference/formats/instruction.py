@@ -2,8 +2,8 @@
 
 from typing import Any, Final
 
-from wsaios.scheduler.planning.json_schema import instruction_for
-from wsaios.scheduler.planning.model_inputs import estimate_text_tokens
+from wsaios.definitions.json_schema import instruction_for
+from wsaios.definitions.model_inputs import estimate_text_tokens
 
 _MIN_TOKENS: Final = 100
 """A shorter instruction saves too little, and stays at the end. The row's length has no say, so all rows are alike."""

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from itertools import accumulate
 from typing import Any, Final
 
-from wsaios.scheduler.planning.labels import LABEL_KEY
+from wsaios.definitions.labels import LABEL_KEY
 
 _SPECIAL_TOKEN: Final = re.compile(r"<\S+>")
 _IN_OBJECT: Final = re.compile(rf'"{LABEL_KEY}"\s*:\s*"(.+)"')

@@ -5,6 +5,7 @@ from typing import Any, Final, TypeGuard
 
 from msgspec.structs import replace
 
+from wsaios.definitions.model_inputs import check_messages, merge_params, with_system
 from wsaios.inference.formats.instruction import instruction_first
 from wsaios.inference.formats.responses_api.messages import approximate_messages, plain_messages
 from wsaios.inference.formats.responses_api.requests import chat_defaults, check_body, with_defaults
@@ -12,7 +13,6 @@ from wsaios.inference.formats.responses_api.to_chat import chat_body
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import ApiRequest, ModelInput
-from wsaios.scheduler.planning.model_inputs import check_messages, merge_params, with_system
 
 CHAT: Final = "/v1/chat/completions"
 COMPLETIONS: Final = "/v1/completions"

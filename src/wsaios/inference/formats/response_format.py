@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from wsaios.scheduler.planning.json_schema import WRAPPER_KEY
-from wsaios.scheduler.planning.labels import LABEL_KEY, LABELS_KEY, is_multi_label, labels_in
-from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS
+from wsaios.definitions.json_schema import WRAPPER_KEY
+from wsaios.definitions.labels import LABEL_KEY, LABELS_KEY, is_multi_label, labels_in
+from wsaios.definitions.model_inputs import TOKEN_LIMITS
 
 _OBJECT_TOKENS: Final = 16
 """The tokens of an object around a label, with the line breaks and the indentation that models add."""

@@ -5,13 +5,13 @@ from typing import Any, Final
 import numpy as np
 from sentence_transformers import SentenceTransformer
 
+from wsaios.definitions.model_inputs import estimate_tokens
 from wsaios.inference.batching import padded_batches
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.huggingface.device import default_dtype, max_padding, set_up, size_mib
 from wsaios.inference.huggingface.params import EmbeddingParams, parse
 from wsaios.inference.worker.child import Call
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
-from wsaios.scheduler.planning.model_inputs import estimate_tokens
 
 _DECIMALS: Final = 8
 

@@ -9,9 +9,9 @@ from urllib.parse import unquote, urlsplit
 
 import msgspec
 
+from wsaios.definitions.credentials import credentials_in
 from wsaios.inference.openai.errors import ApiError
 from wsaios.kernel.errors import ModelUnavailable
-from wsaios.scheduler.planning.credentials import credentials_in
 
 _REDACTED: Final = "[redacted]"
 _SECRET_CHARS: Final = 12

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from wsaios.config.models import OPENAI
+from wsaios.definitions.provider_batch_options import ANSWER_LIMITS
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS, INPUT_FIELDS
 from wsaios.inference.openai.errors import ApiError
@@ -16,7 +17,6 @@ from wsaios.inference.provider_batches.host import Host
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import ModelInput
-from wsaios.scheduler.planning.provider_batch_options import ANSWER_LIMITS
 
 _URLS: Final = {"chat": CHAT, "completions": COMPLETIONS, "embeddings": EMBEDDINGS}
 

@@ -8,6 +8,8 @@ from typing import Any, Final, cast
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.model_inputs import estimate_text_tokens
+from wsaios.definitions.provider_batch_options import ANSWER_LIMITS
 from wsaios.engines.invoke.outcomes import raised, returned
 from wsaios.engines.invoke.usage import add_charges
 from wsaios.engines.invoke.verdicts import RetryAfter
@@ -37,8 +39,6 @@ from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, Unusa
 from wsaios.kernel.prices import BATCH_TIER
 from wsaios.kernel.provider_batch import Job, Ref
 from wsaios.kernel.usage import Charge
-from wsaios.scheduler.planning.model_inputs import estimate_text_tokens
-from wsaios.scheduler.planning.provider_batch_options import ANSWER_LIMITS
 
 _EMBEDDINGS: Final = "/embeddings"
 _STREAMING: Final = ("stream", "stream_options")

@@ -15,9 +15,9 @@ from typing import IO, Any, Final, cast
 
 import msgspec
 
+from wsaios.definitions.json_schema import Mismatch, parse_answer, schema_cost
+from wsaios.definitions.labels import labels_in
 from wsaios.engines.turns import in_turn, turn
-from wsaios.scheduler.planning.json_schema import Mismatch, parse_answer, schema_cost
-from wsaios.scheduler.planning.labels import labels_in
 from wsaios.system import processes
 
 CHECK_CPU_S: Final = 2.0

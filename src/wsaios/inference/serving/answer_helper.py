@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.scheduler.planning.json_schema import Mismatch, check_schema, parse_answer
+from wsaios.definitions.json_schema import Mismatch, check_schema, parse_answer
 from wsaios.system import processes
 
 _MEMORY_BYTES: Final = 192 << 20

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.json_schema import Mismatch, check_schema
 from wsaios.inference.conversation_memory import Caller, ConversationMemory, current_caller
 from wsaios.inference.errors import response_not_found
 from wsaios.inference.formats.requests import RESPONSES, is_request
@@ -17,7 +18,6 @@ from wsaios.inference.serving.answer_checks import TooCostly, checked_answer
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
-from wsaios.scheduler.planning.json_schema import Mismatch, check_schema
 
 
 class Conversations:

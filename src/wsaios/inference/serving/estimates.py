@@ -4,8 +4,8 @@ import json
 from collections.abc import Iterator
 from typing import Final
 
+from wsaios.definitions.model_inputs import estimate_text_tokens, estimate_tokens
 from wsaios.kernel.ports.model import ModelInput
-from wsaios.scheduler.planning.model_inputs import estimate_text_tokens, estimate_tokens
 
 _READ_BY_THE_MODEL: Final = ("tools", "functions", "instructions")
 _GENERATED: Final = frozenset(

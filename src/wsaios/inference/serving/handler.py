@@ -8,6 +8,9 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.models import ModelConfig, name_on_server
+from wsaios.definitions.credentials import misplaced
+from wsaios.definitions.decision_models import check_decision_input
+from wsaios.definitions.model_inputs import model_input
 from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
 from wsaios.inference.backend import Backend
@@ -31,9 +34,6 @@ from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.ports.span import Emit
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.task import MODEL
-from wsaios.scheduler.planning.credentials import misplaced
-from wsaios.scheduler.planning.decision_models import check_decision_input
-from wsaios.scheduler.planning.model_inputs import model_input
 
 _MAX_WARNINGS: Final = 10
 

@@ -6,12 +6,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.config.models import ModelConfig
+from wsaios.definitions.model_inputs import estimate_tokens
 from wsaios.inference.serving.meter import tokens_of
 from wsaios.kernel.limit import REQUESTS, TASKS, Learn, Limit, Rate, amounts
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.task import HandlerSpec
 from wsaios.kernel.usage import TOKENS
-from wsaios.scheduler.planning.model_inputs import estimate_tokens
 
 _STEADY: Final = 0.98
 _BURST: Final = 0.01

@@ -3,13 +3,13 @@
 from typing import Any
 
 from wsaios.config.models import OPENAI
+from wsaios.definitions.model_inputs import estimate_text_tokens
 from wsaios.inference.formats.model_rules import UNKNOWN, apply_rules, rules_of
 from wsaios.inference.formats.requests import CHAT, plain_request
 from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.openai.breakpoints import is_plain, is_short, places_of, with_breakpoints
 from wsaios.inference.shared_starts import SharedStarts
 from wsaios.kernel.ports.model import ModelInput
-from wsaios.scheduler.planning.model_inputs import estimate_text_tokens
 
 
 class SentRequests:

@@ -7,6 +7,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.json_schema import Mismatch, with_correction
+from wsaios.definitions.labels import is_multi_label, labels_in
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.formats.endings import Ending, ending_of
 from wsaios.inference.formats.label_logprobs import label_logprobs
@@ -16,8 +18,6 @@ from wsaios.inference.serving.answer_checks import TooCostly, checked_answer
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.results import reasoning_hint
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput
-from wsaios.scheduler.planning.json_schema import Mismatch, with_correction
-from wsaios.scheduler.planning.labels import is_multi_label, labels_in
 
 _REMEMBERED_SCHEMAS: Final = 1000
 _BAD_PARAMETER: Final = (400, 422, 501)

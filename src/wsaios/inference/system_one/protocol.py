@@ -10,10 +10,10 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.labels import LABEL_KEY, label_instruction, labels_in
+from wsaios.definitions.model_inputs import starts_with_system
 from wsaios.inference.openai.answers import piece_of
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
-from wsaios.scheduler.planning.labels import LABEL_KEY, label_instruction, labels_in
-from wsaios.scheduler.planning.model_inputs import starts_with_system
 
 PATH: Final = "/systemone"
 MAX_LABELS: Final = 255

@@ -5,9 +5,9 @@ from contextlib import asynccontextmanager
 
 from aiohttp import web
 
+from wsaios.definitions.calls import check_integer
 from wsaios.kernel.errors import InvalidInput
 from wsaios.monitoring.metrics.exposition import MEDIA_TYPE
-from wsaios.scheduler.planning.calls import check_integer
 
 
 @asynccontextmanager

@@ -7,6 +7,8 @@ from typing import Any, Final, NoReturn, TypeVar
 
 import msgspec
 
+from wsaios.definitions.calls import check_integer, check_name
+from wsaios.definitions.credentials import without_credentials
 from wsaios.kernel.batch_definition import BatchDefinition, definition_of
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.durable import SignalReceipt
@@ -113,8 +115,6 @@ from wsaios.scheduler.api.requests import (
     WrittenFilesOf,
 )
 from wsaios.scheduler.api.streams import BatchFeed, CompletionStream, arguments_of
-from wsaios.scheduler.planning.calls import check_integer, check_name
-from wsaios.scheduler.planning.credentials import without_credentials
 from wsaios.scheduler.service.alerts import list_alerts
 from wsaios.scheduler.service.batch_results import result_fields, result_type, results_page, with_input_ids, with_inputs
 from wsaios.scheduler.service.service import Service

@@ -2,11 +2,11 @@
 
 from collections.abc import Mapping
 
+from wsaios.definitions.rendering import UNREADABLE, render_payload
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Report, Verdict, Work
 from wsaios.kernel.task import Codec, Failure, HandlerSpec
-from wsaios.scheduler.planning.rendering import UNREADABLE, render_payload
 
 
 def render_calls(

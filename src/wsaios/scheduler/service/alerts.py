@@ -4,8 +4,8 @@ from typing import Final
 
 import msgspec
 
+from wsaios.definitions.calls import check_integer
 from wsaios.kernel.alert import Alert, AlertList
-from wsaios.scheduler.planning.calls import check_integer
 from wsaios.scheduler.service.records import RecordService
 
 ALERTS: Final = "alerts"

@@ -8,6 +8,10 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.credentials import shown_arguments
+from wsaios.definitions.json_schema import schema_fields
+from wsaios.definitions.rendering import template_warning
+from wsaios.definitions.schema_types import type_of
 from wsaios.kernel.batch_definition import definition_of, handlers_of
 from wsaios.kernel.blobs import MARK
 from wsaios.kernel.cascade import is_kept
@@ -20,10 +24,6 @@ from wsaios.kernel.task import MODEL, Batch, BatchState, Failure, Outcome
 from wsaios.kernel.usage import NOTHING
 from wsaios.kernel.value_type import ValueType
 from wsaios.kernel.views import CUT_PROMPT, RowResult
-from wsaios.scheduler.planning.credentials import shown_arguments
-from wsaios.scheduler.planning.json_schema import schema_fields
-from wsaios.scheduler.planning.rendering import template_warning
-from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.scheduler.service.inspect import ID_COLUMN, Inspector
 from wsaios.scheduler.service.records import RecordService
 from wsaios.scheduler.service.task_inputs import arguments_json, stored_columns

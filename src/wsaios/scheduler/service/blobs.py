@@ -4,6 +4,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, Final
 
+from wsaios.definitions.calls import check_name
 from wsaios.kernel import blobs
 from wsaios.kernel.blobs import Blob
 from wsaios.kernel.chunks import CHUNK_BYTES, chunk_key, chunk_keys, tenant_key
@@ -11,7 +12,6 @@ from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput, LedgerBroken
 from wsaios.kernel.ports.ledger import Reads, RecordsByKey
 from wsaios.kernel.record import RecordChange
-from wsaios.scheduler.planning.calls import check_name
 
 PART_BYTES: Final = 4 * CHUNK_BYTES
 """The most content in one request and in one commit."""

@@ -8,6 +8,8 @@ from collections.abc import (
 from functools import partial
 from typing import Any
 
+from wsaios.definitions.batch_options import changes_of
+from wsaios.definitions.calls import check_lineage, reason_of
 from wsaios.kernel.accounts import LINEAGE, NO_LINEAGE
 from wsaios.kernel.ports.events import (
     Act,
@@ -19,8 +21,6 @@ from wsaios.kernel.ports.events import (
 )
 from wsaios.kernel.run import RunState
 from wsaios.kernel.states import State
-from wsaios.scheduler.planning.batch_options import changes_of
-from wsaios.scheduler.planning.calls import check_lineage, reason_of
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.posting import post

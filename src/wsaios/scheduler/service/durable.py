@@ -7,6 +7,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from wsaios.definitions.calls import check_integer, check_name, seconds
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.durable import (
@@ -31,7 +32,6 @@ from wsaios.kernel.usage import NOTHING
 from wsaios.kernel.views import moment, moment_or_none
 from wsaios.scheduler.core.tasks.admission import RUN
 from wsaios.scheduler.core.tasks.batch_keys import BATCH
-from wsaios.scheduler.planning.calls import check_integer, check_name, seconds
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspect import Inspector
 from wsaios.scheduler.service.posting import post

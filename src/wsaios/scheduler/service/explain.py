@@ -8,6 +8,7 @@ from operator import attrgetter
 from statistics import fmean
 from typing import Final, NamedTuple
 
+from wsaios.definitions.callbacks import HOW_TO_SIGN
 from wsaios.kernel.batch_definition import stop_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import TOO_MUCH, LimitBlock
@@ -20,7 +21,6 @@ from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.cap_account import RESERVED
 from wsaios.scheduler.core.dispatch.caps import USED_UP
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
-from wsaios.scheduler.planning.callbacks import HOW_TO_SIGN
 
 SortKey = tuple[int, int]
 NO_WORKER: Final = "no worker has this handler"

@@ -5,13 +5,13 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.calls import check_integer
 from wsaios.kernel.errors import InvalidInput, UnknownGoal
 from wsaios.kernel.goals.cycle import CYCLES, Cycle, cycle_key
 from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalVerb, GoalView
 from wsaios.kernel.ports.components import Goals
 from wsaios.kernel.ports.events import Barrier
 from wsaios.kernel.task import DEFAULT_TENANT, NAME_LENGTH
-from wsaios.scheduler.planning.calls import check_integer
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.records import RecordService

@@ -6,6 +6,8 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.batch_options import changeable_part
+from wsaios.definitions.credentials import shown_arguments
 from wsaios.kernel.accounts import LINEAGE, STARTED_WORK, lineage_in
 from wsaios.kernel.batch_definition import (
     DEFINITION,
@@ -38,8 +40,6 @@ from wsaios.kernel.views import BatchView, Overview, Status, Transition, Why, am
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
-from wsaios.scheduler.planning.batch_options import changeable_part
-from wsaios.scheduler.planning.credentials import shown_arguments
 from wsaios.scheduler.service import explain, explain_steps
 from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.blobs import BlobReader

@@ -2,10 +2,10 @@
 
 from collections.abc import Awaitable, Callable
 
+from wsaios.definitions.calls import TaskBuilder
+from wsaios.definitions.large_values import split_large
 from wsaios.kernel.blobs import RAISE_LIMIT, Blob, resolved_size, too_large
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.calls import TaskBuilder
-from wsaios.scheduler.planning.large_values import split_large
 
 
 class LargeCalls:

@@ -6,9 +6,9 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
+from wsaios.definitions.calls import check_name, seconds
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.record import RecordChange
-from wsaios.scheduler.planning.calls import check_name, seconds
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.records import RecordService
 

@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 
+from wsaios.definitions.calls import check_integer
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import WriteRecords
 from wsaios.kernel.ports.ledger import Reads, RecordsBetween, RecordsByKey
 from wsaios.kernel.record import MAX_KEY_BYTES, MAX_WRITE_BYTES, Record, RecordChange
-from wsaios.scheduler.planning.calls import check_integer
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.posting import post

@@ -8,10 +8,10 @@ from typing import Final
 
 import msgspec
 
+from wsaios.definitions.calls import TaskBuilder
+from wsaios.definitions.row_checks import RowCheck
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import HandlerSpec
-from wsaios.scheduler.planning.calls import TaskBuilder
-from wsaios.scheduler.planning.row_checks import RowCheck
 
 Rows = Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]]
 CHUNK_ROWS: Final = 2000

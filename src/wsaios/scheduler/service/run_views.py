@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.workflow.definition import Step, work_of
 from wsaios.kernel.accounts import Statement, Terms
 from wsaios.kernel.ids import encode
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState
@@ -14,7 +15,6 @@ from wsaios.kernel.task import Failure, Outcome, Task
 from wsaios.kernel.usage import Cap
 from wsaios.kernel.views import RunView, StepView, moment
 from wsaios.scheduler.core.workflows.recovery import UNSUCCESSFUL, state_of
-from wsaios.scheduler.planning.workflow.definition import Step, work_of
 
 _ENDED: Final = int(StepState.SUCCEEDED)
 

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import (
     UnknownBatch,
@@ -13,7 +14,6 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import Reads, Totals
 from wsaios.kernel.task import MODEL, Batch, HandlerSpec
 from wsaios.kernel.trigger import TriggerParsers
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.service.batch_deletion import BatchDeletion

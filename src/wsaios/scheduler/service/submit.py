@@ -16,6 +16,13 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from wsaios.definitions.batch_definitions import with_definition
+from wsaios.definitions.batch_options import CHANGEABLE, identity_of, split_options
+from wsaios.definitions.callbacks import move_callback_to_batch, refuse_unsigned
+from wsaios.definitions.calls import TaskBuilder, with_defaults
+from wsaios.definitions.cascade_options import cheap_handlers
+from wsaios.definitions.lanes import check_kind
+from wsaios.definitions.row_checks import RowCheck
 from wsaios.kernel.accounts import LINEAGE
 from wsaios.kernel.batch_definition import DIGEST, definition_of, operator_caps, pauses, stop_of
 from wsaios.kernel.blobs import MODEL_BYTES, Blob
@@ -48,13 +55,6 @@ from wsaios.kernel.ports.events import (
     Token,
 )
 from wsaios.kernel.task import MODEL, Batch, Codec, HandlerSpec, NewTask
-from wsaios.scheduler.planning.batch_definitions import with_definition
-from wsaios.scheduler.planning.batch_options import CHANGEABLE, identity_of, split_options
-from wsaios.scheduler.planning.callbacks import move_callback_to_batch, refuse_unsigned
-from wsaios.scheduler.planning.calls import TaskBuilder, with_defaults
-from wsaios.scheduler.planning.cascade_options import cheap_handlers
-from wsaios.scheduler.planning.lanes import check_kind
-from wsaios.scheduler.planning.row_checks import RowCheck
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.large_calls import LargeCalls

@@ -5,11 +5,11 @@ from typing import Final
 
 import msgspec
 
+from wsaios.definitions.rendering import columns_of, decode_row, render_row, render_stage, split_stored
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.task import Codec, HandlerSpec
-from wsaios.scheduler.planning.rendering import columns_of, decode_row, render_row, render_stage, split_stored
 
 NOT_KEPT: Final = b"null"
 

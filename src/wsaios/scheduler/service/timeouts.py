@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, TypeVar
 
+from wsaios.definitions.calls import check_timeout
 from wsaios.kernel.errors import NotRunning, OperatorError
-from wsaios.scheduler.planning.calls import check_timeout
 
 T = TypeVar("T")
 _CHECK_TIMEOUT_S: Final = 1.0

@@ -6,17 +6,17 @@ from typing import Any
 
 import msgspec
 
+from wsaios.definitions.calls import check_name
+from wsaios.definitions.cascade_options import cheap_handlers
+from wsaios.definitions.triggers.targets import batch_options_of, check_call
+from wsaios.definitions.triggers.validate import compile_trigger
+from wsaios.definitions.workflow.batches import PreparedBatch
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import ActOnTrigger, Emit, Event, PutTrigger, QueryTriggers
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.task import HandlerSpec
 from wsaios.kernel.trigger import StartBatch, StartWorkflow, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView
-from wsaios.scheduler.planning.calls import check_name
-from wsaios.scheduler.planning.cascade_options import cheap_handlers
-from wsaios.scheduler.planning.triggers.targets import batch_options_of, check_call
-from wsaios.scheduler.planning.triggers.validate import compile_trigger
-from wsaios.scheduler.planning.workflow.batches import PreparedBatch
 from wsaios.scheduler.service.learning.service import require_classifier
 
 Post = Callable[[Callable[[Any], Event]], "asyncio.Future[Any]"]

@@ -7,6 +7,10 @@ from typing import Any, Protocol
 
 import msgspec
 
+from wsaios.definitions.calls import check_integer
+from wsaios.definitions.triggers.targets import known_of
+from wsaios.definitions.workflow.inputs import check_given, with_run_options
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
 from wsaios.kernel.ports.events import Event, Publish, Route
@@ -15,10 +19,6 @@ from wsaios.kernel.run import NewRun, Published, StoredDefinition
 from wsaios.kernel.trigger import StartWorkflow, TriggerSpec
 from wsaios.scheduler.core.tasks.admission import CLIENT, RUN
 from wsaios.scheduler.core.workflows.catalog import ALL, WORKFLOW
-from wsaios.scheduler.planning.calls import check_integer
-from wsaios.scheduler.planning.triggers.targets import known_of
-from wsaios.scheduler.planning.workflow.inputs import check_given, with_run_options
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 
 Read = Callable[..., Awaitable[Any]]
 

@@ -12,6 +12,14 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from wsaios.definitions.callbacks import refuse_unsigned
+from wsaios.definitions.calls import check_max_cost, check_name
+from wsaios.definitions.cascade_options import cheap_handlers
+from wsaios.definitions.workflow.batches import PreparedBatch
+from wsaios.definitions.workflow.check import check_text
+from wsaios.definitions.workflow.definition import handler_of, handlers_of
+from wsaios.definitions.workflow.inputs import bind_input, with_run_options
+from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import (
@@ -32,14 +40,6 @@ from wsaios.kernel.task import Failure, HandlerSpec, Outcome, Task
 from wsaios.kernel.views import RunView, StepView
 from wsaios.scheduler.core.workflows.retries import rows_to_keep
 from wsaios.scheduler.core.workflows.steps import NoLanguage
-from wsaios.scheduler.planning.callbacks import refuse_unsigned
-from wsaios.scheduler.planning.calls import check_max_cost, check_name
-from wsaios.scheduler.planning.cascade_options import cheap_handlers
-from wsaios.scheduler.planning.workflow.batches import PreparedBatch
-from wsaios.scheduler.planning.workflow.check import check_text
-from wsaios.scheduler.planning.workflow.definition import handler_of, handlers_of
-from wsaios.scheduler.planning.workflow.inputs import bind_input, with_run_options
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.learning.service import require_classifier

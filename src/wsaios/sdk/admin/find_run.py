@@ -4,13 +4,13 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Final
 
+from wsaios.definitions.workflow.definition import handlers_of
+from wsaios.definitions.workflow.inputs import bind_input
+from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.registry import is_served
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, UnknownRun, UnknownWorkflow
 from wsaios.kernel.task import DEFAULT_TENANT, MODEL
-from wsaios.scheduler.planning.workflow.definition import handlers_of
-from wsaios.scheduler.planning.workflow.inputs import bind_input
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import live_owner
 

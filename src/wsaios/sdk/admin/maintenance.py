@@ -10,6 +10,7 @@ from typing import Final
 from wsaios.bootstrap.clock import SystemClock
 from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
+from wsaios.definitions.calls import seconds
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, NotPossible
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.ledger import Reads
@@ -20,7 +21,6 @@ from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.backup import backup as copy_of_file
 from wsaios.ledger.sqlite.erasing import SMALL_BYTES
 from wsaios.ledger.sqlite.restore import restore as restore_file
-from wsaios.scheduler.planning.calls import seconds
 from wsaios.scheduler.runtime.clock_check import check_clock
 from wsaios.scheduler.runtime.prune import retention_of
 from wsaios.scheduler.runtime.prune_blobs import BlobSweep

@@ -4,8 +4,8 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
+from wsaios.definitions.batch_definitions import no_effect
 from wsaios.kernel.message import Spelling, python_spelling, spell
-from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.compare.files import check_files, write_files
 from wsaios.sdk.compare.findings import result_of
 from wsaios.sdk.compare.options import parse_comparison

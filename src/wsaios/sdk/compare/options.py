@@ -9,9 +9,9 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from wsaios.config.file import read_config
+from wsaios.definitions.batch_options import Rule, check_options, number, text
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.scheduler.planning.batch_options import Rule, check_options, number, text
 from wsaios.sdk.map.options import MapCall, parse
 from wsaios.tables.files.opening import Named, names_of
 from wsaios.tables.input_file import STANDARD_INPUT

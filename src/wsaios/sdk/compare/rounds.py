@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from wsaios.definitions.credentials import without_credentials
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
@@ -21,7 +22,6 @@ from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.usage import BILLION, NOTHING
 from wsaios.kernel.views import amount
 from wsaios.scheduler.api.requests import BatchStatusOf
-from wsaios.scheduler.planning.credentials import without_credentials
 from wsaios.sdk.batch.costs.projection import project
 from wsaios.sdk.batch.hosts.driver import BatchDriver, CommandHost
 from wsaios.sdk.batch.plan.planner import PROMPT_OPTIONS, BatchPlan, prepare

@@ -7,6 +7,7 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.errors import (
     CallerError,
     InputError,
@@ -19,7 +20,6 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.run import Published
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.sdk.definitions import SUFFIXES
 from wsaios.sdk.identifiers import user
 from wsaios.sdk.workflows import read_plan

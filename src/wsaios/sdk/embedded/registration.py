@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from wsaios.definitions.calls import (
+    check_name,
+)
 from wsaios.inference.answer_schema import answer_schema
 from wsaios.inference.serving.registry import declaration
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.calls import (
-    check_name,
-)
 from wsaios.sdk.embedded.interactive import is_interactive
 from wsaios.sdk.registry import Registry
 

@@ -5,11 +5,11 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.config.documents import read_document
+from wsaios.definitions.workflow.finding import Findings
+from wsaios.definitions.workflow.formats.yaml_text import read_yaml
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.components.rules import RuleEngine
-from wsaios.scheduler.planning.workflow.finding import Findings
-from wsaios.scheduler.planning.workflow.formats.yaml_text import read_yaml
 from wsaios.sdk.embedded.folder_watcher import FolderWatch, is_definition
 
 _MAX_BYTES: Final = 4 << 20

@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Any
 
+from wsaios.definitions.workflow.definition import handlers_of
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.ports.log import Log
-from wsaios.scheduler.planning.workflow.definition import handlers_of
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.triggers import TriggerService
 from wsaios.scheduler.service.workflows import WorkflowService
 from wsaios.sdk.registry import Registry

@@ -16,6 +16,7 @@ from wsaios.bootstrap.settings import GRACE_S, Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import local_lanes
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.engines.local.slot_release import CALL, releasing_slot
 from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.errors import NotPossible
@@ -37,7 +38,6 @@ from wsaios.scheduler.components.optimizer import ParamOptimizer
 from wsaios.scheduler.components.relations import RelationStore
 from wsaios.scheduler.components.rules import RuleEngine
 from wsaios.scheduler.components.state import StateStore
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.durable import Subtask
 from wsaios.scheduler.service.service import Importers
 from wsaios.scheduler.service.submit import Limits

@@ -1,6 +1,6 @@
 """A standalone executor, backed by an in-memory scheduler."""
 
-from wsaios.scheduler.planning.calls import check_integer
+from wsaios.definitions.calls import check_integer
 from wsaios.sdk.embedded.actions import Actions
 from wsaios.sdk.embedded.scheduler import Scheduler
 

@@ -5,9 +5,9 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any, overload
 
+from wsaios.definitions.triggers import declare
+from wsaios.definitions.triggers.declare import Arguments
 from wsaios.kernel.trigger import When
-from wsaios.scheduler.planning.triggers import declare
-from wsaios.scheduler.planning.triggers.declare import Arguments
 from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.registry import Registry
 from wsaios.sdk.triggers import Declarations, F

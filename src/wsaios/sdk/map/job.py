@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from wsaios.definitions.batch_definitions import no_effect
 from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import BatchStopped, InvalidInput
@@ -18,7 +19,6 @@ from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.views import BatchView, amount
 from wsaios.ledger.location import STARTS_OVER
 from wsaios.scheduler.api.requests import ListBatches
-from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.batch.costs.changes import describe_no_work, describe_usage, how_to_ask_again, is_related
 from wsaios.sdk.batch.costs.projection import project
 from wsaios.sdk.batch.hosts.driver import BatchDriver, Host

@@ -11,13 +11,13 @@ import msgspec
 
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.config.models import ModelConfig
+from wsaios.definitions.batch_options import Rule, check_options, refuse_max_tokens, text
+from wsaios.definitions.credentials import CONNECTION_ADVICE, KEY_ADVICE, is_credential_name
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.inference.answer_schema import answer_schema
 from wsaios.inference.openai.api_key import GivenKey
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.scheduler.planning.batch_options import Rule, check_options, refuse_max_tokens, text
-from wsaios.scheduler.planning.credentials import CONNECTION_ADVICE, KEY_ADVICE, is_credential_name
 from wsaios.sdk.batch.plan.request import BatchRequest, request_of
 from wsaios.sdk.batch.plan.text_forms import parse_params, parse_price
 from wsaios.sdk.map.option_types import MapOptions

@@ -11,6 +11,9 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from wsaios.config.file import Config
+from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.batch_options import declared
+from wsaios.definitions.credentials import KEY_ADVICE
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import Forbidden, NotPossible, UnknownHandler, WsaiosError
@@ -18,9 +21,6 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Request
-from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.scheduler.planning.batch_options import declared
-from wsaios.scheduler.planning.credentials import KEY_ADVICE
 from wsaios.sdk.batch.costs.estimate import estimate_plan
 from wsaios.sdk.batch.hosts.driver import TICK_S, BatchListener, Host, Rows
 from wsaios.sdk.batch.plan.planner import BatchPlan

@@ -10,6 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.plugins import PluginsConfig
+from wsaios.definitions.callbacks import ended_message
 from wsaios.engines.program import run_program
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.ports.events import Closed, Effects
@@ -18,7 +19,6 @@ from wsaios.kernel.ports.telemetry import HookCounts
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag
 from wsaios.kernel.views import moment
-from wsaios.scheduler.planning.callbacks import ended_message
 from wsaios.sdk.plugins.manifest import Hook, Plugin
 from wsaios.system import processes
 

@@ -12,11 +12,11 @@ import msgspec
 
 from wsaios.config.convert import convert
 from wsaios.config.documents import read_document
+from wsaios.definitions.workflow.finding import Findings
+from wsaios.definitions.workflow.formats.yaml_text import read_yaml
 from wsaios.kernel.errors import InputError, InvalidInput, MissingExtra
 from wsaios.kernel.states import ENDED
 from wsaios.kernel.version import __version__
-from wsaios.scheduler.planning.workflow.finding import Findings
-from wsaios.scheduler.planning.workflow.formats.yaml_text import read_yaml
 
 try:
     import yaml  # noqa: F401  # `read_yaml` would name another extra

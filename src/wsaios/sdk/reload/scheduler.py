@@ -15,6 +15,7 @@ from wsaios.config.changes import Document, changed_keys, digest, split
 from wsaios.config.convert import key_path
 from wsaios.config.file import FILE_NAME, Config, parse_config
 from wsaios.config.redaction import redacted
+from wsaios.definitions.limits import limits_of
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.errors import InputError, InvalidInput, WsaiosError
 from wsaios.kernel.limit import EACH, Limit
@@ -23,7 +24,6 @@ from wsaios.kernel.ports.events import SetQuotas
 from wsaios.kernel.views import moment
 from wsaios.scheduler.api.requests import ListConfigVersions
 from wsaios.scheduler.components.rules import RuleEngine
-from wsaios.scheduler.planning.limits import limits_of
 from wsaios.sdk.reload.follower import Follower
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.sources import Change

@@ -6,12 +6,12 @@ from typing import Any, cast
 
 from msgspec.structs import replace
 
+from wsaios.definitions.batch_options import declared
 from wsaios.kernel.errors import Forbidden
 from wsaios.kernel.record import Record
 from wsaios.ledger.location import is_service
 from wsaios.ledger.ownership import Holder
 from wsaios.scheduler.api.requests import A, BatchResume, Request, Responder, WrittenFilesOf
-from wsaios.scheduler.planning.batch_options import declared
 from wsaios.sdk.batch.hosts.driver import BatchListener, CommandHost
 from wsaios.sdk.batch.plan.planner import BatchPlan, source_of, with_request_lines
 from wsaios.sdk.batch.plan.request import BatchRequest, check_combination

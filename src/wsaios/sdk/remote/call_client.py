@@ -12,6 +12,7 @@ from contextlib import nullcontext, suppress
 from functools import cache
 from typing import Any, Final
 
+from wsaios.definitions.calls import TaskBuilder
 from wsaios.engines.invoke.owner import IN_WORKER, NO_OWNER, OWNER
 from wsaios.engines.local.slot_release import CALL, releasing_slot
 from wsaios.kernel.blobs import MAX_MODEL_BYTES
@@ -29,7 +30,6 @@ from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.task import Batch
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.requests import A, Ranges, Request
-from wsaios.scheduler.planning.calls import TaskBuilder
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.transport.connect import Transport

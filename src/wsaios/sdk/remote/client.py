@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overl
 import msgspec
 
 from wsaios.bootstrap.ledgers import ledger_url
+from wsaios.definitions.calls import TaskBuilder, check_name
 from wsaios.kernel.errors import InvalidInput, LockLost, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.component_calls import StateAccess
@@ -29,7 +30,6 @@ from wsaios.ledger.location import is_service
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
-from wsaios.scheduler.planning.calls import TaskBuilder, check_name
 from wsaios.scheduler.service.timeouts import wait_with_timeout
 from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number

@@ -8,12 +8,12 @@ from typing import Any, Final, overload
 
 import msgspec
 
+from wsaios.definitions.calls import TaskBuilder, check_name
+from wsaios.definitions.intake import intake_task
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerTooNew, LedgerUnavailable, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
 from wsaios.ledger.statements import migrations, oldest_usable
-from wsaios.scheduler.planning.calls import TaskBuilder, check_name
-from wsaios.scheduler.planning.intake import intake_task
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.transport.encoding import plain
 

@@ -3,10 +3,10 @@
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Mapping
 from typing import Any, Final
 
+from wsaios.definitions.calls import instant_us
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.trace_context import continued
-from wsaios.scheduler.planning.calls import instant_us
 
 CHUNK_ROWS: Final = 500
 CHUNK_BYTES: Final = 1 << 18
@@ -85,7 +85,7 @@ def plain(options: Mapping[str, Any]) -> dict[str, Any]:
 def with_json_schema(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options of a batch, with the classes that are given as `schema` or `labels` in their JSON form."""
     if options.get("labels") is not None:
-        from wsaios.scheduler.planning.labels import check_labels  # noqa: PLC0415  # most clients never need it
+        from wsaios.definitions.labels import check_labels  # noqa: PLC0415  # most clients never need it
 
         options = {**options, "labels": check_labels(option("labels"), options["labels"])}
     if not isinstance(options.get("schema"), type):

@@ -8,13 +8,13 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.json_schema import schema_choices, schema_fields
+from wsaios.definitions.labels import find_label, find_labels
+from wsaios.definitions.template import decoded, is_blank
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.trial_views import Accuracy, ModelRows
-from wsaios.scheduler.planning.json_schema import schema_choices, schema_fields
-from wsaios.scheduler.planning.labels import find_label, find_labels
-from wsaios.scheduler.planning.template import decoded, is_blank
 from wsaios.sdk.trial.figures import ConfusionTable, Labels, cells_of, wilson_interval, with_label_figures
 from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.formats.numbers import plain_number

@@ -7,10 +7,10 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.model_inputs import merge_params
 from wsaios.kernel.batch_definition import METHOD, BatchDefinition
 from wsaios.kernel.model_versions import ModelVersion, merged
 from wsaios.kernel.views import BatchView
-from wsaios.scheduler.planning.model_inputs import merge_params
 from wsaios.tables.output.table import json_text
 
 

@@ -7,12 +7,12 @@ from typing import Final
 import msgspec
 
 from wsaios.bootstrap.clock import IdClock
+from wsaios.definitions.calls import check_integer
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.views import moment
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import PutRecords, Responder
-from wsaios.scheduler.planning.calls import check_integer
 from wsaios.server.access.identity import Identity
 
 _ALL: Final = "*"

@@ -7,8 +7,8 @@ from typing import Any, Final, NamedTuple
 import jsonschema_rs
 import msgspec
 
+from wsaios.definitions.json_schema import compile_schema, shortened
 from wsaios.kernel.errors import InvalidInput, InvalidValues
-from wsaios.scheduler.planning.json_schema import compile_schema, shortened
 
 MAX_VIOLATIONS: Final = 100
 _MAX_LISTED_BYTES: Final = 64 << 10

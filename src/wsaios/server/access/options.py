@@ -3,9 +3,9 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from wsaios.definitions.calls import check_name, stages_of
+from wsaios.definitions.cascade_options import cheap_handlers
 from wsaios.kernel.errors import Forbidden, UnknownHandler
-from wsaios.scheduler.planning.calls import check_name, stages_of
-from wsaios.scheduler.planning.cascade_options import cheap_handlers
 from wsaios.server.access.caller import Caller
 
 

@@ -6,6 +6,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.calls import set_option
 from wsaios.kernel.batch_definition import CAPS, OPERATOR_CAPS, OPERATOR_PAUSE, STOP, BatchDefinition, definition_of
 from wsaios.kernel.batch_progress import FoundBatch, HandlerInfo
 from wsaios.kernel.errors import InvalidInput, UnknownBatch, UnknownHandler, UnknownTask
@@ -16,7 +17,6 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, NewTask
 from wsaios.kernel.views import Why
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.planning.calls import set_option
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.identity import Role
 from wsaios.server.access.meter import Reservation

@@ -5,11 +5,11 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.calls import check_name
 from wsaios.engines.turns import turn
 from wsaios.kernel.errors import Forbidden, UnknownTrigger
 from wsaios.kernel.trigger import OnChange, Start, StartWorkflow, TriggerSpec, TriggerView
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.planning.calls import check_name
 from wsaios.server.access.audit import event_summary
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.options import call_options, run_options

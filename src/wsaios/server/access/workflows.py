@@ -10,6 +10,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.workflow.commands import LOCAL_ONLY
 from wsaios.engines.turns import turn
 from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownWorkflow
 from wsaios.kernel.ports.trace_context import continued
@@ -18,7 +19,6 @@ from wsaios.kernel.run import Published
 from wsaios.kernel.task import MODEL
 from wsaios.kernel.views import RunView
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.planning.workflow.commands import LOCAL_ONLY
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.meter import BYTES
 from wsaios.server.access.options import check_call, run_options

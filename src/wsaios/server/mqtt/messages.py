@@ -6,10 +6,10 @@ from uuid import uuid4
 
 import msgspec
 
+from wsaios.definitions.calls import check_name
 from wsaios.kernel.errors import CallerError, InvalidInput, MissingExtra, RunFailed, TaskFailed
 from wsaios.kernel.ids import encode
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.planning.calls import check_name
 from wsaios.server.access.admission import json_object
 from wsaios.server.access.catalog import Catalog
 from wsaios.server.access.guard import Guard

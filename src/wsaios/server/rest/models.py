@@ -6,10 +6,10 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from wsaios.definitions.batch_options import OPTIONS
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.task import PRIORITY_INPUT_MAX, Delivery, Failure
 from wsaios.kernel.views import RunView, Status, StepView
-from wsaios.scheduler.planning.batch_options import OPTIONS
 from wsaios.server.rest.parameters import Name
 
 NULL: Final = msgspec.Raw(b"null")

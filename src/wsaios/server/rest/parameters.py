@@ -8,11 +8,11 @@ from typing import Annotated, Any, Final, Generic, TypeVar
 import msgspec
 from starlette.exceptions import HTTPException
 
+from wsaios.definitions.calls import check_name
 from wsaios.kernel.errors import InvalidInput, RunFailed, TaskFailed
 from wsaios.kernel.ids import Prefix, decode
 from wsaios.kernel.task import NAME_LENGTH
 from wsaios.scheduler.api.requests import Request
-from wsaios.scheduler.planning.calls import check_name
 from wsaios.server.rest.routing import Call
 
 T = TypeVar("T")

@@ -10,7 +10,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from wsaios.cli.root import app
-from wsaios.scheduler.planning.workflow.schema import SCHEMA
+from wsaios.definitions.workflow.schema import SCHEMA
 
 RIGHT = """name: n
 input: {x: {default: 1}}

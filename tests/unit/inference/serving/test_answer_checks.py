@@ -4,11 +4,11 @@ import sys
 
 import pytest
 
+from wsaios.definitions.json_schema import Mismatch, check_schema
+from wsaios.definitions.schema_cost import cost_of
 from wsaios.inference.serving import answer_checks
 from wsaios.inference.serving.answer_checks import TooCostly, checked_answer
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.json_schema import Mismatch, check_schema
-from wsaios.scheduler.planning.schema_cost import cost_of
 
 TREE = {"anyOf": [{"type": "null"}, *({"type": "array", "items": {"$ref": "#"}, "maxItems": n} for n in range(1, 6))]}
 

@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 import msgspec
 import pytest
 
+from wsaios.definitions.calls import TaskBuilder
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.calls import TaskBuilder
 from wsaios.sdk.transport.encoding import CHUNK_BYTES, CHUNK_ROWS, chunked, chunked_async, plain
 
 

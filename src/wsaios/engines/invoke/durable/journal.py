@@ -11,6 +11,7 @@ from typing import Any, Final, NoReturn
 
 import msgspec
 
+from wsaios.definitions.calls import check_name, seconds
 from wsaios.engines.invoke.call_log import CallLog
 from wsaios.engines.invoke.durable.chains import current_chain, moment
 from wsaios.engines.invoke.durable.connection import Connection, RunningCall
@@ -33,7 +34,6 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.task import Failure
 from wsaios.scheduler.api.requests import AwaitStep, BatchResults, LoadSteps, SaveStep
-from wsaios.scheduler.planning.calls import check_name, seconds
 
 _ARGUMENTS: Final = JsonWriter(1 << 30)
 """The scheduler applies the limit of the handler."""

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from wsaios.definitions.model_inputs import TOKEN_LIMITS, merge_params
 from wsaios.inference.formats.responses_api.fields import objects, optional, without_nulls
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS, merge_params
 
 _TYPES: Final[dict[str, type]] = {
     "instructions": str,

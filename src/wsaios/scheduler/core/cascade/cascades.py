@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.definitions.cascade_options import embeds
 from wsaios.kernel.batch_definition import DEFINITION, Stop
 from wsaios.kernel.cascade import CASCADE, Cascade, CascadeRow, cascade_of
 from wsaios.kernel.ports.events import Fitted
@@ -18,7 +19,6 @@ from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
-from wsaios.scheduler.planning.cascade_options import embeds
 
 STARTING: Final = "cascade"
 """The reason with which a window is parked while a new cascade puts its rows on hold."""

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from wsaios.definitions.provider_batch_options import why_no_batch_api
 from wsaios.kernel.batch_definition import Stop, definition_of
 from wsaios.kernel.cascade import Cascade, CascadeRow, Phase, Place, TrainingRole
 from wsaios.kernel.classifier import Fit, Prediction
@@ -27,7 +28,6 @@ from wsaios.scheduler.core.cascade.sampling import allowed_errors, count_to_keep
 from wsaios.scheduler.core.cascade.training import MAX_REUSED_ROWS, POOL_ROWS, Training, cross_validated, training_order
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.planning.provider_batch_options import why_no_batch_api
 
 PROBE_ROWS: Final = 5
 """The cheap model is first tried on this many rows. If it fails all of them, or gives no logprobs, the batch stops."""

@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from wsaios.definitions.cascade_options import embeds, why_no_classifier
 from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.cascade import WAITS, Cascade, CascadeRow, Place, cascade_of
 from wsaios.kernel.ports.model import UnusableAnswer
@@ -25,7 +26,6 @@ from wsaios.scheduler.core.cascade.answers import (
 )
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.stages import Stages
-from wsaios.scheduler.planning.cascade_options import embeds, why_no_classifier
 
 _FAILURES_OF_ONE_ROW: Final = frozenset({UnusableAnswer.__name__, "SchemaMismatch"})
 _ERROR_CHARS: Final = 500

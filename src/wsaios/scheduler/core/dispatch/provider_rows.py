@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.provider_batch_options import why_no_batch_api
 from wsaios.kernel.batch_definition import DEFINITION, BatchDefinition, Stop, definition_of
 from wsaios.kernel.cascade import cascade_of
 from wsaios.kernel.ids import encode
@@ -25,7 +26,6 @@ from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, probe_rows, store_pace, switch_us
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.planning.provider_batch_options import why_no_batch_api
 
 SENDING: Final = "provider batch"
 """The reason with which a window is parked while its rows go to a provider's batch API."""

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.triggers.targets import check_run
 from wsaios.kernel.accounts import NO_LINEAGE, Lineage
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.goals.cycle import Cycle
@@ -24,7 +25,6 @@ from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.runs import Runs
-from wsaios.scheduler.planning.triggers.targets import check_run
 
 _PLAN: Final = "plan"
 _MAX_ERROR: Final = 500

@@ -4,6 +4,7 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Any, Final
 
+from wsaios.definitions.callbacks import Ended
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.batch_definition import STOP, definition_of, pauses, stop_of
 from wsaios.kernel.durable import PARENT
@@ -16,7 +17,6 @@ from wsaios.kernel.task import Batch, BatchState, NewTask, Shard, Task, grade_of
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.state.active_features import ActiveFeatures
 from wsaios.scheduler.core.state.blob_uses import record_blob_uses
-from wsaios.scheduler.planning.callbacks import Ended
 
 SEALED: Final = "its batch was accepted"
 CALLED_OFF: Final = "called_off"

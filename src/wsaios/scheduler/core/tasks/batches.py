@@ -7,6 +7,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.batch_definitions import changed
+from wsaios.definitions.batch_options import fixed_part
+from wsaios.definitions.workflow.batches import Draft
 from wsaios.kernel.accounts import LINEAGE, lineage_in, put_lineage
 from wsaios.kernel.batch_definition import (
     CAPS,
@@ -29,9 +32,6 @@ from wsaios.kernel.task import Batch, BatchState, NewTask, Task
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make
-from wsaios.scheduler.planning.batch_definitions import changed
-from wsaios.scheduler.planning.batch_options import fixed_part
-from wsaios.scheduler.planning.workflow.batches import Draft
 
 STAGED: Final = "waiting for the rest of its batch to be uploaded"
 _FIRST_RANGE: Final = 4096

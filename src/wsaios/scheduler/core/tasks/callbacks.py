@@ -1,11 +1,11 @@
 """Completion callbacks. Each is a task, accepted in the same commit as the outcome that it reports."""
 
+from wsaios.definitions.callbacks import call_back
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Closed, Submit
 from wsaios.kernel.task import CALLBACK_HANDLER
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
-from wsaios.scheduler.planning.callbacks import call_back
 
 
 class Callbacks:

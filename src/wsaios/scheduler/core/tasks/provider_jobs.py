@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.provider_batch_options import NEEDS_ANSWER_LIMIT
 from wsaios.kernel import provider_batch as pb
 from wsaios.kernel.accounts import lineage_in
 from wsaios.kernel.answer_index import IndexEntry
@@ -39,7 +40,6 @@ from wsaios.scheduler.core.tasks.kept_answers import KeptAnswers
 from wsaios.scheduler.core.tasks.measured_rows import measure, measured_of
 from wsaios.scheduler.core.tasks.reports import Reports
 from wsaios.scheduler.core.tasks.reuse import answered_entry
-from wsaios.scheduler.planning.provider_batch_options import NEEDS_ANSWER_LIMIT
 
 _MAX_SHOWN: Final = 50
 _NO_LIMIT: Final = Stop("provider_batch", f"{NEEDS_ANSWER_LIMIT}; set the parameter max_tokens")

@@ -2,6 +2,9 @@
 
 from typing import Final
 
+from wsaios.definitions.triggers.targets import PreparedTarget, batch_of, call_of, check_run, run_of
+from wsaios.definitions.workflow.budget import Budget
+from wsaios.definitions.workflow.inputs import with_run_options
 from wsaios.kernel.errors import (
     ExpressionFailed,
     InvalidInput,
@@ -25,9 +28,6 @@ from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom
 from wsaios.scheduler.core.workflows.runs import Runs
-from wsaios.scheduler.planning.triggers.targets import PreparedTarget, batch_of, call_of, check_run, run_of
-from wsaios.scheduler.planning.workflow.budget import Budget
-from wsaios.scheduler.planning.workflow.inputs import with_run_options
 
 _VALUES_PER_TASK: Final = 10
 """Creating a task costs about as much as copying this many values."""

@@ -4,13 +4,13 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
+from wsaios.definitions.workflow.plan import plan_of
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.errors import UnknownWorkflow
 from wsaios.kernel.ports.ledger import Answer, DefinitionOf
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow
-from wsaios.scheduler.planning.workflow.plan import plan_of
 
 _GONE: Final = "its definition is not in this ledger; publish it again"
 

@@ -6,6 +6,9 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.triggers.due import through_after_edit
+from wsaios.definitions.triggers.validate import CompiledTrigger, compile_trigger, first_through_us
+from wsaios.definitions.workflow.budget import Budget
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed, UnknownTrigger, WsaiosError
 from wsaios.kernel.trigger import (
@@ -20,9 +23,6 @@ from wsaios.kernel.trigger import (
 )
 from wsaios.kernel.views import moment, moment_or_none
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.planning.triggers.due import through_after_edit
-from wsaios.scheduler.planning.triggers.validate import CompiledTrigger, compile_trigger, first_through_us
-from wsaios.scheduler.planning.workflow.budget import Budget
 
 SPECS: Final = "trigger"
 _STATES: Final = "trigger_standing"

@@ -7,6 +7,9 @@ from collections.abc import Callable, Iterable, Sequence
 from heapq import heappop, heappush
 from typing import Any, Final
 
+from wsaios.definitions.triggers.due import due
+from wsaios.definitions.triggers.state_changes import Tree, changed, placed, tree_of
+from wsaios.definitions.triggers.validate import first_through_us
 from wsaios.kernel.errors import NotPossible, UnknownTrigger
 from wsaios.kernel.ports.components import CoreComponents
 from wsaios.kernel.ports.events import ActOnTrigger, PutTrigger, QueryTriggers
@@ -18,9 +21,6 @@ from wsaios.scheduler.core.triggers.events import Events
 from wsaios.scheduler.core.triggers.firing import Firing
 from wsaios.scheduler.core.triggers.launch import Launcher
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry, view
-from wsaios.scheduler.planning.triggers.due import due
-from wsaios.scheduler.planning.triggers.state_changes import Tree, changed, placed, tree_of
-from wsaios.scheduler.planning.triggers.validate import first_through_us
 
 _STATE: Final = "state"
 Facts = Sequence[tuple[str, str, Any]]

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.workflow.definition import Step, handler_of
 from wsaios.kernel.errors import (
     ExpressionFailed,
     InvalidExpression,
@@ -25,7 +26,6 @@ from wsaios.scheduler.core.tasks.admission import CLIENT_WINDOW_US
 from wsaios.scheduler.core.workflows.event_matching import EventMatcher, Pause, Search
 from wsaios.scheduler.core.workflows.live_run import LiveRun
 from wsaios.scheduler.core.workflows.steps import FetchedResults, StepRefused, Steps
-from wsaios.scheduler.planning.workflow.definition import Step, handler_of
 
 _MAX_PER_STEP: Final = 1000
 EARLY_EVENTS: Final = 1000

@@ -6,15 +6,15 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.workflow.batches import Draft
+from wsaios.definitions.workflow.definition import Step
+from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.definitions.workflow.prepared import Output, PreparedStep
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
 from wsaios.kernel.run import BufferedEvent, Run, RunState, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
-from wsaios.scheduler.planning.workflow.batches import Draft
-from wsaios.scheduler.planning.workflow.definition import Step
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
-from wsaios.scheduler.planning.workflow.prepared import Output, PreparedStep
 
 ENDED: Final = int(StepState.SUCCEEDED)
 AS_ENDED: Final = {

@@ -5,10 +5,10 @@ from collections.abc import Iterable
 
 import msgspec
 
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.run import EARLIER_CHILDREN, EARLY, WHOLE, BufferedEvent, Run, StepRow, StepState
 from wsaios.kernel.task import Failure
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 
 UNSUCCESSFUL = {StepState.FAILED, StepState.CANCELLED}
 

@@ -6,16 +6,16 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.batch_options import IDENTITY, OPTIONS
+from wsaios.definitions.workflow.definition import Step
+from wsaios.definitions.workflow.order import Links
+from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.definitions.workflow.prepared import PreparedStep
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.run import EARLIER_CHILDREN, EARLY, WHOLE, NewRun, StepRow, StepState
 from wsaios.kernel.task import CallOptions
 from wsaios.scheduler.core.workflows.live_run import child_key
 from wsaios.scheduler.core.workflows.recovery import UNSUCCESSFUL, state_of
-from wsaios.scheduler.planning.batch_options import IDENTITY, OPTIONS
-from wsaios.scheduler.planning.workflow.definition import Step
-from wsaios.scheduler.planning.workflow.order import Links
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
-from wsaios.scheduler.planning.workflow.prepared import PreparedStep
 
 _HOW_IT_RUNS: Final = frozenset(
     {"max_parallel", "on_failure", "lane", "priority", "deadline_s", "concurrency_key", "resources", "costs", "risky"}

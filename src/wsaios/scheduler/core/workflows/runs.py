@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.errors import (
     IdempotencyConflict,
@@ -44,7 +45,6 @@ from wsaios.scheduler.core.workflows.recovery import ready_again, restore, waiti
 from wsaios.scheduler.core.workflows.retries import rows_to_keep
 from wsaios.scheduler.core.workflows.risky_steps import update_risky_tasks
 from wsaios.scheduler.core.workflows.steps import FetchedResults, Steps
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan, plan_of
 
 OUTPUT_BYTES: Final = 16 << 20
 _FREE_OUTPUT_BYTES: Final = 64 << 10

@@ -8,6 +8,11 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.workflow.batches import Draft
+from wsaios.definitions.workflow.budget import Budget
+from wsaios.definitions.workflow.definition import Step, handler_of
+from wsaios.definitions.workflow.order import heights
+from wsaios.definitions.workflow.prepared import PreparedStep
 from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra, QuotaExceeded
 from wsaios.kernel.expression import Expression, Expressions
@@ -27,11 +32,6 @@ from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, Li
 from wsaios.scheduler.core.workflows.run_accounts import RunAccounts
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom, RunQuotas
 from wsaios.scheduler.core.workflows.run_traces import RunTraces
-from wsaios.scheduler.planning.workflow.batches import Draft
-from wsaios.scheduler.planning.workflow.budget import Budget
-from wsaios.scheduler.planning.workflow.definition import Step, handler_of
-from wsaios.scheduler.planning.workflow.order import heights
-from wsaios.scheduler.planning.workflow.prepared import PreparedStep
 
 _MAX_PER_STEP: Final = 4096
 """Maximum number of workflow steps and items started per core step. Expensive expressions lower the number."""

@@ -10,12 +10,12 @@ from typing import Final
 
 import msgspec
 
+from wsaios.definitions.cascade_options import embeds
 from wsaios.kernel.classifier import Fit, Prediction
 from wsaios.kernel.errors import LedgerUnavailable, MissingExtra, WsaiosError
 from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import EntriesOfRows, Reads
 from wsaios.kernel.task import HandlerSpec
-from wsaios.scheduler.planning.cascade_options import embeds
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.posting import post

@@ -5,10 +5,10 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.calls import check_integer
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.record import RecordChange
-from wsaios.scheduler.planning.calls import check_integer
 from wsaios.scheduler.service.records import RecordService
 
 _COLLECTION: Final = "config_versions"

@@ -7,6 +7,9 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.calls import check_integer, seconds
+from wsaios.definitions.workflow.inputs import bind_input
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler, UnknownRun, UnknownWorkflow
 from wsaios.kernel.ids import decode, encode
@@ -16,9 +19,6 @@ from wsaios.kernel.rollout import Rollout, RolloutOptions, RolloutState
 from wsaios.kernel.run import Published, RunState
 from wsaios.kernel.views import RunView, moment
 from wsaios.scheduler.core.workflows.catalog import ALL
-from wsaios.scheduler.planning.calls import check_integer, seconds
-from wsaios.scheduler.planning.workflow.inputs import bind_input
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.records import RecordService
 from wsaios.scheduler.service.workflows import WorkflowService
 

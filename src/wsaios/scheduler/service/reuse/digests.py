@@ -10,9 +10,9 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from wsaios.definitions.model_inputs import TOKEN_LIMITS
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.reuse import DEFAULTS_SEPARATOR, model_in, split_serving
-from wsaios.scheduler.planning.model_inputs import TOKEN_LIMITS
 
 _LIMITS: Final = {"params": frozenset(TOKEN_LIMITS), "body": frozenset({*TOKEN_LIMITS, "max_output_tokens"})}
 """The names of the token limit. `params` go to the chat API, whose servers may ignore ``max_output_tokens``."""

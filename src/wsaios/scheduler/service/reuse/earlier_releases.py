@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from wsaios.definitions.rendering import render_payload
 from wsaios.kernel.answer_index import Completion, IndexEntry
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, definition_of, handlers_of
 from wsaios.kernel.cascade import is_kept
@@ -23,7 +24,6 @@ from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch, BatchState, Body, Codec, HandlerSpec
 from wsaios.kernel.usage import NOTHING
-from wsaios.scheduler.planning.rendering import render_payload
 from wsaios.scheduler.service.reuse.digests import ModelScope, request_of
 from wsaios.scheduler.service.reuse.index import arguments_in
 

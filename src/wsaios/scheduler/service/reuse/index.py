@@ -7,6 +7,8 @@ from typing import Any
 
 import msgspec
 
+from wsaios.definitions.cascade_options import embeds
+from wsaios.definitions.rendering import render_payload
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.cascade import cascade_of
 from wsaios.kernel.errors import InvalidInput
@@ -22,8 +24,6 @@ from wsaios.kernel.ports.ledger import (
 from wsaios.kernel.reuse import FoundRow, LookUp
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Codec
-from wsaios.scheduler.planning.cascade_options import embeds
-from wsaios.scheduler.planning.rendering import render_payload
 from wsaios.scheduler.service.reuse.digests import ModelScope, Request, is_valid_under, request_of
 from wsaios.scheduler.service.reuse.origins import Origins
 

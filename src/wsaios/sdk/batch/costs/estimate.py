@@ -5,6 +5,8 @@ import time
 from collections.abc import Container, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
+from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.model_inputs import model_input
 from wsaios.inference.backend import Backend
 from wsaios.inference.formats.requests import is_request, request_input
 from wsaios.inference.serving.cost_estimates import Candidate, CostEstimator, Preview
@@ -17,8 +19,6 @@ from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.prices import PriceList, format_price
 from wsaios.kernel.task import MODEL, ModelSpec
 from wsaios.scheduler.api.requests import HandlerOf
-from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.scheduler.planning.model_inputs import model_input
 from wsaios.sdk.batch.costs.abbreviation import abbreviated, count_attachments
 from wsaios.sdk.batch.costs.reusable_rows import answered_rows, answered_rows_on
 from wsaios.sdk.batch.plan.planner import BatchPlan

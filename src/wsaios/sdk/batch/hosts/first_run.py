@@ -4,10 +4,10 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.calls import TaskBuilder
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning
 from wsaios.kernel.task import INTERACTIVE_FROM, Batch
 from wsaios.scheduler.api.requests import A, BatchEnd, BatchOpen, FollowBatch, JoinRun, Request
-from wsaios.scheduler.planning.calls import TaskBuilder
 from wsaios.sdk.batch.hosts.driver import BatchListener, Host, Rows
 from wsaios.sdk.batch.hosts.run_needs import needs_of
 from wsaios.sdk.batch.plan.planner import BatchPlan

@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import unquote, urlsplit
 
+from wsaios.definitions.template import decoded
 from wsaios.kernel.blobs import RAISE_LIMIT, Blob, reference
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.scheduler.planning.template import decoded
 from wsaios.tables.formats.mapping import missing_column
 from wsaios.tables.formats.rows import Findings, Row
 

@@ -1,10 +1,10 @@
 """The option ``api_key`` of `map`: a key for the models of one call, which never leaves this process."""
 
+from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.credentials import KEY_ADVICE
 from wsaios.inference.openai.api_key import GivenKey
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.scheduler.planning.credentials import KEY_ADVICE
 
 
 def check_key(field: str, value: object) -> GivenKey:

@@ -11,6 +11,13 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
 from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes, routes_of
+from wsaios.definitions.batch_definitions import new_definition, no_effect
+from wsaios.definitions.batch_options import CHANGEABLE, OPTIONS
+from wsaios.definitions.calls import stages_of
+from wsaios.definitions.cascade_options import WHOLE_REQUEST
+from wsaios.definitions.credentials import KEY_ADVICE
+from wsaios.definitions.limits import of_handler, rate_of
+from wsaios.definitions.provider_batch_options import check_url
 from wsaios.engines.invoke.annotations import arguments_taken
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler
@@ -20,13 +27,6 @@ from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL, HandlerSpec
-from wsaios.scheduler.planning.batch_definitions import new_definition, no_effect
-from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS
-from wsaios.scheduler.planning.calls import stages_of
-from wsaios.scheduler.planning.cascade_options import WHOLE_REQUEST
-from wsaios.scheduler.planning.credentials import KEY_ADVICE
-from wsaios.scheduler.planning.limits import of_handler, rate_of
-from wsaios.scheduler.planning.provider_batch_options import check_url
 from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.sdk.batch.plan.attachments import RUNNING_WITH_ATTACHMENTS
 from wsaios.sdk.batch.plan.given_key import give_key

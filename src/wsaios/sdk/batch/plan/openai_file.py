@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from wsaios.definitions.batch_definitions import no_effect
 from wsaios.inference.formats.batch_lines import is_batch_line, parse_line
 from wsaios.kernel.errors import InputError, InvalidInput, InvalidLine
 from wsaios.kernel.message import option
-from wsaios.scheduler.planning.batch_definitions import no_effect
 from wsaios.sdk.batch.rows.prompts import RequestLines
 from wsaios.tables.content import Content
 from wsaios.tables.formats.rows import Row

@@ -9,6 +9,13 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.config.lanes import RemoteLane, remote_lanes, routes_of
+from wsaios.definitions.batch_definitions import no_effect, stage_prompts
+from wsaios.definitions.batch_options import BatchOptions
+from wsaios.definitions.calls import stages_of
+from wsaios.definitions.chains import Chain
+from wsaios.definitions.credentials import without_credentials
+from wsaios.definitions.json_schema import schema_fields
+from wsaios.definitions.schema_types import type_of
 from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.formats.batch_lines import ID_FIELD
@@ -18,13 +25,6 @@ from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL, HandlerSpec
-from wsaios.scheduler.planning.batch_definitions import no_effect, stage_prompts
-from wsaios.scheduler.planning.batch_options import BatchOptions
-from wsaios.scheduler.planning.calls import stages_of
-from wsaios.scheduler.planning.chains import Chain
-from wsaios.scheduler.planning.credentials import without_credentials
-from wsaios.scheduler.planning.json_schema import schema_fields
-from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.scheduler.service.batch_results import FIELDS, RESULT_TYPE
 from wsaios.sdk.batch.plan.attachments import Attachments
 from wsaios.sdk.batch.plan.handlers import (

@@ -2,15 +2,15 @@
 
 from typing import Any
 
+from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.batch_options import BatchOptions
+from wsaios.definitions.decision_models import refusal
+from wsaios.definitions.labels import check_labels
+from wsaios.definitions.template import Template
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.batch_definition import label_schema
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.scheduler.planning.batch_options import BatchOptions
-from wsaios.scheduler.planning.decision_models import refusal
-from wsaios.scheduler.planning.labels import check_labels
-from wsaios.scheduler.planning.template import Template
 from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines
 
 

@@ -11,15 +11,8 @@ from wsaios.config.labels_file import read_labels
 from wsaios.config.models import check_base_url
 from wsaios.config.prices import Price
 from wsaios.config.schema_file import read_schema
-from wsaios.inference.openai.api_key import GivenKey
-from wsaios.kernel.batch_definition import OUTAGE_TIMEOUT_S
-from wsaios.kernel.cascade import AGREEMENT, CONFIDENCE
-from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.kernel.message import option
-from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
-from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL
-from wsaios.scheduler.planning.batch_definitions import check_multi_label
-from wsaios.scheduler.planning.batch_options import (
+from wsaios.definitions.batch_definitions import check_multi_label
+from wsaios.definitions.batch_options import (
     CHANGEABLE,
     OPTIONS,
     BatchOptions,
@@ -31,10 +24,17 @@ from wsaios.scheduler.planning.batch_options import (
     one_of,
     text,
 )
-from wsaios.scheduler.planning.calls import ATTEMPT_CHECKS, check_name, seconds
-from wsaios.scheduler.planning.cascade_options import cascade_fields
-from wsaios.scheduler.planning.limits import MAX_TASKS
-from wsaios.scheduler.planning.template import Template
+from wsaios.definitions.calls import ATTEMPT_CHECKS, check_name, seconds
+from wsaios.definitions.cascade_options import cascade_fields
+from wsaios.definitions.limits import MAX_TASKS
+from wsaios.definitions.template import Template
+from wsaios.inference.openai.api_key import GivenKey
+from wsaios.kernel.batch_definition import OUTAGE_TIMEOUT_S
+from wsaios.kernel.cascade import AGREEMENT, CONFIDENCE
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.message import option
+from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
+from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL
 from wsaios.sdk.batch.plan.given_key import check_key
 from wsaios.sdk.batch.rows.reader import MAX_ROWS
 from wsaios.sdk.trial.trial import MAX_SAMPLE, check_sample

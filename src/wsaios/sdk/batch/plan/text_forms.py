@@ -8,9 +8,9 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.prices import Price
+from wsaios.definitions.batch_options import text
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.scheduler.planning.batch_options import text
 
 _KINDS: Final = ("input", "output", "cached_input", "cache_write")
 _CURRENCY: Final = re.compile(r"(?!nan|inf)[a-z]{3}", re.IGNORECASE)

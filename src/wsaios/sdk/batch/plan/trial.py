@@ -6,10 +6,10 @@ from itertools import islice
 
 from msgspec.structs import replace
 
+from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.json_schema import instruction_for
+from wsaios.definitions.model_inputs import estimate_text_tokens
 from wsaios.kernel.errors import InvalidInput
-from wsaios.scheduler.planning.batch_definitions import no_effect
-from wsaios.scheduler.planning.json_schema import instruction_for
-from wsaios.scheduler.planning.model_inputs import estimate_text_tokens
 from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.rows.reader import RowSelection, wanted_columns
 from wsaios.sdk.trial.grading import Grader

@@ -10,13 +10,13 @@ from typing import IO, Any, Final, Self
 
 import msgspec
 
+from wsaios.definitions.json_schema import schema_fields
+from wsaios.definitions.schema_types import type_of
 from wsaios.kernel.errors import WrongVersion
 from wsaios.kernel.ids import decode
 from wsaios.kernel.task import HandlerSpec
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.planning.json_schema import schema_fields
-from wsaios.scheduler.planning.schema_types import type_of
 from wsaios.scheduler.service.inspect import ID_COLUMN
 from wsaios.sdk.batch.results.files import in_thread
 from wsaios.sdk.batch.results.reader import Ask, ResultReader, ResultRow

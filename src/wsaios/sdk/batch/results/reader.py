@@ -8,13 +8,13 @@ from typing import Any, Final, Self
 
 import msgspec
 
+from wsaios.definitions.labels import labels_in
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import Forbidden, WrongVersion
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.states import State
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler.api.requests import BatchDefinitionOf, BatchResults, BatchRowsOf, Request
-from wsaios.scheduler.planning.labels import labels_in
 from wsaios.sdk.batch.results.tally import Tally
 from wsaios.sdk.trial.report import TrialResults
 from wsaios.sdk.trial.trial import sample_in, trial_in

@@ -7,20 +7,20 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.inference.formats.batch_lines import parse_line
-from wsaios.inference.formats.requests import CHAT, is_request
-from wsaios.kernel.errors import InputError, InvalidInput, MissingColumn
-from wsaios.kernel.message import option
-from wsaios.scheduler.planning.decision_models import check_decision_row
-from wsaios.scheduler.planning.labels import labels_in
-from wsaios.scheduler.planning.model_inputs import (
+from wsaios.definitions.decision_models import check_decision_row
+from wsaios.definitions.labels import labels_in
+from wsaios.definitions.model_inputs import (
     TOKEN_LIMITS,
     check_text,
     conversation_of,
     merge_params,
     starts_with_system,
 )
-from wsaios.scheduler.planning.template import Template, decoded
+from wsaios.definitions.template import Template, decoded
+from wsaios.inference.formats.batch_lines import parse_line
+from wsaios.inference.formats.requests import CHAT, is_request
+from wsaios.kernel.errors import InputError, InvalidInput, MissingColumn
+from wsaios.kernel.message import option
 from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.formats.mapping import missing_column
 from wsaios.tables.formats.numbers import plain_number

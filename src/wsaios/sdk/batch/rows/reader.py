@@ -6,14 +6,14 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from wsaios.definitions.rendering import RESULT, stage_columns
+from wsaios.definitions.template import is_blank, path_from, template_of, value_of
 from wsaios.kernel.blobs import Blob, resolved_size, too_large
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
 from wsaios.kernel.views import BLANK_PROMPT
-from wsaios.scheduler.planning.rendering import RESULT, stage_columns
-from wsaios.scheduler.planning.template import is_blank, path_from, template_of, value_of
 from wsaios.sdk.batch.rows.prompts import Prompts, template_error
 from wsaios.sdk.batch.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.sdk.batch.rows.typed_cells import TypedCells

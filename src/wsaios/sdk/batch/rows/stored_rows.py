@@ -6,10 +6,10 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.labels import is_multi_label
+from wsaios.definitions.rendering import ARGUMENTS, row_with_arguments, unreadable_row
+from wsaios.definitions.template import template_of
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL
-from wsaios.scheduler.planning.labels import is_multi_label
-from wsaios.scheduler.planning.rendering import ARGUMENTS, row_with_arguments, unreadable_row
-from wsaios.scheduler.planning.template import template_of
 from wsaios.sdk.batch.rows.reader import InputEntry, RowSelection
 
 _encode: Final = msgspec.json.Encoder().encode

@@ -16,6 +16,11 @@ import msgspec
 
 from wsaios.bootstrap.clock import SystemClock
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.definitions.batch_definitions import with_definition
+from wsaios.definitions.batch_options import split_options
+from wsaios.definitions.callbacks import move_callback_to_batch
+from wsaios.definitions.calls import TaskBuilder
+from wsaios.definitions.intake import intake_task, intake_template
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import (
     InvalidInput,
@@ -47,11 +52,6 @@ from wsaios.scheduler.api.requests import (
     ResultOf,
     SubmitOne,
 )
-from wsaios.scheduler.planning.batch_definitions import with_definition
-from wsaios.scheduler.planning.batch_options import split_options
-from wsaios.scheduler.planning.callbacks import move_callback_to_batch
-from wsaios.scheduler.planning.calls import TaskBuilder
-from wsaios.scheduler.planning.intake import intake_task, intake_template
 from wsaios.scheduler.runtime.waiters import Waiters
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.scheduler.service.service import Service

@@ -6,6 +6,8 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.intake import task_from_intake
+from wsaios.definitions.lanes import check_kind
 from wsaios.kernel.errors import InvalidInput, NotRunning
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.intake import LANE_OF, IntakeKind, IntakeRecord
@@ -13,8 +15,6 @@ from wsaios.kernel.ports.events import AdmitBatch, AdmitTasks, Barrier, Scope
 from wsaios.kernel.task import Batch, NewTask, lane_of
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.intake import batch_of, records_of, tasks_of, template_tasks
-from wsaios.scheduler.planning.intake import task_from_intake
-from wsaios.scheduler.planning.lanes import check_kind
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.submit import Limits
 

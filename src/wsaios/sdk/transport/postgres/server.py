@@ -10,6 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.definitions.intake import intake_from_task
 from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotPossible, NotRunning, WrongVersion, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Closed, Scope, Verb
@@ -21,7 +22,6 @@ from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.errors import encode_error
 from wsaios.scheduler.api.messages import Done, Failed
 from wsaios.scheduler.api.requests import AnyRequest
-from wsaios.scheduler.planning.intake import intake_from_task
 from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
 from wsaios.sdk.transport.postgres.intake_writer import IntakeWriter
 from wsaios.sdk.transport.postgres.notify import Notifier, Wakeup

@@ -5,12 +5,12 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.cascade_options import cheap_handlers
+from wsaios.definitions.row_checks import first_calls
 from wsaios.inference.serving.cost_estimates import WayEstimate
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.scheduler.api.requests import AnsweredRequests
-from wsaios.scheduler.planning.cascade_options import cheap_handlers
-from wsaios.scheduler.planning.row_checks import first_calls
 from wsaios.scheduler.service.reuse.forecast import PART_ROWS, NumberedRequest, numbered_requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies

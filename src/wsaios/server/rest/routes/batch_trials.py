@@ -5,14 +5,14 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from wsaios.definitions.batch_options import CHANGEABLE
+from wsaios.definitions.credentials import has_hidden
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.ids import decode
 from wsaios.kernel.task import MODEL
 from wsaios.kernel.trial_views import BatchSummary, WrongRow
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.planning.batch_options import CHANGEABLE
-from wsaios.scheduler.planning.credentials import has_hidden
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.parameters import PAGE_SIZE, Cursor, Filter, Page, PageSize, number_in_path
 from wsaios.server.rest.routes.batches import row_cursor

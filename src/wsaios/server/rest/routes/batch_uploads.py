@@ -10,6 +10,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
 import msgspec
 from starlette.datastructures import FormData, UploadFile
 
+from wsaios.definitions.batch_options import CHANGEABLE, OPTIONS, check_options, identity_of
+from wsaios.definitions.credentials import misplaced
+from wsaios.definitions.row_checks import first_calls
 from wsaios.engines.turns import in_turn, turn
 from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
@@ -18,9 +21,6 @@ from wsaios.kernel.message import option
 from wsaios.kernel.task import Batch, BatchState, HandlerSpec
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.blob_upload import upload_blob
-from wsaios.scheduler.planning.batch_options import CHANGEABLE, OPTIONS, check_options, identity_of
-from wsaios.scheduler.planning.credentials import misplaced
-from wsaios.scheduler.planning.row_checks import first_calls
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.batch_models import Upload, UploadForm

@@ -9,11 +9,11 @@ import msgspec
 from starlette.responses import FileResponse, Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
+from wsaios.definitions.batch_options import CHANGEABLE
+from wsaios.definitions.json_schema import schema_fields
 from wsaios.kernel.errors import InvalidInput, WrongVersion
 from wsaios.kernel.views import BatchView, RowResult, Why
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.planning.batch_options import CHANGEABLE
-from wsaios.scheduler.planning.json_schema import schema_fields
 from wsaios.scheduler.service.inspect import ID_COLUMN
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream

@@ -6,14 +6,14 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from starlette.responses import Response
 
+from wsaios.definitions.workflow.check import Format, check_text
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.engines.turns import in_turn
 from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
 from wsaios.kernel.ids import encode
 from wsaios.kernel.run import Published
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.expressions import Cel
-from wsaios.scheduler.planning.workflow.check import Format, check_text
-from wsaios.scheduler.planning.workflow.plan import WorkflowPlan
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies, event_stream
 from wsaios.server.rest.models import Accepted, Body, Priority, Run, Step, run_of, step_of

@@ -5,6 +5,7 @@ from collections import Counter
 import pytest
 
 from tests.unit.scheduler.rig import NOW_US, Rig
+from wsaios.definitions.batch_definitions import with_definition
 from wsaios.kernel.batch_definition import Stop, stop_of
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
@@ -14,7 +15,6 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.core.dispatch.breakers import ACCOUNT_PROBES, OPENING_FAILURES
 from wsaios.scheduler.core.dispatch.first_rows import FIRST_ROWS
-from wsaios.scheduler.planning.batch_definitions import with_definition
 
 SLOTS = 4
 CALL_US = 100_000

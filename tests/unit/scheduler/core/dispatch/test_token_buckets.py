@@ -7,10 +7,10 @@ import pytest
 from tests.unit.scheduler.core.dispatch.test_delays import after, tell
 from tests.unit.scheduler.core.dispatch.test_limits import SPECS, end, rig, task, why
 from tests.unit.scheduler.rig import Rig
+from wsaios.definitions.limits import given
 from wsaios.kernel.ports.engine import ProgressReport, Verdict
 from wsaios.kernel.ports.events import Act, Reported, Scope, SetLimits
 from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.scheduler.planning.limits import given
 
 
 def under(rate: str) -> Rig:

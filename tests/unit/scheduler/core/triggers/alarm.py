@@ -9,6 +9,8 @@ import msgspec
 
 from tests.doubles.ledger_answers import answer
 from tests.unit.scheduler.rig import SPECS, Rig
+from wsaios.definitions.workflow.inputs import bind_input
+from wsaios.definitions.workflow.plan import plan_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
@@ -27,8 +29,6 @@ from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.workflows.recovery import state_of
 from wsaios.scheduler.expressions.cel import Cel
-from wsaios.scheduler.planning.workflow.inputs import bind_input
-from wsaios.scheduler.planning.workflow.plan import plan_of
 from wsaios.sdk.workflows import Workflow
 
 LANGUAGES = TriggerParsers(ZoneInfo, Cel())

@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
 from tests.unit.scheduler.rig import NOW_US
+from wsaios.definitions.triggers.cron import Cron
+from wsaios.definitions.triggers.due import due
 from wsaios.kernel.errors import UnknownTrigger
 from wsaios.kernel.trigger import CatchUp, OnCron, OnTime, StartBatch, StartTask, TriggerSpec
-from wsaios.scheduler.planning.triggers.cron import Cron
-from wsaios.scheduler.planning.triggers.due import due
 
 MINUTE_US = 60_000_000
 HOUR_US = 60 * MINUTE_US

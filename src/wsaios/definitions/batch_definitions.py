@@ -1,0 +1,152 @@
+"""Turn the validated options of a batch into its definition, and refuse those that cannot work together."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from wsaios.definitions.cascade_options import cascade_fields
+from wsaios.definitions.decision_models import check_decision_options
+from wsaios.definitions.provider_batch_options import check_provider_batch
+from wsaios.kernel.accounts import LINEAGE, STARTED_WORK, put_lineage
+from wsaios.kernel.batch_definition import DEFINITION, STOP, BatchDefinition, put_definition
+from wsaios.kernel.cascade import CASCADE
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
+from wsaios.kernel.model_versions import MODEL_VERSIONS
+from wsaios.kernel.provider_batch import MEASURED, PACE, SHOWN
+from wsaios.kernel.reuse import AWAITED_JOBS, PAYS_AGAIN, REUSED
+from wsaios.kernel.stage import Meta, Stage
+from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
+
+Specs = Callable[[str], HandlerSpec | None]
+"""Returns the spec of a handler, or None if it is not registered."""
+
+
+def no_effect(name: str, reason: str) -> InvalidInput:
+    """Return the error for an option that could not take effect."""
+    return InvalidInput(option(name), reason, code="no_effect")
+
+
+def changed(
+    definition: BatchDefinition, options: Mapping[str, Any], handlers: Sequence[str], specs: Specs
+) -> BatchDefinition:
+    """Return a definition with validated `options` applied. `handlers` are those of the batch's stages.
+
+    Raises:
+        InvalidInput: an option could have no effect.
+    """
+    found = replace(definition, **options)
+    if not any(map(found.holds, handlers)):
+        for name in ("outage_timeout_s", "on_stop"):
+            if name in options and not (options[name] == "pause" and found.cap is not None):
+                raise no_effect(name, "has no effect on a batch that does not hold; give " + option("hold", value=True))
+    called = [*handlers, found.cheap_handler] if found.cheap_handler else handlers
+    for spec in map(specs, called if "max_cost" in options else ()):
+        if spec is not None and spec.unpriced:
+            reason = f"{spec.name} has no price; give it one, or use " + option("token_budget")
+            raise InvalidInput(option("max_cost"), reason, code="no_price")
+    caps = options.keys() & {"max_cost", "token_budget"}
+    if caps and not any(spec is None or spec.reports_usage for spec in map(specs, handlers)):
+        hint = "use a model, or give the handler a Context and call context.used(…)"
+        raise no_effect(min(caps), f"no handler of this batch can report usage; {hint}")
+    check_provider_batch(found, options, handlers[0], specs(handlers[0]))
+    return found
+
+
+def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, specs: Specs) -> Meta:
+    """Return the metadata of a new batch with the definition that validated `options` give it.
+
+    Raises:
+        InvalidInput: an option could have no effect.
+    """
+    own = {DEFINITION, STOP, REUSED, AWAITED_JOBS, PAYS_AGAIN, SHOWN, PACE, MEASURED, CASCADE, LINEAGE, STARTED_WORK}
+    kept = {name: value for name, value in meta.items() if name not in own and name != MODEL_VERSIONS}
+    put_definition(kept, new_definition(options, template.handler, template.then, specs))
+    put_lineage(kept, template.lineage)
+    return kept
+
+
+def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[Stage], specs: Specs) -> BatchDefinition:
+    """Return the definition that validated `options` give a batch with this first handler and these later stages.
+
+    Raises:
+        InvalidInput: an option could have no effect.
+    """
+    fields, first, handlers = dict(options), specs(handler), [handler, *(stage.handler for stage in stages)]
+    for name in ("provider_batch", "cheap_model"):
+        if fields.get(name) and any(stage.overflow != "wait" for stage in stages):
+            reason = "its answers arrive all at once, so each stage needs " + option("overflow", "wait")
+            raise InvalidInput(option(name), reason, code="conflict")
+    embeds = first is not None and first.model is not None and first.model.embeds
+    _check_model_options(fields, handler, first)
+    check_multi_label(fields)
+    check_decision_options(fields, handlers, specs)
+    if fields.get("reuse"):
+        _check_reuse(handlers, specs)
+        if handlers[1:] and handler.startswith(MODEL):
+            # Otherwise each stage would replace the row, and the results could not show its columns.
+            fields["store_columns"] = True
+    fields |= cascade_fields(fields, handlers, specs)
+    prompts = stage_prompts(fields.pop("then_prompt", ()), handlers[1:])
+    definition = changed(BatchDefinition(then_prompts=prompts), fields, handlers, specs)
+    return replace(definition, embeds=embeds) if definition.renders else definition
+
+
+def _check_model_options(options: Mapping[str, Any], handler: str, spec: HandlerSpec | None) -> None:
+    """Refuse the options that are meant for a model, unless the first handler is one that can use them."""
+    model = None if spec is None else spec.model
+    if "labels" in options and "schema" in options:
+        reason = "cannot be combined with " + option("schema") + "; for a label among other fields, give it an enum"
+        raise InvalidInput(option("labels"), reason, code="conflict")
+    if "labels" in options and "response_format" in options.get("params", {}):
+        raise InvalidInput(option("labels"), "cannot be combined with the parameter response_format", code="conflict")
+    for name in ("prompt", "system", "schema", "labels", "params"):
+        if options.get(name, False) is not False and not handler.startswith(MODEL):
+            raise no_effect(name, f"applies only to a model, and {handler} is not one")
+        if name in options and name in {"system", "schema", "labels"} and model is not None and model.embeds:
+            raise no_effect(name, f"does not apply to {handler}, which is an embedding model")
+    unsupported = {} if model is None else model.unsupported
+    for name, value in options.get("params", {}).items():
+        if name in unsupported and value not in (None, unsupported[name]):
+            raise no_effect("params", f"the API of {handler} has no parameter {name!r}")
+
+
+def check_multi_label(options: Mapping[str, Any]) -> None:
+    """Raise `InvalidInput` if the validated `options` ask for several labels, and cannot have them."""
+    if not options.get("multi_label"):
+        return
+    if "labels" not in options:
+        raise no_effect("multi_label", "applies only with " + option("labels"))
+    if "cheap_model" in options:
+        reason = "cannot be combined with " + option("cheap_model") + ", whose confidence is that of a single label"
+        raise InvalidInput(option("multi_label"), reason, code="conflict")
+    if unfit := [label for label in options["labels"] if ";" in label]:
+        raise InvalidInput(
+            option("labels"), f"{unfit[0]!r:.80} has a semicolon, which separates a row's labels in a table"
+        )
+
+
+def _check_reuse(handlers: Sequence[str], specs: Specs) -> None:
+    model = next((name for name in handlers if name.startswith(MODEL)), None)
+    if model is None:
+        raise no_effect("reuse", f"applies only to a model, and {handlers[0]} is not one")
+    if (spec := specs(model)) is not None and not spec.fingerprints:
+        raise no_effect("reuse", f"the scheduler does not know the settings of {model}; declare the model there")
+
+
+def stage_prompts(templates: Sequence[str | None], stages: Sequence[str]) -> dict[str, str]:
+    """Return the templates by handler. They belong to the models among the later `stages`, in order.
+
+    Raises:
+        InvalidInput: their number is not that of the models.
+    """
+    models = [name for name in stages if name.startswith(MODEL)]
+    if templates and not models:
+        raise no_effect("then_prompt", "applies only to a later stage that is a model, such as model/judge")
+    if templates and len(templates) != len(models):
+        reason = (
+            f"give one for each later model ({', '.join(models)}), in order; an empty one passes the answer as it is"
+        )
+        raise InvalidInput(option("then_prompt"), reason)
+    return {name: text for name, text in zip(models, templates, strict=False) if text}

@@ -1,0 +1,150 @@
+"""Refuse a chain in which a stage cannot use the answers of the model before it."""
+
+from collections.abc import Mapping, Sequence
+from itertools import pairwise
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.definitions.batch_definitions import Specs
+from wsaios.definitions.model_inputs import GENERATION_ARGUMENTS
+from wsaios.definitions.rendering import RESULT
+from wsaios.definitions.template import path_from, template_of
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import HandlerSpec
+
+_TYPES: Final[dict[type, str]] = {str: "string", dict: "object", list: "array"}
+_MAX_DEPTH: Final = 4
+
+
+class _Answer(msgspec.Struct, frozen=True):
+    """One form that an answer can have: its JSON type, and an object's declared and required fields."""
+
+    kind: str
+    fields: frozenset[str] = frozenset()
+    required: frozenset[str] = frozenset()
+
+
+_TEXT: Final = "text", (_Answer("string"),)
+_VECTOR: Final = "a vector", (_Answer("array"),)
+_RESPONSE: Final = "a whole response", (_Answer("object"),)
+_Answers = tuple[str, tuple[_Answer, ...]]
+"""A description of a model's answers, and their forms; none if they are not known."""
+
+
+class Chain:
+    """Checks that each handler in `names` can accept the result of the previous one.
+
+    Only the results of models can be checked, because what a function returns is not known. `prompts` has the templates
+    of later stages, by handler. The constructor runs the checks that do not depend on a row. A failed check raises
+    `InvalidInput`, which names `field` and says what to change.
+    """
+
+    def __init__(self, field: str, names: Sequence[str], specs: Specs, prompts: Mapping[str, str]) -> None:
+        self._field = field
+        self._prompts = prompts
+        self._specs = specs
+        self._names = names
+        self._checked: object = ()
+        for before, after in pairwise(names[1:]):
+            self._check(before, after, {})
+
+    def check_answer(self, arguments: Mapping[str, Any]) -> None:
+        """Check the answer that the first handler gives to these arguments, which may have their own schema."""
+        asked = [arguments.keys() == {"url", "body"}, arguments.get("schema", ...)]
+        if len(self._names) > 1 and asked != self._checked:
+            self._check(self._names[0], self._names[1], arguments)
+            self._checked = asked
+
+    def _check(self, before: str, after: str, arguments: Mapping[str, Any]) -> None:
+        what, forms = _answers(self._specs(before), arguments)
+        if not forms:
+            return
+        if after in self._prompts:
+            for placeholder in template_of(self._prompts[after]).columns:
+                path = path_from(RESULT, placeholder)
+                if path and not any(_has(each, path[0]) for each in forms):
+                    reason = f"{before} answers with {what}, so {{{placeholder}}} in the prompt of {after} has no value"
+                    raise InvalidInput(
+                        self._field, f"{reason}; use {{result}}, or give {before} a schema with that field"
+                    )
+        elif (spec := self._specs(after)) is not None and not any(_takes(spec, each) for each in forms):
+            remedy = "put a function between them that converts the answer"
+            if spec.model is not None:
+                option = f"{self._field}-prompt" if self._field.startswith("-") else "then_prompt"
+                remedy = f"give it a template with {option}, or {remedy}"
+            raise InvalidInput(
+                self._field, f"{before} answers with {what}, but {after} takes {_wanted(spec)}; {remedy}"
+            )
+
+
+def _answers(spec: HandlerSpec | None, arguments: Mapping[str, Any]) -> _Answers:
+    if spec is None or spec.model is None:
+        return "", ()
+    schema = arguments.get("schema", spec.model.schema)
+    if arguments.keys() == {"url", "body"}:
+        return _RESPONSE
+    if spec.model.embeds:
+        return _VECTOR
+    if not isinstance(schema, dict):
+        return _TEXT
+    forms = _forms(schema, schema, _MAX_DEPTH)
+    fields = ", ".join(sorted({name for each in forms for name in each.fields}))
+    return f"the JSON of its schema{f' ({fields:.200})' if fields else ''}", forms
+
+
+def _has(answer: _Answer, key: str) -> bool:
+    """Return whether an answer can have this key or index. An object that declares no fields may have any."""
+    if answer.kind == "array":
+        return key.removeprefix("-").isdigit()
+    return answer.kind == "object" and (not answer.fields or key in answer.fields)
+
+
+def _forms(schema: object, root: dict[str, Any], depth: int) -> tuple[_Answer, ...]:
+    """Return the forms that a JSON Schema allows, or none if they cannot be told. It need not be valid."""
+    if not isinstance(schema, dict) or not depth:
+        return ()
+    if reference := schema.get("$ref"):
+        target: object = root
+        for key in str(reference).split("/")[1:]:
+            target = target.get(key) if isinstance(target, dict) else None
+        return _forms(target, root, depth - 1)
+    if isinstance(options := schema.get("anyOf", schema.get("oneOf", schema.get("allOf"))), list):
+        found = [_forms(each, root, depth - 1) for each in options] if "properties" not in schema else []
+        return tuple(form for each in found for form in each) if all(found) else ()
+    kinds = schema.get("type", "object" if "properties" in schema else None)
+    if kinds is None:
+        values = [schema["const"]] if "const" in schema else schema.get("enum")
+        kinds = [_TYPES.get(type(each), "other") for each in values] if isinstance(values, list) else []
+    required = _names(schema.get("required"))
+    fields = _names(schema.get("properties")) | required
+    return tuple(_Answer(str(kind), fields, required) for kind in (kinds if isinstance(kinds, list) else [kinds]))
+
+
+def _names(value: object) -> frozenset[str]:
+    return frozenset(map(str, value)) if isinstance(value, list | dict) else frozenset()
+
+
+def _takes(handler: HandlerSpec, answer: _Answer) -> bool:
+    is_object = answer.kind == "object"
+    if handler.model is None:
+        if handler.batched is not False or len(handler.required or handler.accepts or ()) == 1:
+            return True
+        # Otherwise the answer's fields are passed by name. An object that declares none may have any.
+        has_required = not answer.fields or answer.fields.issuperset(handler.required)
+        return is_object and has_required and (handler.accepts is None or answer.required <= handler.accepts)
+    if not is_object:
+        return answer.kind == "string"
+    if answer.fields == {"url", "body"}:
+        return True
+    if handler.model.embeds:
+        return "text" in answer.fields
+    return not answer.fields.isdisjoint({"prompt", "messages"}) and answer.required.issubset(GENERATION_ARGUMENTS)
+
+
+def _wanted(handler: HandlerSpec) -> str:
+    if handler.model is None:
+        names = ", ".join(sorted(handler.accepts or handler.required))
+        return f"the arguments {names}" if names else "no single argument"
+    fields = "`text`" if handler.model.embeds else "`prompt` or `messages` and no fields of its own"
+    return f"text, or an object with {fields}"

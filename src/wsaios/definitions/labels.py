@@ -1,0 +1,186 @@
+"""A fixed set of labels: validate it, tell it to a model, and recognize them in an answer.
+
+Labels reach a model's handler as a JSON Schema with the extra keyword `LABELS`, so they go wherever a schema goes.
+"""
+
+import re
+import unicodedata
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from enum import Enum
+from functools import lru_cache
+from numbers import Integral
+from typing import Any, Final, Literal, get_args, get_origin
+
+import msgspec
+
+from wsaios.definitions.template import decoded
+from wsaios.kernel.batch_definition import LABELS, label_schema
+from wsaios.kernel.codec.text import storable
+from wsaios.kernel.errors import InvalidInput
+
+LABEL_KEY: Final = "label"
+"""The key of the object in which a server is asked to return the label."""
+LABELS_KEY: Final = "labels"
+"""The same for a list of labels."""
+_MIN_LABELS: Final = 2
+_MAX_BYTES: Final = 1 << 18
+_JSON_BYTES: Final = len('"":"",')
+"""What each label adds to its own text and its description, in JSON."""
+_TOO_LARGE: Final = f"the labels and their descriptions may have at most {_MAX_BYTES >> 10} KiB"
+_QUOTES: Final = " \"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb\u300c\u300d"
+_FULL_STOPS: Final = ".\u3002\uff0e"
+_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
+_FENCED: Final = re.compile(r"```\w*\n(.*)```", re.DOTALL)
+_BOLD: Final = re.compile(r"\*\*([^*]+)\*\*[.\u3002]?")
+_SEPARATORS: Final = tuple(map(re.compile, (r"[;\uff1b\n]", r"[,\uff0c\u3001|]|(?<=') (?=')", r"/|\s(?:and|&|\+)\s")))
+"""What people put between labels. A later one applies only to a part that is no label, as a label may contain it."""
+_NO_LABELS: Final = frozenset({"none", "(none)", "-", "\u65e0"})
+
+
+def check_labels(field: str, value: object) -> dict[str, str]:
+    """Return the description of each label, in order. It is empty for a label that has none.
+
+    Raises:
+        InvalidInput: the value is too large or no set of labels, or an answer could not tell two of them apart.
+    """
+    labels: dict[str, str] = {}
+    seen: dict[str, str] = {}
+    for given, description in _pairs(field, value):
+        if not isinstance(given, str | Integral) or not isinstance(description, str | None):
+            found = description if isinstance(given, str) else given
+            raise InvalidInput(field, f"each label and description must be text, not {found!r:.80}")
+        label, description = str(given).strip(), " ".join((description or "").split())  # noqa: PLW2901
+        if (
+            len(label.splitlines()) != 1
+            or _CONTROL.search(label)
+            or storable(label + description) != label + description
+        ):
+            raise InvalidInput(field, f"each label must be one line of valid text, not {given!r:.80}")
+        if (key := _folded(label)) in seen:
+            reason = "is given twice" if seen[key] == label else f"cannot be told from {seen[key]!r:.80} in an answer"
+            raise InvalidInput(field, f"the label {label!r:.80} {reason}")
+        labels[label], seen[key] = description, label
+    if len(labels) < _MIN_LABELS:
+        raise InvalidInput(field, f"needs at least two labels to choose from, but has {list(labels)!r:.80}")
+    if len(msgspec.json.encode(labels)) > _MAX_BYTES:
+        raise InvalidInput(field, _TOO_LARGE)
+    return labels
+
+
+def within_size(field: str, pairs: Iterable[tuple[object, object]]) -> list[tuple[object, object]]:
+    """Return labels with their descriptions. Raise `InvalidInput` as soon as they are too many or too long."""
+    found, size = [], 0
+    for pair in pairs:
+        size += _JSON_BYTES + sum(len(each.strip()) for each in pair if isinstance(each, str))
+        if size > _MAX_BYTES:
+            raise InvalidInput(field, _TOO_LARGE)
+        found.append(pair)
+    return found
+
+
+def _pairs(field: str, value: Any) -> Iterable[tuple[object, object]]:
+    value = getattr(value, "__value__", value)  # an alias from a `type` statement
+    if get_origin(value) is Literal:
+        value = get_args(value)
+    elif isinstance(value, set | frozenset):
+        within_size(field, ((label, None) for label in value))
+        value = sorted(value, key=str)  # its order differs between runs, which would change the prompt
+    if isinstance(value, Mapping):
+        return within_size(field, ((spelling_of(label), description) for label, description in value.items()))
+    if isinstance(value, str | bytes) or not isinstance(value, Iterable):
+        raise InvalidInput(field, f"must be a list, a dict of descriptions, a Literal or an Enum, not {value!r:.80}")
+    return within_size(field, ((spelling_of(label), None) for label in value))
+
+
+def spelling_of(label: object) -> object:
+    """Return the text that stands for a member of an `Enum`, and any other label as it is."""
+    if isinstance(label, Enum):
+        return label.value if isinstance(label.value, str) else label.name
+    return label
+
+
+def labels_in(schema: object) -> dict[str, str] | None:
+    """Return the labels and their descriptions if the schema stands for labels, and otherwise None."""
+    found = schema.get(LABELS) if isinstance(schema, dict) else None
+    is_valid = found and isinstance(found, dict) and schema == label_schema(found, several=is_multi_label(schema))
+    return found if is_valid else None
+
+
+def is_multi_label(schema: object) -> bool:
+    """Return whether a schema that stands for labels asks for a list of them."""
+    return isinstance(schema, dict) and LABELS in schema and schema.get("type") == "array"
+
+
+def label_instruction(labels: Mapping[str, str], *, several: bool = False) -> str:
+    """Return the text that asks for a label. It is part of each request, so rewording it makes users pay again."""
+    lines = (f"- {label}: {description}" if description else f"- {label}" for label, description in labels.items())
+    wanted = (
+        "a JSON list of all of these labels that apply, or [] if none does"
+        if several
+        else "exactly one of these labels"
+    )
+    return "\n".join((f"Reply with {wanted}, and nothing else:", *lines))
+
+
+def find_labels(text: str, labels: Sequence[str]) -> list[str]:
+    """Return the items of a list, each once: the labels in their own order, and then the items that are no labels.
+
+    The list may be JSON, an object with only `LABELS_KEY`, or text such as ``a; b``, ``a, b`` or ``none``.
+    """
+    text = text.strip()
+    if fenced := _FENCED.fullmatch(text):
+        text = fenced[1].strip()
+    value = decoded(text)
+    if isinstance(value, dict) and value.keys() == {LABELS_KEY}:
+        value = value[LABELS_KEY]
+    if isinstance(value, list):
+        found = {find_label(str(each), labels) or str(each) for each in value}
+    elif (label := find_label(text, labels)) is not None:
+        found = {label}
+    elif _folded(text) in _NO_LABELS:
+        found = set()
+    else:
+        found = set(_items(text[1:-1] if text[:1] + text[-1:] in {"[]", "{}"} else text, labels, _SEPARATORS)) or {text}
+    return [each for each in labels if each in found] + sorted(found.difference(labels))
+
+
+def _items(text: str, labels: Sequence[str], separators: Sequence[re.Pattern[str]]) -> Iterator[str]:
+    for part in filter(None, map(str.strip, separators[0].split(text))):
+        label = find_label(part, labels) or find_label(part.removeprefix("- ").removeprefix("and "), labels)
+        yield from _items(part, labels, separators[1:]) if label is None and separators[1:] else [label or part]
+
+
+def find_label(text: str, labels: Sequence[str]) -> str | None:
+    """Return the label that is the whole answer, apart from case, spaces, quotes and a full stop; None if none is.
+
+    The answer may also be in Markdown's bold type, a JSON string, or an object with only `LABEL_KEY`.
+    """
+    text = text.strip()
+    if fenced := _FENCED.fullmatch(text):
+        text = fenced[1]
+    elif (bold := _BOLD.fullmatch(text)) and _folded(text) not in _by_folded_form(tuple(labels)):
+        text = bold[1]
+    with suppress(msgspec.MsgspecError, ValueError, RecursionError):
+        value = msgspec.json.decode(text)
+        if isinstance(value, dict) and value.keys() == {LABEL_KEY}:
+            value = value[LABEL_KEY]
+            # A number keeps its own digits, because 1.1 and 1.10 may be two labels.
+            text = bytes(msgspec.json.decode(text, type=dict[str, msgspec.Raw])[LABEL_KEY]).decode()
+        if isinstance(value, str) and text not in labels:
+            text = value
+    return text if text in labels else _by_folded_form(tuple(labels)).get(_folded(text))
+
+
+@lru_cache(maxsize=64)
+def _by_folded_form(labels: tuple[str, ...]) -> dict[str, str | None]:
+    """Return each label by its folded form. A form that two values of a schema's ``enum`` share gives None."""
+    found: dict[str, str | None] = {}
+    for label in labels:
+        found[_folded(label)] = None if _folded(label) in found else label
+    return found
+
+
+def _folded(text: str) -> str:
+    plain = " ".join(unicodedata.normalize("NFC", text).casefold().split())
+    return plain.lstrip(_QUOTES).rstrip(_QUOTES + _FULL_STOPS) or plain

@@ -1,0 +1,149 @@
+"""Validate the arguments of a model task, and turn them into the model's input."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from wsaios.definitions.json_schema import check_schema, with_instruction
+from wsaios.kernel.codec.json_errors import json_type_name
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.model import ModelInput
+
+TOKEN_LIMITS: Final = ("max_tokens", "max_completion_tokens")
+GENERATION_ARGUMENTS: Final = ("prompt", "messages", "system", "params", "schema")
+_RESERVED: Final = ("model", "messages", "prompt", "input")
+_SYSTEM_ROLES: Final = ("system", "developer")
+_SHAREGPT_ROLES: Final = {
+    "system": "system",
+    **dict.fromkeys(("human", "user"), "user"),
+    **dict.fromkeys(("gpt", "assistant", "chatgpt", "bing", "bard", "model"), "assistant"),
+}
+_ASCII_PER_TOKEN: Final = 4
+_TOKENS_PER_MESSAGE: Final = 4
+
+
+def model_input(
+    row: object, *, embeds: bool, system: str | None, params: Mapping[str, Any], schema: object = None
+) -> ModelInput:
+    """Build an input from a task's arguments, or from a string that the previous handler returned.
+
+    `system`, `params` and `schema` are the model's defaults. The task's own take precedence, and so does a system
+    message at the start of its `messages`.
+
+    Raises:
+        InvalidInput: an argument is missing, is unknown or has the wrong type.
+        MissingExtra: there is a schema, and jsonschema-rs is not installed.
+    """
+    main = "text" if embeds else "prompt"
+    if isinstance(row, str):
+        row = {main: row}
+    if not isinstance(row, dict):
+        raise InvalidInput("arguments", f"must be a string or an object with `{main}`, not {json_type_name(row)}")
+    merged = merge_params(params, check_params("params", row.get("params", {})))
+    if embeds:
+        return ModelInput([{"role": "user", "content": check_text("text", row.get("text"))}], merged)
+    if unknown := row.keys() - GENERATION_ARGUMENTS:
+        raise InvalidInput(min(unknown), f"no such argument; a model takes {', '.join(GENERATION_ARGUMENTS)}")
+    if ("prompt" in row) == ("messages" in row):
+        raise InvalidInput("arguments", "give either `prompt` or `messages`")
+    if "prompt" in row:
+        messages = [{"role": "user", "content": check_text("prompt", row["prompt"])}]
+    else:
+        messages = check_messages("messages", row["messages"])
+    messages, schema = with_system(messages, row.get("system", system)), row.get("schema", schema)
+    if schema is None:
+        return ModelInput(messages, merged)
+    checked = check_schema("schema", schema)
+    return ModelInput(with_instruction(messages, checked), merged, schema=checked)
+
+
+def merge_params(defaults: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return `defaults` updated with `given`.
+
+    The token limit has two names, and OpenAI refuses a request that has both. So a limit in `given` also replaces a
+    default that has the other name.
+    """
+    merged = {**defaults, **given}
+    if all(name in merged for name in TOKEN_LIMITS):
+        source = given if any(given.get(name) is not None for name in TOKEN_LIMITS) else merged
+        for name in TOKEN_LIMITS:
+            if source.get(name) is None:
+                del merged[name]
+    return merged
+
+
+def with_system(messages: list[dict[str, Any]], system: object) -> list[dict[str, Any]]:
+    """Prepend `system` as a system message, unless it is empty or the messages already start with one."""
+    if system and not starts_with_system(messages):
+        return [{"role": "system", "content": check_text("system", system)}, *messages]
+    return messages
+
+
+def starts_with_system(messages: list[dict[str, Any]]) -> bool:
+    """Return whether the first message is a system or developer message."""
+    return messages[0]["role"] in _SYSTEM_ROLES
+
+
+def check_text(field: str, value: object) -> str:
+    """Return `value`, or raise `InvalidInput` unless it is a string."""
+    if value is None:
+        raise InvalidInput(field, "is missing", code="missing_required_parameter")
+    if not isinstance(value, str):
+        raise InvalidInput(field, f"must be a string, not {json_type_name(value)}")
+    return value
+
+
+def check_messages(field: str, value: object) -> list[dict[str, Any]]:
+    """Return `value`, or raise `InvalidInput` unless it is a non-empty list of objects that have a role."""
+    if isinstance(value, list) and value and all(isinstance(each, dict) and each.get("role") for each in value):
+        return value
+    raise InvalidInput(field, 'must be a list of messages such as [{"role": "user", "content": "Hello"}]')
+
+
+def conversation_of(field: str, value: object) -> list[dict[str, Any]]:
+    """Return a conversation as messages. Its turns may be messages, or have ShareGPT's `from` and `value`.
+
+    Raises:
+        InvalidInput: it is not a conversation, or a turn has an unknown speaker or no text.
+    """
+    if isinstance(value, list):
+        value = [
+            _message_of(f"{field}[{at}]", each)
+            if isinstance(each, dict) and "from" in each and not each.get("role")
+            else each
+            for at, each in enumerate(value)
+        ]
+    return check_messages(field, value)
+
+
+def _message_of(field: str, turn: dict[str, Any]) -> dict[str, Any]:
+    role = _SHAREGPT_ROLES.get(str(turn["from"]).strip().lower())
+    if role is None:
+        raise InvalidInput(f"{field}.from", f"must be one of {', '.join(_SHAREGPT_ROLES)}, not {turn['from']!r:.40}")
+    return {"role": role, "content": check_text(f"{field}.value", turn.get("value"))}
+
+
+def check_params(field: str, params: object) -> dict[str, Any]:
+    """Return `params` if they can be added to a request.
+
+    Raises:
+        InvalidInput: they are not an object, would replace the model or the input, or ask for several answers.
+    """
+    if not isinstance(params, dict):
+        raise InvalidInput(field, f"must be an object, not {json_type_name(params)}")
+    for name in _RESERVED:
+        if name in params:
+            raise InvalidInput(field, f"{name!r} cannot be a parameter, because WSAIOS sets it")
+    if params.get("n", 1) != 1:
+        raise InvalidInput(field, "'n' must be 1, because a task has one result; repeat the row instead")
+    return params
+
+
+def estimate_tokens(given: ModelInput) -> int:
+    """Estimate an input's tokens without a tokenizer: those of its text, and 4 per message."""
+    return estimate_text_tokens(given.text) + _TOKENS_PER_MESSAGE * len(given.messages)
+
+
+def estimate_text_tokens(text: str) -> int:
+    """Estimate the tokens of a text: one per 4 ASCII characters or 1 other."""
+    plain = len(text.encode("ascii", "ignore"))
+    return -(-plain // _ASCII_PER_TOKEN) + len(text) - plain

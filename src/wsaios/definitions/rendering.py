@@ -1,0 +1,229 @@
+"""Turn the rows of a batch into the arguments of its handlers, as its definition says.
+
+A batch whose definition `renders` stores each row as it was given, in JSON but under `Codec.RAW`. Earlier releases
+refuse that codec, so they fail such a row instead of sending it as it is. Each stage appends its result to the row.
+"""
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.definitions.cascade_options import WHOLE_REQUEST, embeds
+from wsaios.definitions.model_inputs import GENERATION_ARGUMENTS, check_params, model_input
+from wsaios.definitions.template import path_from, template_of, value_of
+from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import MODEL, HandlerSpec
+
+RESULT: Final = "result"
+"""The name under which the template of a later stage finds the previous answer."""
+ARGUMENTS: Final = "$arguments"
+"""The reserved column that `row_with_arguments` and `unreadable_row` add."""
+UNREADABLE: Final = "unreadable_row"
+"""The code of the error with which an `unreadable_row` fails."""
+_MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "text", "url", "body"})
+_decode_row: Final = msgspec.json.Decoder(dict[str, Any]).decode
+
+
+class _Arguments(msgspec.Struct, array_like=True):
+    """A row's arguments in stored form.
+
+    `columns` maps an argument to the column that has its value. `values` has the arguments that are in no column.
+    """
+
+    columns: dict[str, str]
+    values: dict[str, Any]
+
+
+def render_row(
+    definition: BatchDefinition, row: Mapping[str, Any], handler: str, spec: HandlerSpec | None = None
+) -> dict[str, Any]:
+    """Return the arguments with which a row calls `handler`, the first one of its batch.
+
+    Without a template the row is the arguments, apart from its id and the columns that only later stages use. Its own
+    system text, schema and parameters take precedence over the definition's.
+
+    Raises:
+        InvalidInput: the row lacks a value that the template needs, or the definition cannot apply to it.
+    """
+    if (reason := why_unreadable(row)) is not None:
+        raise InvalidInput("row", reason, code=UNREADABLE)
+    if definition.prompt is not None and ARGUMENTS not in row:
+        name = "text" if _embeds(definition, spec) else "prompt"
+        return {name: template_of(definition.prompt).render(row), **definition.shared}
+    own, shared = _own_arguments(definition, row, handler, spec), definition.shared
+    if definition.cheap_model is not None and own.keys() == {"url", "body"}:
+        raise InvalidInput("cheap_model", WHOLE_REQUEST)
+    if not shared:
+        return own
+    if own.keys() == {"url", "body"}:
+        name = min(shared) if definition.labels is None else "labels"
+        raise InvalidInput(name, "does not apply to a row that is a whole request; put it in the row's body")
+    if definition.labels is not None and "schema" in own:
+        raise InvalidInput("schema", "a row cannot have its own, because the batch has labels")
+    arguments = own | shared | own
+    if "params" in own and "params" in shared:
+        arguments["params"] = shared["params"] | check_params("params", own["params"])
+    return arguments
+
+
+def template_warning(definition: BatchDefinition, stored: bytes) -> str:
+    """Return the `Template.warning` of a stored row; empty if its batch has no template."""
+    with suppress(InvalidInput):
+        row = decode_row(split_stored(stored)[0])
+        if why_unreadable(row) is None and definition.prompt is not None:
+            return template_of(definition.prompt).warning(row)
+    return ""
+
+
+def render_stage(template: str, row: Mapping[str, Any], result: object) -> str:
+    """Return the prompt of a later stage, from the row and the previous handler's result.
+
+    Raises:
+        InvalidInput: the template needs a value that neither has.
+    """
+    return template_of(template).render({**row, RESULT: result})
+
+
+def render_payload(
+    definition: BatchDefinition,
+    stored: bytes,
+    handler: str,
+    spec: HandlerSpec | None,
+    expensive: HandlerSpec | None = None,
+) -> bytes:
+    """Return the JSON payload with which a stored row calls the handler of its current stage.
+
+    A cheap model also gets the system text and the schema in the settings of the `expensive` one. If it is an
+    embedding model, it gets only the row's own text.
+
+    Raises:
+        InvalidInput: see `render_row` and `render_stage`.
+    """
+    row, result = split_stored(stored)
+    if result is not None:
+        template = definition.then_prompts.get(handler)
+        if template is None:
+            return b"[%b]" % result
+        return msgspec.json.encode([render_stage(template, decode_row(row), msgspec.json.decode(result))])
+    if handler == definition.cheap_handler and embeds(spec):
+        return msgspec.json.encode({"text": _own_text(definition, decode_row(row), expensive)})
+    arguments = render_row(definition, decode_row(row), handler, spec)
+    if handler == definition.cheap_handler:
+        return msgspec.json.encode(_for_cheap_model(arguments, expensive))
+    if definition.prompt is not None and len(arguments) == 1 and (spec is None or spec.model is None):
+        # Only a worker knows whether this model takes `prompt` or `text`, and both kinds take a bare string.
+        return msgspec.json.encode(list(arguments.values()))
+    return msgspec.json.encode(arguments)
+
+
+def stage_columns(templates: Iterable[str]) -> list[str]:
+    """Return the placeholders in later stages' templates that come from the row, and not from ``{result}``."""
+    return [each for text in templates for each in template_of(text).columns if path_from(RESULT, each) is None]
+
+
+def split_stored(stored: bytes) -> tuple[bytes, bytes | None]:
+    """Return the JSON of a stored row, and that of the last result if the row has passed a stage."""
+    row, separator, results = stored.partition(RESULT_SEPARATOR)
+    return row, results.rpartition(RESULT_SEPARATOR)[2] if separator else None
+
+
+def decode_row(row: bytes) -> dict[str, Any]:
+    """Decode the row that `split_stored` returns. Raises `InvalidInput` if it is not one."""
+    try:
+        return _decode_row(row)
+    except msgspec.MsgspecError as error:
+        raise InvalidInput("row", f"the ledger no longer has its columns: {error}") from None
+
+
+def row_with_arguments(
+    columns: Mapping[str, Any], arguments: Mapping[str, Any], shared: Mapping[str, Any]
+) -> Mapping[str, Any]:
+    """Return a row to submit that holds both the input's `columns` and the `arguments` of its call.
+
+    This is for readers that rename or convert columns. `render_row` gets the arguments back. To save space, an argument
+    that equals a column is stored as that column's name, and one that comes from `shared` is left out.
+    """
+    found = _Arguments({}, {})
+    by_value = {id(value): column for column, value in columns.items()}
+    for name, value in arguments.items():
+        if name in shared and value is shared[name]:
+            continue
+        column = name if name in columns and _is_same(columns[name], value) else by_value.get(id(value))
+        if column is None:
+            found.values[name] = value
+        else:
+            found.columns[name] = column
+    return {**columns, ARGUMENTS: [found.columns, found.values]}
+
+
+def unreadable_row(columns: Mapping[str, Any], reason: str) -> Mapping[str, Any]:
+    """Return a row to submit that fails for this reason, without a call. Earlier releases fail it too."""
+    return {**columns, ARGUMENTS: {UNREADABLE: reason}}
+
+
+def why_unreadable(row: Mapping[str, Any]) -> str | None:
+    """Return the reason of an `unreadable_row`, or None for any other row."""
+    found = row.get(ARGUMENTS)
+    return str(found[UNREADABLE]) if isinstance(found, dict) and UNREADABLE in found else None
+
+
+def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the input's columns in a stored row."""
+    return {name: value for name, value in row.items() if name != ARGUMENTS}
+
+
+def _embeds(definition: BatchDefinition, spec: HandlerSpec | None) -> bool:
+    return definition.embeds if spec is None or spec.model is None else spec.model.embeds
+
+
+def _for_cheap_model(arguments: dict[str, Any], expensive: HandlerSpec | None) -> dict[str, Any]:
+    """Return the arguments with the expensive model's defaults, and with a request for logprobs."""
+    params = check_params("params", arguments.get("params") or {})
+    model = None if expensive is None else expensive.model
+    settings = {} if model is None else {"system": model.system, "schema": model.schema}
+    defaults = {name: value for name, value in settings.items() if value is not None}
+    return defaults | arguments | {"params": params | {"logprobs": True}}
+
+
+def _own_text(definition: BatchDefinition, row: Mapping[str, Any], expensive: HandlerSpec | None) -> str:
+    """Return the text of a row without the instructions that all rows share, as far as those are known."""
+    if definition.prompt is not None and ARGUMENTS not in row:
+        values = [value_of(column, row) for column in dict.fromkeys(template_of(definition.prompt).columns)]
+        return "\n".join(
+            each if isinstance(each, str) else msgspec.json.encode(each).decode() for each in values if each is not None
+        )
+    arguments = render_row(definition, row, definition.expensive_handler, expensive)
+    return model_input(arguments, embeds=False, system=None, params={}).text
+
+
+def _is_same(first: object, second: object) -> bool:
+    # Python's 1 equals both 1.0 and True, but their JSON differs.
+    return first is second or (first == second and msgspec.json.encode(first) == msgspec.json.encode(second))
+
+
+def _own_arguments(
+    definition: BatchDefinition, row: Mapping[str, Any], handler: str, spec: HandlerSpec | None
+) -> dict[str, Any]:
+    if ARGUMENTS in row:
+        try:
+            given = msgspec.convert(row[ARGUMENTS], _Arguments)
+            return {name: row[column] for name, column in given.columns.items()} | given.values
+        except (msgspec.ValidationError, KeyError):
+            raise InvalidInput(ARGUMENTS, "this name is reserved; rename the column") from None
+    unused = {column for text in definition.then_prompts.values() for column in template_of(text).wanted}
+    if handler.startswith(MODEL):
+        taken = _MODEL_ARGUMENTS if _embeds(definition, spec) else _MODEL_ARGUMENTS - {"text"}
+        if "prompt" in row or "messages" in row or "text" in row:
+            taken -= {"url", "body"}
+    elif spec is None or spec.accepts is None:
+        taken = frozenset(unused)
+    else:
+        taken = spec.accepts
+    return {
+        name: value
+        for name, value in row.items()
+        if name in taken or (name not in unused and name != definition.id_column)
+    }

@@ -1,0 +1,114 @@
+"""What a JSON Schema says about the types of its values, as far as columns and the check of keys need it."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from wsaios.definitions.labels import is_multi_label
+from wsaios.definitions.schema_cost import pointed_at
+from wsaios.kernel.value_type import ANY, JSON, ValueType
+
+_MAX_DEPTH: Final = 12
+_MAX_STEPS: Final = 5000
+_KINDS: Final = {str: "string", bool: "boolean", int: "integer", float: "number", type(None): "null"}
+_NULL: Final = ValueType("null")
+_FREE_KEYS: Final = ("patternProperties", "propertyNames", "dependentSchemas", "if")
+
+
+def type_of(schema: object) -> ValueType:
+    """Return the type that holds every value which fits the schema. Null fits every type."""
+    if is_multi_label(schema):
+        return ValueType("array", items=ValueType("string"), is_labels=True)
+    return _Reader(schema).read(schema, ())
+
+
+class _Reader:
+    """Reads the parts of one schema. Those that are recursive, too deep or too many are of the type `JSON`."""
+
+    def __init__(self, root: object) -> None:
+        self._root = root
+        self._steps = 0
+
+    def read(self, part: Any, inside: tuple[int, ...]) -> ValueType:
+        if not isinstance(part, dict):
+            return ANY
+        self._steps += 1
+        if id(part) in inside or len(inside) > 2 * _MAX_DEPTH or self._steps > _MAX_STEPS:
+            return JSON
+        inside = (*inside, id(part))
+        required = [self.read(each, inside) for each in part.get("allOf", ())]
+        if isinstance(reference := part.get("$ref"), str):
+            required.append(self.read(pointed_at(self._root, reference), inside))
+        required += [_either([self.read(each, inside) for each in part.get(name, ())]) for name in ("anyOf", "oneOf")]
+        return _both([_either(list(self._own(part, inside))), *required])
+
+    def _own(self, part: dict[str, Any], inside: tuple[int, ...]) -> Iterator[ValueType]:
+        """Yield a type for each one that the part itself allows."""
+        values = [part["const"]] if "const" in part else part.get("enum", ())
+        kinds = part.get("type") or ("object" if "properties" in part else "array" if "items" in part else None)
+        if kinds is None:
+            yield from (ValueType(_KINDS.get(type(each), JSON.kind)) for each in values)
+        for kind in [kinds] if isinstance(kinds, str) else kinds or ():
+            if kind == "object":
+                yield self._object(part, inside)
+            elif kind == "array":
+                is_tuple = "prefixItems" in part or isinstance(part.get("items"), list)
+                yield JSON if is_tuple else ValueType(kind, items=self.read(part.get("items"), inside))
+            else:
+                yield ValueType("date" if (kind, part.get("format")) == ("string", "date") else kind)
+
+    def _object(self, part: dict[str, Any], inside: tuple[int, ...]) -> ValueType:
+        fields = {name: self.read(each, inside) for name, each in part.get("properties", {}).items()}
+        if fields:
+            fields |= {name: ANY for name in part.get("required", ()) if name not in fields}
+        others = part.get("additionalProperties", part.get("unevaluatedProperties", False))
+        is_map = isinstance(others, dict) or any(each in part for each in _FREE_KEYS)
+        if is_map or others:
+            return ValueType("map", fields, self.read(others, inside) if is_map else None)
+        return ValueType("object", fields)
+
+
+def _either(types: Sequence[ValueType]) -> ValueType:
+    """Return the type of a value that has any one of these types."""
+    present = [each for each in types if each != _NULL]
+    kinds = {each.kind for each in present}
+    if not types or ANY.kind in kinds:
+        return ANY
+    if all(each == present[0] for each in present):
+        return present[0] if present else _NULL
+    if kinds == {"object"} and all(each.fields for each in present):
+        names = dict.fromkeys(name for each in present for name in each.fields)
+        return ValueType("object", {name: _either(_fields_named(name, present)) for name in names})
+    if kinds == {"array"}:
+        return ValueType("array", items=_either([each.items or ANY for each in present]))
+    if kinds == {"integer", "number"}:
+        return ValueType("number")
+    return ValueType("string") if kinds == {"date", "string"} else JSON
+
+
+def _both(types: Sequence[ValueType]) -> ValueType:
+    """Return the type of a value that has all of these types."""
+    known = [each for each in types if each != ANY]
+    if len(known) <= 1 or any(each.kind not in {"object", "map"} for each in known):
+        return next((each for each in known if each.kind != JSON.kind), known[0] if known else ANY)
+    names = dict.fromkeys(name for each in known for name in each.fields)
+    widest = next((each for each in known if each.kind == "map"), known[0])
+    return ValueType(widest.kind, {name: _both(_fields_named(name, known)) for name in names}, widest.items)
+
+
+def _fields_named(name: str, types: Sequence[ValueType]) -> list[ValueType]:
+    return [each.fields[name] for each in types if name in each.fields]
+
+
+def foreign_object(value: object, expected: ValueType | None) -> ValueType | None:
+    """Return the type of the first object in a value that has keys, but none of the fields that its type names."""
+    if expected is None:
+        return None
+    parts: list[tuple[object, ValueType | None]] = []
+    if isinstance(value, list):
+        parts = [(each, expected.items) for each in value]
+    elif isinstance(value, dict):
+        if value and expected.fields and expected.items is None and value.keys().isdisjoint(expected.fields):
+            return expected
+        parts = [(each, expected.fields.get(name, expected.items)) for name, each in value.items()]
+    found = (foreign_object(part, kind) for part, kind in parts if isinstance(part, list | dict))
+    return next((each for each in found if each is not None), None)

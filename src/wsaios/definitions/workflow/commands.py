@@ -1,0 +1,47 @@
+"""Checks on `command` steps. Only the author of a local definition may choose the program that a step runs."""
+
+import re
+from collections.abc import Callable
+from typing import Final
+
+from wsaios.definitions.workflow.definition import Step
+from wsaios.definitions.workflow.finding import Finding, Findings, Path
+from wsaios.kernel.task import COMMAND_HANDLER, WORKFLOW_HANDLER
+
+LOCAL_ONLY: Final = "a command cannot be submitted over the network; publish the workflow locally, and start it by name"
+_RELATIVE_PATH: Final = re.compile(r"(?!([A-Za-z]:)?[/\\]).*[/\\]", re.DOTALL)
+"""A path with a folder that starts at neither the root nor a drive."""
+_FIELDS: Final = {COMMAND_HANDLER: "command", WORKFLOW_HANDLER: "workflow"}
+
+
+def check_command(number: int, step: Step, findings: Findings, *, imports: bool) -> None:
+    """Add a finding for each way in which a run's data, or a network client, could choose a step's program."""
+    if not (step.command or step.workflow or step.then or step.handler in _FIELDS):
+        return
+
+    def report(message: str, *path: str | int) -> None:
+        where: Path = ("steps", number, *path)
+        findings.append(Finding(where, "type", f"step {step.id!r}: {message}", str(path[0])))
+
+    for position, name in enumerate((step.handler, *step.then)):
+        if name in _FIELDS:
+            at: Path = ("then", position - 1) if position else ("handler",)
+            report(f"{name} cannot be named; write a step with the field {_FIELDS[name]}", *at)
+    if step.lane and (step.command or step.workflow):
+        report("a command or a child workflow is started by the scheduler itself, so it takes no lane", "lane")
+    if step.command:
+        _check_program(step, report, imports=imports)
+
+
+def _check_program(step: Step, report: Callable[..., None], *, imports: bool) -> None:
+    program = step.command[0]
+    if not imports:
+        report(f"with imports: false there are no commands: {LOCAL_ONLY}", "command")
+    if not program or "${" in program:
+        report("the program must be a literal name or path; only its arguments can contain ${ }", "command", 0)
+    if any(name.upper() == "PATH" and "${" in value for name, value in step.env.items()):
+        report("PATH selects the program, so it cannot contain ${ }", "env", "PATH")
+    if "${" in step.cwd and _RELATIVE_PATH.match(program):
+        report("cwd contains ${ }, so it would select the program; give the program's absolute path", "command", 0)
+    if step.args:
+        report("a command takes no args; put its arguments in the list", "args")

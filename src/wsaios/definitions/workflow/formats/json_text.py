@@ -1,0 +1,120 @@
+"""Parse workflow definitions in JSON and locate their elements in the text."""
+
+import json
+import math
+import re
+from collections.abc import Container
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.definitions.workflow.finding import Finding, Findings, Path, TextSpan
+from wsaios.kernel.codec.json_errors import fault_of
+from wsaios.kernel.flaw import FlawKind
+
+_TOKEN: Final = re.compile(r'[ \t\r\n]*(?:("(?:[^"\\]|\\.)*")|([{}\[\],:])|([^ \t\r\n{}\[\],:"]+))')
+# Likely causes of errors that come without a position: surrogate escapes and huge numbers.
+_SUSPICIOUS: Final = re.compile(r"\\u[dD][89a-fA-F]|[eE]\+?\d{3}|\d{300}")
+
+
+def read_json(text: str, findings: Findings) -> Any:
+    """Parse JSON and add any problems to `findings`. Return None if the text cannot be parsed."""
+    repeated = False
+
+    def noticing(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        nonlocal repeated
+        made = dict(pairs)
+        repeated = repeated or len(made) != len(pairs)
+        return made
+
+    try:
+        value = json.loads(text, object_pairs_hook=noticing, parse_constant=_refuse, parse_float=_finite)
+        # The standard library accepts unpaired surrogates; msgspec rejects them.
+        if "\\u" in text:
+            msgspec.json.decode(text)
+    except (ValueError, RecursionError, msgspec.DecodeError) as decode_error:
+        fault = fault_of(text, decode_error)
+        reason = fault.reason if fault else str(decode_error)
+        kind: FlawKind = "limit" if isinstance(decode_error, RecursionError) else "syntax"
+        position = fault.position if fault and fault.position is not None else _estimate_offset(text, reason)
+        findings.append(Finding((), kind, f"invalid JSON: {reason}", offset=position))
+        return None
+    if repeated:
+        locate_json(text, (), findings)
+    return value
+
+
+def locate_json(
+    text: str, wanted: Container[Path], findings: Findings | None = None
+) -> dict[Path, tuple[TextSpan, TextSpan]]:
+    """Return the spans of the key and the value at each wanted path, and add duplicate keys to `findings`."""
+    spans: dict[Path, tuple[TextSpan, TextSpan]] = {}
+    frames: list[_Frame] = []
+    here: Path = ()
+    key = TextSpan(0, 0)
+    for found in _TOKEN.finditer(text):
+        string, sign, _ = found.groups()
+        span = TextSpan(found.start(found.lastindex or 0), found.end())
+        frame = frames[-1] if frames else None
+        if sign in {"{", "["}:
+            frames.append(_Frame(here, key, span, is_object=sign == "{"))
+            here = (*here, 0) if sign == "[" else here
+        elif sign in {"}", "]"} and frame:
+            frames.pop()
+            here, key = frame.path, frame.key
+            if here in wanted:
+                spans[here] = (key, TextSpan(frame.value.start, span.end))
+        elif sign == "," and frame:
+            here = frame.path if frame.is_object else (*frame.path, frame.next_index())
+            frame.named, key = False, span
+        elif sign == ":":
+            continue
+        elif string and frame and frame.is_object and not frame.named:
+            name = str(json.loads(string))
+            here, key = (*frame.path, name), span
+            if frame.repeats(name) and findings is not None:
+                findings.append(Finding((), "duplicate-key", f"duplicate key {name!r}", name, offset=span[0]))
+        elif here in wanted:
+            spans[here] = (key, span)
+    return spans
+
+
+class _Frame:
+    """An object or array that has been opened but not yet closed."""
+
+    def __init__(self, path: Path, key: TextSpan, value: TextSpan, *, is_object: bool) -> None:
+        self.path, self.key, self.value, self.is_object = path, key, value, is_object
+        self.named = False
+        self._names: set[str] = set()
+        self._index = 0
+
+    def next_index(self) -> int:
+        self._index += 1
+        return self._index
+
+    def repeats(self, name: str) -> bool:
+        self.named = True
+        known = name in self._names
+        self._names.add(name)
+        return known
+
+
+def _refuse(name: str) -> object:
+    raise ValueError(f"{name} is not a JSON number; use null or omit the field")
+
+
+def _finite(text: str) -> float:
+    value = float(text)
+    if math.isinf(value):
+        raise ValueError(f"{text[:80]} is out of range for a number")
+    return value
+
+
+def _estimate_offset(text: str, reason: str) -> int:
+    """Estimate the offset of an error that the decoder reported without a position."""
+    name = reason.partition(" ")[0]
+    if name not in {"NaN", "Infinity", "-Infinity"}:
+        suspicious = _SUSPICIOUS.search(text)
+        return suspicious.start() if suspicious else 0
+    token = next((found for found in _TOKEN.finditer(text) if found[3] == name), None)
+    return token.start(3) if token else 0

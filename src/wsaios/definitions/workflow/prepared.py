@@ -1,0 +1,185 @@
+"""Steps and workflow outputs with their expressions compiled, and the step results that they read."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, cast
+
+from wsaios.definitions.workflow.address import UrlTemplate
+from wsaios.definitions.workflow.batches import PreparedBatch
+from wsaios.definitions.workflow.budget import Budget
+from wsaios.definitions.workflow.definition import Step, command_templates
+from wsaios.definitions.workflow.template import Template, expressions_in, filled, prepared, written
+from wsaios.kernel.codec.json_value import JsonValue
+from wsaios.kernel.errors import ExpressionFailed
+from wsaios.kernel.expression import Expression, Expressions
+
+Context = Mapping[str, JsonValue]
+
+
+class PreparedStep:
+    """A step whose expressions are compiled.
+
+    Attributes:
+        reads: the ids of the steps whose result or state any of its expressions reads.
+        argument_reads: the subset that its arguments read.
+        filter_reads: the subset that its event filter reads.
+        batch: its options, if its elements run as a batch.
+    """
+
+    def __init__(self, step: Step, language: Expressions) -> None:
+        """Compile the step's expressions.
+
+        Raises:
+            InvalidExpression: an expression is invalid. This cannot happen if the plan was validated with the same
+                `language`.
+        """
+        compiled = language.compile
+        self.step = step
+        self._when = compiled(step.when) if step.when else None
+        self._foreach = compiled(step.foreach) if step.foreach else None
+        wait_for = step.wait_for
+        self._filter = compiled(wait_for.filter) if wait_for is not None and wait_for.filter else None
+        self._args = prepared(command_templates(step) if step.command else step.args, compiled)
+        http = step.http
+        call = {} if http is None else {"url": http.url, "json": http.json, "params": http.params}
+        self._http = prepared({name: value for name, value in call.items() if value is not None}, compiled)
+        if isinstance(self._http.get("url"), Template):
+            self._http["url"] = UrlTemplate(*self._http["url"])
+        alone = [each for each in (self._when, self._foreach, self._filter) if each is not None]
+        filled_in = [*expressions_in(self._args), *expressions_in(self._http)]
+        self._of_each = list(filled_in)
+        self.batch = PreparedBatch(options, compiled) if (options := step.batch_options) else None
+        self._element_is_row = self.batch is not None and ("prompt" in options or not step.args)
+        if self.batch is not None:
+            self._of_each += self.batch.row_expressions()
+            filled_in += self.batch.expressions()
+        self._expressions = [*alone, *filled_in]
+        self.argument_reads = reads(filled_in)
+        self.filter_reads = reads([] if self._filter is None else [self._filter])
+        self.reads = reads(self._expressions) if alone else self.argument_reads
+
+    def reads_input(self, names: set[str]) -> bool:
+        """Return whether an expression may read one of these inputs of the run."""
+        paths = (reference.path for each in self._expressions for reference in each.references)
+        return any(path[0] == "input" and (len(path) == 1 or path[1] in names) for path in paths)
+
+    def runs(self, context: Context) -> bool:
+        """Return True if the step should run, or False if it is skipped.
+
+        Raises:
+            ExpressionFailed: `when` cannot be evaluated or is not a boolean.
+        """
+        return self._when is None or _truth(self._when, context, "when")
+
+    def items(self, context: Context) -> list[JsonValue] | None:
+        """Return the items that the step fans out over, or None if it has no `foreach` and runs once.
+
+        Raises:
+            ExpressionFailed: `foreach` cannot be evaluated or is not a list.
+        """
+        if self._foreach is None:
+            return None
+        value = self._foreach.evaluate(context)
+        if not isinstance(value, list):
+            raise ExpressionFailed(self._foreach.source, f"foreach needs a list, not {type(value).__name__}")
+        return value
+
+    def heard(self, data: JsonValue) -> JsonValue:
+        """Return the value of the variable `event` for an awaited event that carries `data`."""
+        wait_for = self.step.wait_for
+        return {"name": "" if wait_for is None else wait_for.event, "data": data}
+
+    def takes(self, context: Context) -> bool:
+        """Return whether the event in `context` passes the step's filter.
+
+        Raises:
+            ExpressionFailed: the filter cannot be evaluated or is not a boolean.
+        """
+        return self._filter is None or _truth(self._filter, context, "a filter")
+
+    def needs_missing(self, context: Context, missing: set[str], *, aligned: set[str]) -> bool:
+        """Return whether a null would be sent in place of an element that has no result in one of the steps `missing`.
+
+        The steps in `aligned` have as many elements as this one, and none at this element's index.
+        """
+        lists = reads([] if self._foreach is None else [self._foreach])
+        is_null = not lists.isdisjoint(missing) and context["item"] is None
+        if is_null and self._element_is_row:
+            return True
+        for each in self._of_each:
+            of_item = any(reference.path[0] == "item" for reference in each.references)
+            if (of_item and (is_null or lists & aligned)) or reads([each]) & missing:
+                # `arguments` reports the failure.
+                with suppress(ExpressionFailed):
+                    if each.evaluate(context) is None:
+                        return True
+        return False
+
+    def row(self, context: Context, budget: Budget | None) -> dict[str, Any]:
+        """Return the row that an element is in the step's batch. Raises as `arguments`."""
+        assert self.batch is not None
+        row = self.arguments(context, budget) | self.batch.columns(context, budget)
+        if not self._element_is_row:
+            return row
+        item = context["item"]
+        return (item if isinstance(item, dict) else {"item": item}) | row
+
+    def arguments(self, context: Context, budget: Budget | None = None) -> dict[str, Any]:
+        """Return the arguments for the step's handler or model. For an `http` step, the handler is `api`.
+
+        `context` holds `input`, `steps` and `run`, plus `item` and `index` with `foreach`, and `event` with `wait_for`.
+
+        Raises:
+            ExpressionFailed: an expression cannot be evaluated.
+        """
+        http = self.step.http
+        if http is None:
+            found: Any = filled(self._args, context, budget)
+            return _step_arguments(self.step, found)
+        call = cast("dict[str, Any]", filled(self._http, context, budget))
+        call["method"] = http.method
+        call["allow_private"] = http.allow_private
+        if self.step.timeout_s is not None:
+            call["timeout"] = self.step.timeout_s
+        return call
+
+
+def _step_arguments(step: Step, found: dict[str, Any]) -> dict[str, Any]:
+    """Convert a step's filled templates to the arguments of its handler. A command gets only text."""
+    if step.command:
+        return {
+            "argv": [written(each) for each in found["command"]],
+            "env": {name: written(value) for name, value in found["env"].items()},
+            "cwd": written(found["cwd"]) if step.cwd else None,
+            "stdin": written(found["stdin"]),
+        }
+    return {"name": step.workflow, "version": step.version, "values": found} if step.workflow else found
+
+
+class Output:
+    """A workflow's compiled `output` template. `reads` holds the ids of the steps that it reads."""
+
+    def __init__(self, value: Any, language: Expressions) -> None:
+        self._value = prepared(value, language.compile)
+        self.reads = reads(expressions_in(self._value))
+
+    def value(self, context: Context, budget: Budget | None = None) -> JsonValue:
+        """Evaluate the output in a context that holds `input`, `steps` and `run`.
+
+        Raises:
+            ExpressionFailed: an expression cannot be evaluated.
+        """
+        return filled(self._value, context, budget)
+
+
+def reads(expressions: Any) -> frozenset[str]:
+    """Return the ids of the steps that the expressions read."""
+    every = (reference.path for expression in expressions for reference in expression.references)
+    return frozenset(path[1] for path in every if path[0] == "steps" and len(path) > 1)
+
+
+def _truth(expression: Expression, context: Context, what: str) -> bool:
+    value = expression.evaluate(context)
+    if not isinstance(value, bool):
+        raise ExpressionFailed(expression.source, f"{what} needs true or false, not {type(value).__name__}")
+    return value
