@@ -20,7 +20,7 @@ OF_OTHER_PROGRAMS = {
 IN_COMMAND_LINES = {
     "ledger/sqlite/connection.py": {"--ledger"},
     "scheduler/runtime/clock_check.py": {"--ledger"},
-    "sdk/working_dir.py": {"--ledger"},
+    "registry/working_dir.py": {"--ledger"},
 }
 
 

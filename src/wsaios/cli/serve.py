@@ -179,8 +179,8 @@ def _scheduler(origin: Path, app: str | None, ledger: str | None, config: str | 
     from wsaios.bootstrap.settings import Settings
     from wsaios.engines.invoke.handler_import import import_object
     from wsaios.ledger.location import locate
+    from wsaios.registry.working_dir import lanes_from
     from wsaios.sdk.embedded.scheduler import Scheduler
-    from wsaios.sdk.working_dir import lanes_from
 
     if app is None:
         settings = Settings(lanes_from(origin), who="wsaios serve")

@@ -81,8 +81,8 @@ async def _work(
     from wsaios.bootstrap.settings import Settings
     from wsaios.engines.invoke.handler_import import import_function
     from wsaios.ledger.location import locate
+    from wsaios.registry.working_dir import lanes_from
     from wsaios.sdk.embedded.scheduler import Scheduler, view_of
-    from wsaios.sdk.working_dir import lanes_from
 
     START_UP.finish()
     origin = Path.cwd()

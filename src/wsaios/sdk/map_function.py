@@ -16,10 +16,11 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.ledger.location import STARTS_OVER, is_in_memory, is_service
 from wsaios.ledger.ownership import Holder
+from wsaios.registry.event_loop import loop_factory
+from wsaios.registry.working_dir import ledger_from
 from wsaios.sdk.batch.costs.estimate import estimate_alone
 from wsaios.sdk.batch.hosts.driver import CommandHost
 from wsaios.sdk.batch.plan.supplied import Supplied
-from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.sdk.map.options import parse
@@ -29,7 +30,6 @@ from wsaios.sdk.remote.batch_run import RunningScheduler
 from wsaios.sdk.remote.call_client import call_client
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import owned
-from wsaios.sdk.working_dir import ledger_from
 
 
 @overload

@@ -1,7 +1,7 @@
 """The handlers and models of plugins, for the commands that run no `Scheduler`."""
 
 from wsaios.config.file import Config
-from wsaios.sdk.registry import PluginHandlers
+from wsaios.registry.registry import PluginHandlers
 
 
 def plugin_handlers(config: Config) -> PluginHandlers:

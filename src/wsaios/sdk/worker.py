@@ -36,12 +36,12 @@ from wsaios.kernel.record import MODEL_CACHE
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
 from wsaios.kernel.version import __version__
 from wsaios.monitoring.traces.setup import trace_exporter
+from wsaios.registry.builtin_handlers import BuiltinHandlers
+from wsaios.registry.handler_info import describe
+from wsaios.registry.registry import Registry
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, Request
-from wsaios.sdk.builtin_handlers import BuiltinHandlers
-from wsaios.sdk.handler_info import describe
 from wsaios.sdk.observed_engine import ObservedEngine
-from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.worker import WorkerConfig
 from wsaios.sdk.remote.call_client import ask_owner
 

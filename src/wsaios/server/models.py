@@ -7,7 +7,7 @@ from wsaios.inference.models import downloaded
 from wsaios.inference.serving.registry import Models, declaration
 from wsaios.inference.weights import MINILM
 from wsaios.kernel.task import MODEL
-from wsaios.sdk.registry import Registry
+from wsaios.registry.registry import Registry
 
 
 def prepare_models(registry: Registry) -> None:

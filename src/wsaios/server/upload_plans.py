@@ -16,6 +16,8 @@ from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option, spell
 from wsaios.kernel.task import MODEL
+from wsaios.registry.handler_info import function_stand_in, model_stand_in
+from wsaios.registry.registry import Registry
 from wsaios.sdk.batch.plan.on_workers import refuse_untyped
 from wsaios.sdk.batch.plan.planner import PROMPT_OPTIONS, prepare
 from wsaios.sdk.batch.plan.request import BatchRequest
@@ -24,8 +26,6 @@ from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import InputEntry, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.embedded.view import SchedulerView
-from wsaios.sdk.handler_info import function_stand_in, model_stand_in
-from wsaios.sdk.registry import Registry
 from wsaios.server.access.caller import is_offered
 from wsaios.server.attachments import UploadedAttachments
 from wsaios.server.rest.batch_models import FilePreview, UploadForm

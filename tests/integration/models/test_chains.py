@@ -13,8 +13,8 @@ from wsaios.config.file import Config
 from wsaios.config.models import ModelConfig
 from wsaios.definitions.chains import Chain
 from wsaios.kernel.errors import InvalidInput
+from wsaios.registry.registry import Registry
 from wsaios.sdk.batch.plan.planner import prepare
-from wsaios.sdk.registry import Registry
 
 
 def fields(*names):

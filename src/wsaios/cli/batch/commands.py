@@ -143,7 +143,7 @@ def replay(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
     Expired rows and rows dropped by `drop_oldest` are not replayed.
     """
     from wsaios.cli.views import not_replayed_lines
-    from wsaios.sdk.working_dir import ledger_flag
+    from wsaios.registry.working_dir import ledger_flag
 
     with open_client(ledger, as_json=as_json) as client:
         client.batch_status(batch_id)

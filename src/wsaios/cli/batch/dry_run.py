@@ -17,11 +17,11 @@ from wsaios.inference.serving.cost_estimates import Preview, WayEstimate
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.ledger.location import is_service
+from wsaios.registry.working_dir import ledger_from
 from wsaios.sdk.batch.costs.estimate import estimate_alone, estimate_plan
 from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
 from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.open_host import open_host
-from wsaios.sdk.working_dir import ledger_from
 
 _WAYS: Final = {
     "online": "online",

@@ -26,6 +26,8 @@ from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
 from wsaios.kernel.message import Spelling, option, spell
 from wsaios.kernel.views import amount
 from wsaios.ledger.location import STARTS_OVER, is_in_memory
+from wsaios.registry.event_loop import loop_factory
+from wsaios.registry.working_dir import ledger_flag, ledger_from
 from wsaios.sdk.batch.costs.changes import describe_no_work, describe_usage, how_to_ask_again
 from wsaios.sdk.batch.hosts.provider_progress import WAITING
 from wsaios.sdk.batch.plan.planner import prepare
@@ -34,12 +36,10 @@ from wsaios.sdk.batch.plan.text_forms import parse_params, parse_price
 from wsaios.sdk.batch.results.tally import label_lines, warning_lines
 from wsaios.sdk.batch.run.file_run import BatchRun
 from wsaios.sdk.batch.run.summary import Summary
-from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.open_host import open_host
 from wsaios.sdk.progress.displays import progress_for
 from wsaios.sdk.progress.eta import speed
 from wsaios.sdk.trial.report import trial_lines
-from wsaios.sdk.working_dir import ledger_flag, ledger_from
 from wsaios.system import signals
 from wsaios.tables.files.opening import label_of
 from wsaios.tables.formats.mapping import ColumnMapping

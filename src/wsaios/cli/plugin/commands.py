@@ -10,7 +10,7 @@ from wsaios.cli.options import ConfigOption, JsonOption
 from wsaios.cli.terminal.output import print_json, print_lines, table
 
 if TYPE_CHECKING:
-    from wsaios.sdk.plugins.manifest import Plugin
+    from wsaios.registry.plugins.manifest import Plugin
 
 plugin = typer.Typer(name="plugin", help="List and check plugins.", no_args_is_help=True)
 
@@ -19,7 +19,7 @@ plugin = typer.Typer(name="plugin", help="List and check plugins.", no_args_is_h
 def list_plugins(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
     """List the enabled plugins, and the installed ones that are not enabled."""
     with reporting_errors(as_json=as_json):
-        from wsaios.sdk.plugins.discovery import installed, version_of
+        from wsaios.registry.plugins.discovery import installed, version_of
 
         rows = [_row(each) for each in _enabled(config)]
         names = {row["name"] for row in rows}
@@ -45,7 +45,7 @@ def check(
     """Check manifests, their scripts and their dependencies, and import entry points. No hook runs."""
     with reporting_errors(as_json=as_json):
         from wsaios.engines.invoke.handler_import import import_function
-        from wsaios.sdk.plugins.manifest import read_manifest
+        from wsaios.registry.plugins.manifest import read_manifest
 
         plugins = _enabled(config) if manifest is None else [read_manifest(Path(manifest), manifest)]
         for each in plugins:
@@ -59,7 +59,7 @@ def check(
 
 def _enabled(config: str | None) -> "list[Plugin]":
     from wsaios.config.file import read_config
-    from wsaios.sdk.plugins.discovery import enabled_plugins
+    from wsaios.registry.plugins.discovery import enabled_plugins
 
     configured = read_config(config, Path.cwd())
     return [] if configured.plugins is None else enabled_plugins(configured.plugins, configured.folder)

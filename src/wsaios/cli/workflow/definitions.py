@@ -47,8 +47,8 @@ def check(
     """
     from wsaios.config.file import read_config
     from wsaios.kernel.errors import InvalidDefinition
+    from wsaios.registry.registry import look_up
     from wsaios.sdk.plugin_handlers import declared_models
-    from wsaios.sdk.registry import look_up
     from wsaios.sdk.workflows import read_plan
 
     with reporting_errors(as_json=as_json):

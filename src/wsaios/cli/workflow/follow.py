@@ -19,6 +19,7 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.workflow.views import path_lines, run_fields, run_json, step_json, step_lines
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable, NoOwner
 from wsaios.kernel.views import RunView, StepView
+from wsaios.registry.working_dir import lanes_from, ledger_flag, ledger_from
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.handles import Run
 from wsaios.sdk.identifiers import number_of
@@ -26,7 +27,6 @@ from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.transport.retry import RETRY_S
-from wsaios.sdk.working_dir import lanes_from, ledger_flag, ledger_from
 
 T = TypeVar("T")
 _FRAME_S: Final = 0.25
@@ -100,7 +100,7 @@ def _exit_at_cap(view: RunView, ledger: str | None) -> NoReturn:
 
 def run_loop(work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine, on uvloop if it is installed."""
-    from wsaios.sdk.event_loop import loop_factory
+    from wsaios.registry.event_loop import loop_factory
 
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         return runner.run(work)

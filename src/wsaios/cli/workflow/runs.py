@@ -265,12 +265,12 @@ def _configured(given: str | None, origin: Path) -> tuple[Path | None, list[str]
 
 def _starter(request: RunOptions, origin: Path, models: list[str]) -> Any:
     from wsaios.cli.workflow.follow import attach_to
+    from wsaios.registry.registry import look_up
+    from wsaios.registry.working_dir import ledger_from
     from wsaios.sdk.admin.find_run import require_models, unfinished_run
     from wsaios.sdk.definitions import name_in
-    from wsaios.sdk.registry import look_up
     from wsaios.sdk.remote.owner_lookup import live_owner
     from wsaios.sdk.workflows import read_plan
-    from wsaios.sdk.working_dir import ledger_from
 
     here = not request.detach and live_owner(request.ledger) is None
     find = partial(look_up, models=models) if here else None

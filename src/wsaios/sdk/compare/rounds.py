@@ -21,6 +21,7 @@ from wsaios.kernel.message import option
 from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.usage import BILLION, NOTHING
 from wsaios.kernel.views import amount
+from wsaios.registry.working_dir import ledger_from
 from wsaios.scheduler.api.requests import BatchStatusOf
 from wsaios.sdk.batch.costs.projection import project
 from wsaios.sdk.batch.hosts.driver import BatchDriver, CommandHost
@@ -37,7 +38,6 @@ from wsaios.sdk.trial.figures import Labels
 from wsaios.sdk.trial.grading import Grader
 from wsaios.sdk.trial.method import Method, method_of, with_batch
 from wsaios.sdk.trial.order import random_order
-from wsaios.sdk.working_dir import ledger_from
 from wsaios.tables.files.opening import open_source
 from wsaios.tables.source import Source
 

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import Any
 
 from wsaios.config.file import Config
+from wsaios.registry.registry import PluginHandlers
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
-from wsaios.sdk.registry import PluginHandlers
 
 
 class RecordingScheduler(Scheduler):

@@ -9,8 +9,8 @@ from wsaios.definitions.calls import (
 from wsaios.inference.answer_schema import answer_schema
 from wsaios.inference.serving.registry import declaration
 from wsaios.kernel.errors import InvalidInput
+from wsaios.registry.registry import Registry
 from wsaios.sdk.embedded.interactive import is_interactive
-from wsaios.sdk.registry import Registry
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -30,6 +30,11 @@ from wsaios.kernel.task import API_HANDLER, MODEL, LaneSpec
 from wsaios.ledger.location import locate
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.monitoring.traces.setup import trace_exporter, trace_loop
+from wsaios.registry.builtin_handlers import BuiltinHandlers
+from wsaios.registry.handler_info import describe
+from wsaios.registry.plugins.loading import Plugins
+from wsaios.registry.provider_batches import connect_provider_batches
+from wsaios.registry.registry import Registry
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, Request, TimedWait, TriggerAct
@@ -41,7 +46,6 @@ from wsaios.scheduler.components.state import StateStore
 from wsaios.scheduler.service.durable import Subtask
 from wsaios.scheduler.service.service import Importers
 from wsaios.scheduler.service.submit import Limits
-from wsaios.sdk.builtin_handlers import BuiltinHandlers
 from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.embedded.actions import Actions
 from wsaios.sdk.embedded.arguments import chosen_settings
@@ -57,14 +61,10 @@ from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_s
 from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.embedded.view import Role, SchedulerView
-from wsaios.sdk.handler_info import describe
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.sdk.operations import Operations
-from wsaios.sdk.plugins.loading import Plugins
-from wsaios.sdk.provider_batches import connect_provider_batches
-from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings

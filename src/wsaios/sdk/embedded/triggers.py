@@ -8,8 +8,8 @@ from typing import Any, overload
 from wsaios.definitions.triggers import declare
 from wsaios.definitions.triggers.declare import Arguments
 from wsaios.kernel.trigger import When
+from wsaios.registry.registry import Registry
 from wsaios.sdk.embedded.loop_binding import LoopBinding
-from wsaios.sdk.registry import Registry
 from wsaios.sdk.triggers import Declarations, F
 
 

@@ -12,12 +12,12 @@ from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.quotas import TenantQuotas
 from wsaios.kernel.task import MODEL
 from wsaios.monitoring.runner.monitor import Monitor
+from wsaios.registry.handler_info import describe
+from wsaios.registry.registry import Registry
 from wsaios.scheduler.api.requests import A, Request
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.sdk.embedded.loop_binding import LoopBinding
-from wsaios.sdk.handler_info import describe
-from wsaios.sdk.registry import Registry
 from wsaios.sdk.reload.follower import Follower, Part
 
 if TYPE_CHECKING:

@@ -11,6 +11,7 @@ from wsaios.config.file import Config
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.task import MODEL, Batch
+from wsaios.registry.registry import Registry
 from wsaios.scheduler.api.call_rules import batch_key_of
 from wsaios.scheduler.api.requests import A, AnsweredRequests, BatchLookUp, BatchResume, PutBlob, Request
 from wsaios.scheduler.service.submit import SubmitService
@@ -20,7 +21,6 @@ from wsaios.sdk.map.job import MapJob
 from wsaios.sdk.map.options import MapCall
 from wsaios.sdk.map.shared import SharedScheduler
 from wsaios.sdk.operations import Operations
-from wsaios.sdk.registry import Registry
 from wsaios.sdk.subtasks import Subtasks
 
 

@@ -20,13 +20,13 @@ from wsaios.kernel.errors import Forbidden, NotPossible, UnknownHandler, WsaiosE
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.task import MODEL, Batch
+from wsaios.registry.handler_info import DESCRIBED, function_stand_in, model_stand_in
 from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Request
 from wsaios.sdk.batch.costs.estimate import estimate_plan
 from wsaios.sdk.batch.hosts.driver import TICK_S, BatchListener, Host, Rows
 from wsaios.sdk.batch.plan.planner import BatchPlan
 from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.plan.supplied import Supplied
-from wsaios.sdk.handler_info import DESCRIBED, function_stand_in, model_stand_in
 from wsaios.sdk.map.job import HANDLER_WAIT_S, MapJob
 from wsaios.sdk.map.options import MapCall
 from wsaios.sdk.operations import Operations

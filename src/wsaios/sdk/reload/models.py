@@ -15,7 +15,7 @@ from wsaios.inference.serving.registry import completed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import TASKS, Limit
 from wsaios.kernel.task import MODEL
-from wsaios.sdk.registry import Registry
+from wsaios.registry.registry import Registry
 
 _RETRY_S: Final = 5.0
 

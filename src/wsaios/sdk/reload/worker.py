@@ -12,7 +12,7 @@ from wsaios.config.redaction import redacted
 from wsaios.kernel.config_version import ConfigVersion, ModelUpdate
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MODEL
-from wsaios.sdk.registry import Registry
+from wsaios.registry.registry import Registry
 from wsaios.sdk.reload.follower import Follower
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.sources import Change

@@ -10,8 +10,8 @@ from functools import wraps
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.registry.event_loop import loop_factory
 from wsaios.scheduler.api.component_clients import RelationsClient
-from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.handles import Batch, Run, Task
 from wsaios.sdk.triggers import Triggers
 from wsaios.system import signals

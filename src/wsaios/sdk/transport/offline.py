@@ -12,6 +12,7 @@ from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import LedgerUnavailable, NoOwner, NotRunning, WsaiosError
 from wsaios.ledger.location import locate
 from wsaios.ledger.sqlite.forks import inherited
+from wsaios.registry.provider_batches import connect_provider_batches
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.requests import (
     A,
@@ -20,7 +21,6 @@ from wsaios.scheduler.api.requests import (
     Request,
     Responder,
 )
-from wsaios.sdk.provider_batches import connect_provider_batches
 
 Operation = Callable[[Responder], Awaitable[A]]
 

@@ -11,10 +11,10 @@ from wsaios.kernel.reuse import CACHED
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.kernel.usage import Usage, format_usage
 from wsaios.kernel.views import BatchView, amount
+from wsaios.registry.handler_info import DESCRIBED
 from wsaios.sdk.batch.plan.identity import SCHEMA_FIELDS, SHARED_KEY
 from wsaios.sdk.batch.plan.planner import BatchPlan
 from wsaios.sdk.batch.plan.request import BatchRequest
-from wsaios.sdk.handler_info import DESCRIBED
 from wsaios.sdk.trial.trial import SAMPLE
 
 

@@ -8,11 +8,11 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.task import DEFAULT_TENANT
 from wsaios.ledger.location import locate
+from wsaios.registry.working_dir import ledger_from
 from wsaios.scheduler.api.requests import AnsweredRequests
 from wsaios.scheduler.service.reuse.digests import ModelScope
 from wsaios.scheduler.service.reuse.forecast import Forecast, numbered_requests
 from wsaios.sdk.batch.plan.planner import BatchPlan
-from wsaios.sdk.working_dir import ledger_from
 
 
 def answered_rows(plan: BatchPlan, ledger: str | None) -> set[int]:

@@ -12,7 +12,7 @@ from wsaios.kernel.ports.filters import TaskFilter
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, HandlerSpec
 from wsaios.kernel.views import format_rate
-from wsaios.sdk.working_dir import ledger_flag
+from wsaios.registry.working_dir import ledger_flag
 from wsaios.system import shell
 
 _MAX_LISTED: Final = 10

@@ -22,6 +22,7 @@ from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.usage import NOTHING, Usage, format_cost
 from wsaios.kernel.views import BatchView, amount
+from wsaios.registry.working_dir import ledger_flag
 from wsaios.scheduler.api.blob_upload import upload_blob
 from wsaios.scheduler.api.requests import (
     WRITTEN_FILES,
@@ -48,7 +49,6 @@ from wsaios.sdk.batch.plan.planner import BatchPlan
 from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.plan.supplied import Supplied
 from wsaios.sdk.batch.results.error_counts import one_line
-from wsaios.sdk.working_dir import ledger_flag
 
 Phase = Literal["check", "accept", "run", "write"]
 Rows = Callable[[], Iterator[Mapping[str, object]]]

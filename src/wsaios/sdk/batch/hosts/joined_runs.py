@@ -14,6 +14,7 @@ from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.errors import LedgerOwned, ModelUnavailable, WsaiosError
 from wsaios.kernel.ports.events import RestrictToBatches
 from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.registry.registry import Registry
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
@@ -21,7 +22,6 @@ from wsaios.scheduler.service.service import Service
 from wsaios.sdk.batch.hosts.blockers import describe_limits, refuse_paused
 from wsaios.sdk.batch.hosts.run_needs import HandlerNeed, Needs, digests_of, is_stricter, plugins_of
 from wsaios.sdk.batch.plan.planner import BatchPlan
-from wsaios.sdk.registry import Registry
 
 _CONTROLS: Final = (requests.ActOn, requests.BatchDefine, requests.BatchDelete, requests.LimitBy)
 """The writes that any client may make. Other work would wait for ever, because only followed batches run."""

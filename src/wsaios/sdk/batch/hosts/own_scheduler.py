@@ -24,6 +24,10 @@ from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Hold, RestrictToBatches
 from wsaios.kernel.task import MODEL, Batch, HandlerSpec
 from wsaios.ledger.location import locate
+from wsaios.registry.handler_info import described_by
+from wsaios.registry.plugins.loading import Plugins
+from wsaios.registry.provider_batches import connect_provider_batches
+from wsaios.registry.working_dir import lanes_from
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, BatchEnd, Request
@@ -35,11 +39,7 @@ from wsaios.sdk.batch.hosts.joined_runs import JoinedRuns, RunDispatcher
 from wsaios.sdk.batch.plan.on_workers import is_stand_in, refuse_other_model
 from wsaios.sdk.batch.plan.planner import BatchPlan
 from wsaios.sdk.batch.plan.worker_signature import planned_for
-from wsaios.sdk.handler_info import described_by
-from wsaios.sdk.plugins.loading import Plugins
-from wsaios.sdk.provider_batches import connect_provider_batches
 from wsaios.sdk.transport.connect import server_for
-from wsaios.sdk.working_dir import lanes_from
 
 
 class OwnScheduler(Host):

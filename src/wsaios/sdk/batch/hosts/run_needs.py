@@ -11,8 +11,8 @@ from wsaios.config.models import ModelConfig
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.limit import REQUESTS, TASKS, Limit
 from wsaios.kernel.task import MODEL
+from wsaios.registry.registry import Registry
 from wsaios.sdk.batch.plan.planner import BatchPlan, handler_options
-from wsaios.sdk.registry import Registry
 
 
 class HandlerNeed(msgspec.Struct, frozen=True):

@@ -12,6 +12,7 @@ from wsaios.kernel.errors import LedgerOwned, NotRunning, Unacknowledged
 from wsaios.kernel.task import Batch
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder, holder_of
+from wsaios.registry.working_dir import ledger_from
 from wsaios.scheduler.api.requests import A, BatchLookUp, Request, Responder
 from wsaios.sdk.batch.hosts.driver import TICK_S, BatchListener, CommandHost, Host, Rows
 from wsaios.sdk.batch.hosts.own_scheduler import OwnScheduler
@@ -21,7 +22,6 @@ from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.plan.supplied import Supplied
 from wsaios.sdk.transport.offline import OfflineAccess
 from wsaios.sdk.transport.retry import ConnectionLost
-from wsaios.sdk.working_dir import ledger_from
 
 if TYPE_CHECKING:
     from wsaios.sdk.batch.hosts.first_run import FirstRun

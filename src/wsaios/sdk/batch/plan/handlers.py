@@ -27,6 +27,7 @@ from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.registry.registry import Registry
 from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.sdk.batch.plan.attachments import RUNNING_WITH_ATTACHMENTS
 from wsaios.sdk.batch.plan.given_key import give_key
@@ -38,7 +39,6 @@ from wsaios.sdk.batch.plan.on_workers import (
 from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.plan.supplied import Supplied
 from wsaios.sdk.batch.rows.prompts import Prompts
-from wsaios.sdk.registry import Registry
 
 
 def registry_with_models(request: BatchRequest, folder: Path, given: Supplied) -> Registry:

@@ -18,12 +18,12 @@ from wsaios.inference.serving.identity import (
 )
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.task import MODEL
+from wsaios.registry.handler_info import DESCRIBED, describe
+from wsaios.registry.registry import Registry
 from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.rows.batch_key import batch_key
 from wsaios.sdk.batch.rows.prompts import Prompts
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection
-from wsaios.sdk.handler_info import DESCRIBED, describe
-from wsaios.sdk.registry import Registry
 from wsaios.tables.formats.mapping import ColumnMapping
 
 SCHEMA_FIELDS: Final = "the schema's fields"

@@ -25,6 +25,8 @@ from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.registry.handler_info import DESCRIBED
+from wsaios.registry.registry import Registry
 from wsaios.scheduler.service.batch_results import FIELDS, RESULT_TYPE
 from wsaios.sdk.batch.plan.attachments import Attachments
 from wsaios.sdk.batch.plan.handlers import (
@@ -61,8 +63,6 @@ from wsaios.sdk.batch.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.sdk.batch.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.batch.rows.typed_cells import TypedCells
-from wsaios.sdk.handler_info import DESCRIBED
-from wsaios.sdk.registry import Registry
 from wsaios.sdk.trial.report import EXAMPLES, TrialResults, input_text
 from wsaios.sdk.trial.trial import INPUT_ROWS, SAMPLE, Trial
 from wsaios.tables.content import OnBytes

@@ -10,9 +10,9 @@ import msgspec
 from wsaios.config.file import Config
 from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InputError
+from wsaios.registry.registry import PluginHandlers, Registry
 from wsaios.sdk.batch.plan.attachments import with_image_bytes
 from wsaios.sdk.batch.rows.reader import RowAttachments
-from wsaios.sdk.registry import PluginHandlers, Registry
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.rows import Row

@@ -6,9 +6,9 @@ from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL
+from wsaios.registry.handler_info import function_stand_in
 from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
 from wsaios.sdk.batch.plan.supplied import Supplied
-from wsaios.sdk.handler_info import function_stand_in
 
 
 def planned_for(plan: BatchPlan, info: HandlerInfo) -> BatchPlan:

@@ -22,6 +22,7 @@ from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.ledger.location import is_service, locate
+from wsaios.registry.working_dir import ledger_flag, ledger_from
 from wsaios.scheduler.api.requests import BatchProgressOf, BatchStatusOf, ListBatches, Responder
 from wsaios.scheduler.service.batch_runs import MAX_BATCHES
 from wsaios.sdk.batch.costs.changes import earlier_revisions
@@ -38,7 +39,6 @@ from wsaios.sdk.batch.run.summary import Summary, summary_of
 from wsaios.sdk.batch.run.writing import temporary_files, wrote_files
 from wsaios.sdk.batch.run.written_files import WrittenFiles
 from wsaios.sdk.trial.report import TrialResults
-from wsaios.sdk.working_dir import ledger_flag, ledger_from
 
 _PAGE: Final = 1000
 

@@ -12,7 +12,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.telemetry import HookCounts
 
 if TYPE_CHECKING:
-    from wsaios.sdk.plugins.hooks import Hooks
+    from wsaios.registry.plugins.hooks import Hooks
 
 
 class Plugins:
@@ -31,7 +31,7 @@ class Plugins:
         self._hooks: Hooks | None = None
         if config.plugins is None:
             return
-        from wsaios.sdk.plugins import discovery, hooks  # noqa: PLC0415  # needs an extra
+        from wsaios.registry.plugins import discovery, hooks  # noqa: PLC0415  # needs an extra
 
         plugins = discovery.enabled_plugins(config.plugins, config.folder)
         for plugin in filter(lambda each: each.register and scheduler is not None, plugins):

@@ -19,7 +19,7 @@ from wsaios.kernel.ports.telemetry import HookCounts
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag
 from wsaios.kernel.views import moment
-from wsaios.sdk.plugins.manifest import Hook, Plugin
+from wsaios.registry.plugins.manifest import Hook, Plugin
 from wsaios.system import processes
 
 MAX_OUTPUT_BYTES: Final = 1 << 20

@@ -19,8 +19,8 @@ from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import UnknownHandler
 from wsaios.kernel.reuse import split_serving
 from wsaios.kernel.task import MODEL, ModelSpec
-from wsaios.sdk.argument_types import annotation_of, named_types, types_in_schema
-from wsaios.sdk.registry import Registry
+from wsaios.registry.argument_types import annotation_of, named_types, types_in_schema
+from wsaios.registry.registry import Registry
 
 if TYPE_CHECKING:
     from wsaios.engines.remote.messages import Offer

@@ -37,8 +37,8 @@ from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import MAX_BATCH_SIZE, MAX_PAYLOAD_BYTES, MODEL, HandlerSpec, LaneSpec, ModelSpec
+from wsaios.registry.model_specs import ModelSpecs
 from wsaios.scheduler.api.records import Records
-from wsaios.sdk.model_specs import ModelSpecs
 
 if TYPE_CHECKING:
     from wsaios.monitoring.traces.export import Exporter

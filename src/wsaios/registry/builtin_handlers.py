@@ -9,7 +9,7 @@ from wsaios.bootstrap.settings import Settings, callback_keys, private_hosts
 from wsaios.engines.callback import CALLBACK_OPTIONS, Callback
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER
-from wsaios.sdk.registry import Registry
+from wsaios.registry.registry import Registry
 
 
 class BuiltinHandlers:

@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.config.plugins import PluginsConfig
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.plugins.manifest import Plugin, read_manifest
+from wsaios.registry.plugins.manifest import Plugin, read_manifest
 
 GROUP: Final = "wsaios.plugins"
 MANIFEST: Final = "plugin.yaml"

@@ -8,7 +8,7 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.config.file import Config
 from wsaios.config.models import ModelConfig
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
-from wsaios.sdk.registry import Registry
+from wsaios.registry.registry import Registry
 
 
 @pytest.fixture
